@@ -12,9 +12,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from references.markdown import table
 from zlayer_native.api.messages.compat import DEPRECATED
 from zlayer_native.api.routes.usage import usage_families
-from zlayer_native.cli.verbs.daemons.server import single_server_defaults
 from zlayer_native.node.daemon.server_process import ServerProcess
-from zlayer_native.node.daemon.settings import resolved
+from zlayer_native.node.daemon.settings import resolved, single_server_defaults
 
 
 def page() -> str:

@@ -11,6 +11,8 @@ HELP_OPTIONS = ("-h", "--help")
 #: Verb, the module below `verbs` that has it as `app`, and its line in `zlayerd --help`.
 VERBS = (
     ("dev", "daemons.dev", "Run a server and three workers locally, with a live status table."),
+    ("setup", "daemons.setup", "Set this machine up as a server or a worker, under systemd."),
+    ("doctor", "daemons.doctor", "Check this machine, and print the commands that mend it."),
     ("server", "daemons.server", "Run a server."),
     ("worker", "daemons.worker", "Run a worker."),
     ("init", "daemons.init", "Create a cluster's ID, CA and keys without starting a server."),

@@ -128,6 +128,7 @@ TEAM_ROUTES = [
 #: They need the scope read, and a real core.
 DASHBOARD_ROUTES = [
     *(f"/api/v1/dashboard/{name}" for name in ("summary", "stream", "history", "events", "map")),
+    "/api/v1/cluster/nodes/{node_id}/checks",
     "/api/v1/dashboard/jobs",
     "/api/v1/dashboard/nodes",
     "/api/v1/dashboard/nodes/{node_id}/replicas",

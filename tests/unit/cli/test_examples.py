@@ -54,7 +54,7 @@ def test_the_commands_for_users_of_other_tools_exist_with_their_options() -> Non
 #: Daemons and runners of other programs, and texts that have a form of their own.
 WITHOUT_OUTPUT = {
     "dev", "server", "worker", "lock", "elect", "run", "completion", "man", "raft recover",
-    "service diff", "systemd print server", "systemd print worker",
+    "service diff", "setup server", "setup worker", "systemd print server", "systemd print worker",
     "exec", "cp", "port-forward", "job get", "ingress print", "volume export",
 }  # fmt: skip
 

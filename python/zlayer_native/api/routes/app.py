@@ -31,6 +31,7 @@ from zlayer_native.api.routes.events import Events
 from zlayer_native.api.routes.jobs import Jobs
 from zlayer_native.api.routes.locks import Locks
 from zlayer_native.api.routes.log_level import LogLevels
+from zlayer_native.api.routes.node_checks import Checks
 from zlayer_native.api.routes.nodes import Nodes
 from zlayer_native.api.routes.overview import Overview
 from zlayer_native.api.routes.projects import Projects
@@ -111,6 +112,7 @@ def create_app(
         _in_project("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),
         _in_project("GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=read_nodes),
         _in_project("GET", node, Scope.READ, nodes.show, grant=read_nodes),
+        _in_project("GET", f"{node}/checks", Scope.READ, Checks(core, options).show),
         ApiRoute("DELETE", node, Scope.OPERATE, nodes.remove),
         ApiRoute("PUT", f"{node}/drain", Scope.OPERATE, nodes.drain),
         ApiRoute("PUT", f"{node}/cordon", Scope.OPERATE, nodes.cordon),

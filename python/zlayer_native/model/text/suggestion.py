@@ -10,7 +10,7 @@ from collections.abc import Mapping
 _COMMAND = r"(?<=`)zlayerd (?:(?:elect|exec|lock|run)\b[^`\n]*?(?= -- [^`\n]*`)|[^`\n]*(?=`))"
 #: The commands that ask no server, and so take no connection options.
 _LOCAL = (
-    r"zlayerd (?:bench|completion|config|context|dev|init|man|server|systemd|worker"
+    r"zlayerd (?:bench|completion|config|context|dev|doctor|init|man|server|setup|systemd|worker"
     r"|version|raft recover|raft snapshot (?:inspect|restore))(?: |$)"
 )
 #: The commands whose names mean something else in each project.

@@ -14,6 +14,28 @@ from zlayer_native.node.config.repeated_options import warn_of_repeats
 if TYPE_CHECKING:
     from zlayer_native.node.config.load import Resolved
 
+#: Default addresses of a server: reachable from this machine alone.
+_RAFT_ADDR, _API_ADDR = "127.0.0.1:3671", "127.0.0.1:3669"
+
+
+def single_server_defaults(raft: str | None = None) -> dict[str, Any]:
+    """Return the defaults of `zlayerd server` without a configured cluster mode.
+
+    Args:
+        raft: `host:port` where other servers will dial this one; port 0 takes a free one.
+    """
+    is_any_port = raft is not None and raft.endswith(":0")
+    raft_addr = _RAFT_ADDR if raft is None or is_any_port else raft
+    implied: dict[str, Any] = {
+        "cluster.mode": "worker-tier",
+        "cluster.role": "server",
+        "cluster.node_id": 1,
+        "cluster.peers": [{"id": 1, "raft_addr": raft_addr, "api_addr": _API_ADDR}],
+    }
+    if is_any_port:
+        implied["cluster.raft_bind"] = raft
+    return implied
+
 
 def resolved(
     path: Path | None,

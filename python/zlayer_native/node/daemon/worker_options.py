@@ -20,7 +20,7 @@ Any configuration key can be set with --set or an environment variable; for exam
 ZLAYER_NAME is equivalent to --name, and ZLAYER_CLUSTER__SERVERS to --server.
 `zlayerd config reference` lists the keys.
 """
-EXAMPLE = "zlayerd worker --server 10.0.0.1:3670 --token-file join.token --label gpu=a100"
+EXAMPLE = "zlayerd worker --server 10.0.0.1:3670 --token-file join.token"
 
 _VERB = "worker"
 _CONFIG_VARIABLE = "ZLAYER_CONFIG"
@@ -66,7 +66,8 @@ OPTIONS = (
         ("--label",),
         "labels",
         "KEY=VALUE",
-        "Node label, used to place replicas; repeatable.",
+        "Node label, used to place replicas; repeatable. The token must allow its key, as one from"
+        " `zlayerd token create --allow-label gpu` allows gpu=a100.",
         is_repeated=True,
     ),
     Option(("--name",), "name", "NAME", "Name of this worker."),

@@ -16,7 +16,8 @@ from zlayer_native.system.machine.gpus import Gpus
 #: A later one wins.
 _FOLDERS = ("/etc/cdi", "/var/run/cdi")
 _KIND = "nvidia.com/gpu"
-_REMEDY = "run `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml` on this node"
+GENERATE = "nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml"
+_REMEDY = f"run `{GENERATE}` on this node"
 
 
 def add_gpus(

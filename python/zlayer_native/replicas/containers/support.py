@@ -36,7 +36,7 @@ async def find_support(folder: Path) -> ContainerSupport:
         _log.info("this node runs no images or sandboxes", hint="install crun and podman")
         return "no_crun"
     if why := await _test_once(folder, Path(crun)):
-        if simpler := await _test(folder, with_overlay=False):
+        if simpler := await try_container(folder, with_overlay=False):
             _log.warning("this node can't run images or sandboxes", why=simpler, hint=_REMEDY)
             return "failed"
         _log.info("this node runs no images", why=why, hint="put data_dir on ext4, XFS or Btrfs")
@@ -44,7 +44,25 @@ async def find_support(folder: Path) -> ContainerSupport:
     if shutil.which("podman") is None:
         _log.info("this node runs no images", hint="install podman")
         return "no_podman"
+    if why := await why_no_pulls():
+        _log.warning("this node runs no images", why=why, hint=_REMEDY)
+        return "no_podman"
     return "images"
+
+
+async def why_no_pulls() -> str:
+    """Return why Podman can't get the namespaces that a pull gives it; nothing if it can."""
+    words = ["unshare", *(["--map-root-user"] if os.geteuid() != 0 else []), "--mount"]
+    try:
+        child = await start_process(*words, "true", stderr=asyncio.subprocess.PIPE)
+    except OSError as error:
+        return f"pulls need `unshare` of util-linux: {error.strerror}"
+    try:
+        _, said = await child.communicate()
+    finally:
+        await end_process(child)
+    why = said.decode(errors="replace").strip()
+    return f"pulls need `{' '.join(words)}`, which fails: {why}" if child.returncode else ""
 
 
 async def _test_once(folder: Path, crun: Path) -> str:
@@ -54,7 +72,10 @@ async def _test_once(folder: Path, crun: Path) -> str:
         facts = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
         if note.read_text() == facts:
             return ""
-    if not (why := await _test(folder, with_overlay=True)):
+    with contextlib.suppress(OSError):
+        for left in note.parent.glob(".container-test-*"):
+            delete_tree(left)
+    if not (why := await try_container(folder, with_overlay=True)):
         with contextlib.suppress(OSError):
             note.touch(0o600)
             note.write_text(facts)
@@ -65,7 +86,7 @@ def _boot() -> str:
     return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
-async def _test(folder: Path, *, with_overlay: bool) -> str:
+async def try_container(folder: Path, *, with_overlay: bool) -> str:
     """Return why a container does not run; nothing if it does."""
     from zlayer_native.replicas.containers import oci
 
@@ -73,9 +94,6 @@ async def _test(folder: Path, *, with_overlay: bool) -> str:
     own = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
     made = oci.container(own, config, ["../layer"] * with_overlay) | {"scratch": ["layer"]}
-    with contextlib.suppress(OSError):
-        for left in own.parent.glob(".container-test-*"):
-            delete_tree(left)
     try:
         with oci.launcher(made, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
             child = await start_process(

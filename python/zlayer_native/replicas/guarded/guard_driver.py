@@ -68,8 +68,8 @@ class GuardDriver:
         self.folder = folder
         self._node_id = node_id
         self._gpus = gpus
-        self._data_dir = data_dir or folder
-        self._user = user
+        self.data_dir = data_dir or folder
+        self.user = user
         self._guard: GuardClient | None = None
         #: Both a step and a request for output may need the guard first.
         self._connecting = asyncio.Lock()
@@ -127,7 +127,7 @@ class GuardDriver:
         if self._guard is None and (self.folder / "guard.sock").exists():
             await self._connect()
             # A service manager may have closed the data folder again.
-            await asyncio.to_thread(let_users_through, self.folder, self._data_dir)
+            await asyncio.to_thread(let_users_through, self.folder, self.data_dir)
         await self.kept.adopt(self.live_names)
         self._leftovers.begin()
 
@@ -188,12 +188,12 @@ class GuardDriver:
             self._node_id,
             self._gpus,
             version=version,
-            user=self._user,
+            user=self.user,
             additions=additions,
         )
         is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
         if is_other and (replica["spec"]["workdir"] is None or "volumes" in replica["spec"]):
-            let_users_through(self.folder, self._data_dir, always=True)
+            let_users_through(self.folder, self.data_dir, always=True)
         return spec
 
     async def _contain(

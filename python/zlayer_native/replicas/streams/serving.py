@@ -31,6 +31,7 @@ _KINDS = {
     "cp": "copying",
     "port-forward": "ports",
     "image": "images",
+    "checks": "checks",
 }
 #: The kinds that enter a replica. The server records an event unless the replica is missing.
 _ENTERING = ("exec", "attach", "cp", "port-forward")

@@ -19,7 +19,7 @@ from zlayer_native.system.time_limits import time_limit
 #: Wait for the driver, seconds. Chosen: it may take two for each GPU that nobody uses yet.
 _DRIVER_SECS = 30.0
 #: Is there where the driver is loaded.
-_CONTROL_DEVICE = Path("/dev/nvidiactl")
+CONTROL_DEVICE = Path("/dev/nvidiactl")
 
 #: The id of each GPU, with its index in the order of the PCI bus; an instance of a divided GPU has
 #: no index.
@@ -84,7 +84,7 @@ def _has_extra() -> bool:
     """Whether the extra is installed; where it is missing beside a driver, the log says so."""
     if importlib.util.find_spec("pynvml") is not None:
         return True
-    if _CONTROL_DEVICE.exists():
+    if CONTROL_DEVICE.exists():
         _log.warning(
             "this machine has GPUs that services can't use: install zlayer-native[gpu], and"
             " start again"

@@ -12,7 +12,7 @@ import pytest
 from tests.requirements import require
 from tests.systemd_units import service_settings
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.cli.verbs.daemons.systemd_unit import Unit
+from zlayer_native.node.setup.unit_text import Unit
 
 SERVER = ["--server", "10.0.0.1:3670"]
 
@@ -146,10 +146,16 @@ def test_a_systemd_too_old_for_a_token_is_named(
         (tmp_path / "systemctl").chmod(0o755)
     alone.monkeypatch.setenv("PATH", str(tmp_path))
     token = ["--token-file", "/etc/zlayer/token"] if has_token else []
-    done = alone("systemd", "print", "worker", *SERVER, *token)
+    done = alone("systemd", "print", "worker", *SERVER, *token, "--data-dir", "/var/lib/w")
     assert ("needs systemd 247" in done.out) == has_token
     assert ("has systemd 245, and a unit with a token needs 247" in done.err) == warns
     assert bool(done.err) == warns
+
+
+def test_a_worker_keeps_the_folder_of_a_server_and_is_warned(alone: Zlayerd):
+    done = alone("systemd", "print", "worker", *SERVER)
+    assert service_settings(done.out)["StateDirectory"] == "zlayerd"
+    assert "another --data-dir" in done.err
 
 
 @pytest.mark.parametrize("user", ["me\nNice=5", "me\r", "%h", "me\\", ""])

@@ -132,6 +132,6 @@ async def test_the_extra_is_missed_only_beside_a_driver(
 ):
     monkeypatch.setattr("importlib.util.find_spec", lambda _: None)
     for device, is_told in ((tmp_path / "none", False), (tmp_path, True)):
-        monkeypatch.setattr("zlayer_native.system.machine.gpus._CONTROL_DEVICE", device)
+        monkeypatch.setattr("zlayer_native.system.machine.gpus.CONTROL_DEVICE", device)
         assert await find_gpus() == {}
         assert ("zlayer-native[gpu]" in caplog.text) == is_told

@@ -49,11 +49,10 @@ def init(
         zlayerd init -c node.yaml --save-keys cluster.keys
         zlayerd init -c node.yaml --keys cluster.keys
     """
-    from zlayer_native.cli.verbs.daemons.server import single_server_defaults
     from zlayer_native.client.http.target import ADMIN_FILE
     from zlayer_native.node.daemon.admin_token import api_tokens
     from zlayer_native.node.daemon.server_process import supported
-    from zlayer_native.node.daemon.settings import resolved
+    from zlayer_native.node.daemon.settings import resolved, single_server_defaults
     from zlayer_native.node.identity.authority import Authority
     from zlayer_native.node.identity.authority_files import is_there
     from zlayer_native.node.identity.key_file import install_key_file, key_file_of

@@ -11,6 +11,7 @@ import typer
 
 from zlayer_native.cli import options
 from zlayer_native.errors import ConfigError, NotSupported
+from zlayer_native.node.daemon.settings import single_server_defaults
 from zlayer_native.system.processes import collector
 from zlayer_native.system.processes.lean_imports import defer_init
 
@@ -20,9 +21,6 @@ if TYPE_CHECKING:
     from zlayer_native.node.daemon.live_config import LiveConfig
 
 app = options.new_app()
-
-#: Default addresses of a server: reachable from this machine alone.
-_RAFT_ADDR, _API_ADDR = "127.0.0.1:3671", "127.0.0.1:3669"
 
 #: Modules that are imported for features which a server rarely or never uses; 2 MB together.
 _RARELY_USED = (
@@ -35,25 +33,6 @@ _RARELY_USED = (
     "logging.config",  # uvicorn's own logging.
     "pkgutil",  # grpcio's own root certificates.
 )
-
-
-def single_server_defaults(raft: str | None = None) -> dict[str, Any]:
-    """Return the defaults of `zlayerd server` without a configured cluster mode.
-
-    Args:
-        raft: `host:port` where other servers will dial this one; port 0 takes a free one.
-    """
-    is_any_port = raft is not None and raft.endswith(":0")
-    raft_addr = _RAFT_ADDR if raft is None or is_any_port else raft
-    implied: dict[str, Any] = {
-        "cluster.mode": "worker-tier",
-        "cluster.role": "server",
-        "cluster.node_id": 1,
-        "cluster.peers": [{"id": 1, "raft_addr": raft_addr, "api_addr": _API_ADDR}],
-    }
-    if is_any_port:
-        implied["cluster.raft_bind"] = raft
-    return implied
 
 
 def resolve_as_server(path: Path | None) -> Resolved:

@@ -17,14 +17,14 @@ app.add_typer(_print, name="print")
 
 #: Folder of a unit's state. The default of a daemon depends on the user who starts it.
 _DATA_DIR = Path("/var/lib/zlayerd")
-#: Keys of folders that can be set apart from the data folder.
-_FOLDERS = ("worker_ca_dir", "identity_dir")
-#: Lowest port that needs no privilege.
-_FIRST_FREE_PORT = 1024
-#: Folders of the replicas' guard, in that of the data.
-_GUARD_FOLDERS = {"server": "services", "worker": "worker/services"}
-#: Some 30 years: a guard that waits for its daemon does not end.
-_GUARD_IDLE_MS = 10**12
+_SHARED_FOLDER = (
+    f"warning: a server's unit uses the folder {_DATA_DIR} too, and the two would take each"
+    " other's files: if this machine also runs a server, give one of them another --data-dir"
+)
+_NO_PROFILE = (
+    "warning: AppArmor keeps {user} from user namespaces on this machine, so this unit runs no"
+    " images or sandboxes: `zlayerd setup worker` installs a profile that allows them"
+)
 
 _Config = Annotated[
     Path | None,
@@ -80,12 +80,9 @@ def server(
     Example:
         zlayerd systemd print server -c /etc/zlayer/server.yaml
     """
-    from zlayer_native.cli.verbs.daemons.server import (
-        check_join,
-        check_raft,
-        single_server_defaults,
-    )
+    from zlayer_native.cli.verbs.daemons.server import check_join, check_raft
     from zlayer_native.node.daemon.server_process import supported
+    from zlayer_native.node.daemon.settings import single_server_defaults
 
     check_join(servers, is_joining=join is not None)
     daemon = _Daemon("server", config, data_dir, settings, {}, single_server_defaults(raft))
@@ -93,8 +90,8 @@ def server(
     if raft is not None:
         daemon.command += ["--raft", raft]
     daemon.name_servers(servers)
-    runs_replicas = not supported(daemon.config).is_worker_tier_server()
-    daemon.print_unit(user, runs_replicas=runs_replicas, token=("--join", join), guard=guard)
+    supported(daemon.config)
+    daemon.print_unit(user, token=("--join", join), guard=guard)
 
 
 @_print.command()
@@ -124,7 +121,7 @@ def worker(
     daemon = _Daemon("worker", config, data_dir, settings, flags, WORKER_DEFAULTS)
     daemon.name_servers(servers)
     token_file = token_file or settings_of(daemon.config).token.file
-    daemon.print_unit(user, runs_replicas=True, token=("--token-file", token_file), guard=guard)
+    daemon.print_unit(user, token=("--token-file", token_file), guard=guard)
 
 
 class _Daemon:
@@ -140,9 +137,10 @@ class _Daemon:
         implied: Mapping[str, Any],
     ) -> None:
         from zlayer_native.node.daemon.settings import is_chosen, resolved
+        from zlayer_native.node.setup.units import program
 
         self.role = role
-        self.command = [*_program(), role]
+        self.command = [*program(), role]
         if config is not None:
             config = config.absolute()
             self.command += ["--config", str(config)]
@@ -150,17 +148,11 @@ class _Daemon:
             data_dir = data_dir.absolute()
             flags = {**flags, "data_dir": str(data_dir)}
         found = resolved(config, flags, settings, implied=implied, env={})
-        self.config = found.config
+        self.found, self.config = found, found.config
         self.knows_id = is_chosen(found, "cluster", "node_id")
-        self.folders = [found.config.data_dir]
         if not is_chosen(found, "data_dir"):
             data_dir = _DATA_DIR
-            self.folders = [data_dir]
-        self.folders += [
-            getattr(found.config.cluster, key)
-            for key in _FOLDERS
-            if is_chosen(found, "cluster", key)
-        ]
+        self.data_dir = found.config.data_dir if is_chosen(found, "data_dir") else _DATA_DIR
         if data_dir is not None:
             self.command += ["--data-dir", str(data_dir)]
         for text in settings or ():
@@ -171,74 +163,44 @@ class _Daemon:
         for address in addresses or ():
             self.command += ["--server", address]
 
-    def _has_low_port(self) -> bool:
-        """Whether the daemon is configured to listen on a port that needs a privilege."""
-        from zlayer_native.model.scalars.addresses import split
-
-        cluster = self.config.cluster
-        own = [
-            one for one in getattr(cluster, "peers", ()) if one.id == getattr(cluster, "node_id", 0)
-        ]
-        addresses = [
-            self.config.dns.bind,
-            self.config.http.bind,
-            getattr(cluster, "raft_bind", None),
-            *(getattr(one, key, None) for one in own for key in ("raft_addr", "api_addr")),
-        ]
-        return any(0 < split(address)[1] < _FIRST_FREE_PORT for address in addresses if address)
-
-    def print_unit(
-        self, user: str | None, *, runs_replicas: bool, token: tuple[str, Path | None], guard: bool
-    ) -> None:
+    def print_unit(self, user: str | None, *, token: tuple[str, Path | None], guard: bool) -> None:
         """Print the unit.
 
         Args:
             user: that it runs as; None for the default.
-            runs_replicas: whether it is a node that services run on, unless they are turned off.
             token: the daemon's option for a file with a token, and the file, if any.
             guard: whether it is the unit of the replicas' guard, not the daemon's.
         """
-        from zlayer_native.cli.verbs.daemons.systemd_unit import Unit
-        from zlayer_native.cli.verbs.daemons.systemd_version import credentials_warning
-        from zlayer_native.replicas.guard_program import find_guard
+        from zlayer_native.node.setup import units
+        from zlayer_native.system.machine.systemd_version import credentials_warning
 
         option, file = token
-        services = self.config.services
-        runs_replicas = runs_replicas and services.enabled
-        replica_user = services.user if runs_replicas else None
+        replica_user = self.config.services.user if units.runs_replicas(self.config) else None
         if user is None:
             user = "zlayer" if replica_user is None else "root"
         if replica_user is not None and user not in ("root", "0", replica_user):
             raise typer.BadParameter(
                 f"only root can run replicas as {replica_user} (services.user)", param_hint="--user"
             )
-        unit = Unit(
-            role=self.role,
+        unit = units.unit_of(
+            self.role,
+            self.found,
+            self.data_dir,
             command=self.command,
             user=user,
-            replica_user=replica_user,
-            folders=self.folders,
-            stop_secs=services.stop_timeout if runs_replicas else None,
             token=None if file is None else (option, file.absolute()),
-            has_low_port=self._has_low_port(),
         )
-        if not guard:
-            print(unit.text(), end="")
-            if file is not None and (warning := credentials_warning(user)):
-                print(warning, file=sys.stderr)
+        if guard:
+            if unit.stop_secs is None:
+                raise typer.BadParameter(
+                    "this daemon runs no replicas, so it needs no guard unit", param_hint="--guard"
+                )
+            print(units.guard_text(unit), end="")
             return
-        if unit.stop_secs is None:
-            raise typer.BadParameter(
-                "this daemon runs no replicas, so it needs no guard unit", param_hint="--guard"
-            )
-        folder = self.folders[0].absolute() / _GUARD_FOLDERS[self.role]
-        command = [find_guard(), "start", "--dir", folder, "--idle-ms", _GUARD_IDLE_MS]
-        print(unit.guard_text([str(word) for word in command]), end="")
-
-
-def _program() -> list[str]:
-    """Return the command of this installation, by its absolute path."""
-    for path in (Path(sys.argv[0]), Path(sys.executable).with_name("zlayerd")):
-        if path.name == "zlayerd" and path.is_file():
-            return [str(path.absolute())]
-    return [sys.executable, "-m", "zlayer_native.cli"]
+        print(unit.text(), end="")
+        if file is not None and (warning := credentials_warning(user)):
+            print(warning, file=sys.stderr)
+        if self.role == "worker" and self.data_dir == _DATA_DIR:
+            print(_SHARED_FOLDER, file=sys.stderr)
+        if units.needs_profile(self.config, user):
+            print(_NO_PROFILE.format(user=user), file=sys.stderr)

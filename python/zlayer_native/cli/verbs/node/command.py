@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 from zlayer_native.cli import compat, options, output
 from zlayer_native.cli.output import Cell, Format, watching
+from zlayer_native.cli.output.checks import print_checks
 from zlayer_native.cli.output.health import health_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.node.choice import (
@@ -24,8 +25,10 @@ from zlayer_native.cli.verbs.node.grants import grant, ungrant
 from zlayer_native.cli.verbs.node.placement import cordon, drain, label, uncordon, undrain, unlabel
 from zlayer_native.cli.verbs.node.removal import prune, remove
 from zlayer_native.cli.verbs.node.rename import rename
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import cluster_time_ms, list_nodes
+from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
 app = options.new_app("List, inspect, drain and remove nodes.", group=True)
@@ -161,6 +164,8 @@ def inspect(
 ) -> None:
     """Show full details of nodes.
 
+    A single node is also asked for the checks of its machine that `zlayerd doctor` makes.
+
     Example:
         zlayerd node inspect worker-1 -o yaml
     """
@@ -173,10 +178,12 @@ def inspect(
 
     with remote.connect() as api:
         ahead_ms = cluster_time_ms(api) - time.time() * 1000
-        watching.show(api, watch, form, fetch, partial(_show, form, ahead_ms))
+        watching.show(
+            api, watch, form, fetch, partial(_show, form, ahead_ms, None if watch else api)
+        )
 
 
-def _show(form: Format, ahead_ms: float, content: dict[str, Any]) -> None:
+def _show(form: Format, ahead_ms: float, api: Api | None, content: dict[str, Any]) -> None:
     nodes = content.get("items", [content])
 
     def draw(_: bool) -> None:
@@ -184,8 +191,25 @@ def _show(form: Format, ahead_ms: float, content: dict[str, Any]) -> None:
             if index:
                 output.plain_line()
             _print(node, time.time() * 1000 + ahead_ms)
+        if api is not None and len(nodes) == 1:
+            _print_checks(api, nodes[0])
 
     output.show(form, content, [node["id"] for node in nodes], draw)
+
+
+def _print_checks(api: Api, node: dict[str, Any]) -> None:
+    """Ask a node for its checks, and print those that did not pass."""
+    if not (node.get("inventory") and node["connected"]):
+        return
+    try:
+        found = api.get(f"/api/v1/cluster/nodes/{node['id']}/checks")
+    except ApiError as error:  # An older server, or a token that may only list nodes.
+        found = {"items": [], "unavailable": str(error)}
+    others = [check for check in found["items"] if check["status"] != "ok"]
+    passed = f"{len(found['items']) - len(others)} of {len(found['items'])} passed"
+    summary = f"not known: {found['unavailable']}" if found["unavailable"] else passed
+    output.fixed([Cell("checks", "bold"), Cell(summary)], (len("next beat in"), 0))
+    print_checks(others)
 
 
 def _print(found: dict[str, Any], now_ms: float) -> None:

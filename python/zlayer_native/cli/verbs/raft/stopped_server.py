@@ -30,8 +30,7 @@ class StoppedServer:
         Raises:
             ConfigError: the configuration can't be used.
         """
-        from zlayer_native.cli.verbs.daemons.server import single_server_defaults
-        from zlayer_native.node.daemon.settings import is_chosen, resolved
+        from zlayer_native.node.daemon.settings import is_chosen, resolved, single_server_defaults
 
         found = resolved(config, {"data_dir": str(data_dir)}, implied=single_server_defaults())
         cluster = found.config.cluster

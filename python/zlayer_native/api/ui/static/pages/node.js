@@ -6,7 +6,7 @@ import { nodesChanged, servicesChanged, useResource } from "../lib/resource.js";
 import { link, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, ofNode } from "../parts/action.js";
-import { Card, Facts, Heading, Loaded, Notice, SameInCli, State, When, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
+import { Card, Command, Facts, Heading, Loaded, Notice, SameInCli, Sentence, State, When, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { NodeState } from "../parts/fleet.js";
 import { NodeGpus, gpuCount } from "../parts/gpus.js";
@@ -15,6 +15,8 @@ import { nodeActions } from "./node_actions.js";
 import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
 
 const EVENTS = 15;
+/** The node starts a process and a container for its checks, so they are rarely asked for. */
+const CHECKS_AGE_MS = 60000;
 
 const REPLICA_COLUMNS = [
   { name: "Replica", isName: true, cell: ({ service, slot }) => serviceLink(ofNode(service), {}, `${shownName(ofNode(service))}.${slot}`) },
@@ -63,6 +65,21 @@ const machine = ({ profile, inventory, labels, ...node }) => [
   ["Labels", Object.keys(labels).length > 0 && html`<${Labels} labels=${labels} />`],
 ];
 
+const CHECK_COLUMNS = [
+  { name: "Check", isName: true, cell: ({ name }) => name },
+  { name: "Result", cell: ({ status }) => html`<${State} state=${status} tone=${status === "failed" ? "bad" : "warn"} />` },
+  { name: "Detail", kind: "text", cell: ({ detail, fix }) => html`<${Sentence} text=${detail} />${fix && html`<${Command} text=${fix} />`}` },
+];
+
+function Checks({ id }) {
+  const checks = useResource(path`cluster/nodes/${id}/checks`, { ageMs: CHECKS_AGE_MS });
+  return html`<${Card} title="Checks"><${Loaded} resource=${checks}>${({ items, unavailable }) => html`
+    <${Table} label="Checks" columns=${CHECK_COLUMNS} rows=${items.filter(({ status }) => status !== "ok")} rowKey=${({ name }) => name}>
+      ${unavailable ? `The checks are not known: ${unavailable}.` : `All ${items.length} checks of this machine have passed.`}
+    <//>`}
+  <//><//>`;
+}
+
 function Replicas({ id }) {
   const replicas = useResource(path`dashboard/nodes/${id}/replicas`, {
     query: { offset: pageOffset(), limit: PAGE_ROWS },
@@ -94,6 +111,7 @@ export function NodePage({ name: id }) {
         <${Card} title="Membership"><${Facts} facts=${membership(node)} /><//>
         <${Card} title="Machine"><${Facts} facts=${machine(node)} /><//>
       </div>
+      ${node.inventory && node.connected && html`<${Checks} id=${id} />`}
       <${Replicas} id=${id} />
       <${Events} id=${id} />
       <${SameInCli} text=${command("node", "inspect", node.name)} />`}

@@ -1,4 +1,4 @@
-"""Whether this machine's systemd can hand a token to a unit."""
+"""The version of this machine's systemd, and what that can do."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ import subprocess
 
 #: First version with `LoadCredential=`.
 CREDENTIALS_SINCE = 247
-#: Wait for `systemctl --version`, seconds. Chosen: it asks no daemon.
+#: First version with `DelegateSubgroup=`.
+SUBGROUPS_SINCE = 254
+#: Seconds to wait for `systemctl --version`, which asks no daemon.
 _ANSWER_SECS = 10.0
 
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from zlayer_native.cli.verbs.daemons.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.errors import ConfigError
+from zlayer_native.system.machine.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.system.processes import exits
 
 #: Folder that `StateDirectory=` is relative to.
@@ -139,7 +139,8 @@ WantedBy={wanted_by}
 """
 
 #: Names that the daemons' units are installed under.
-_INSTALLED = {"server": "zlayerd.service", "worker": "zlayerd-worker.service"}
+UNIT_NAMES = {"server": "zlayerd.service", "worker": "zlayerd-worker.service"}
+GUARD_NAMES = {"server": "zlayerd-guard.service", "worker": "zlayerd-worker-guard.service"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -157,6 +158,8 @@ class Unit:
         token: the command's option for a file with a token, and that file, which systemd reads as
             root; None without one.
         has_low_port: whether it listens on a port below 1024.
+        profile: name of its AppArmor profile, if it needs one.
+        variable_lines: lines that set its variables, from the unit that this one replaces.
 
     Raises:
         ConfigError: the user is not a user's name, or a folder is relative.
@@ -170,6 +173,8 @@ class Unit:
     stop_secs: int | None = None
     token: tuple[str, Path] | None = None
     has_low_port: bool = False
+    profile: str | None = None
+    variable_lines: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if not _USER.fullmatch(self.user):
@@ -193,7 +198,9 @@ class Unit:
             role=self.role,
             command=" ".join(self._command()),
             user=self.user,
-            settings="\n".join([*self._folders(), *self._token()]),
+            settings="\n".join(
+                [*self._folders(), *self._token(), *self._profile(), *self.variable_lines]
+            ),
             prevent=f"{exits.USAGE} {exits.NOT_ALLOWED}",
         )
         if self.stop_secs is None:
@@ -213,12 +220,12 @@ class Unit:
         Raises:
             ConfigError: a path has characters that units give a meaning.
         """
-        daemon = _INSTALLED[self.role]
+        daemon = UNIT_NAMES[self.role]
         head = _GUARD.format(
             daemon=daemon,
             command=" ".join(map(_quoted, command)),
             user=self.user,
-            settings="\n".join(self._folders()),
+            settings="\n".join([*self._folders(), *self._profile()]),
         )
         return head + self._of_replicas() + _TAIL.format(wanted_by=daemon)
 
@@ -247,6 +254,11 @@ class Unit:
             yield f"# Make it first: install -d -m 0700 -o {self.user} {_plain(path)}"
             if self.stop_secs is None:
                 yield f"ReadWritePaths={_plain(path)}"
+
+    def _profile(self) -> Iterator[str]:
+        if self.profile is not None:
+            yield "# It allows the user namespaces that images and sandboxes need without root."
+            yield f"AppArmorProfile=-{self.profile}"
 
     def _temporary(self) -> str:
         """Return the setting for temporary folders: its own, unless that hides what it needs."""

@@ -1,0 +1,23 @@
+"""The checks of a machine, as `doctor`, `setup` and `node inspect` print them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from zlayer_native.cli import output
+from zlayer_native.cli.output import Cell
+
+_STYLES = {"ok": "green", "warning": "yellow", "failed": "red"}
+_WIDTHS = (0, 7, 15, 0)
+
+
+def print_checks(checks: Iterable[Mapping[str, Any]]) -> None:
+    """Print a line for each check, and below it the command that mends it, which is never cut."""
+    blank = Cell(" ")
+    for check in checks:
+        first, *rest = str(check["detail"]).split("\n")
+        status = Cell(check["status"], _STYLES.get(check["status"], ""))
+        output.fixed([blank, status, Cell(check["name"]), Cell(first)], _WIDTHS)
+        for line in [*rest, *([f"fix: {check['fix']}"] if check["fix"] else [])]:
+            output.fixed([blank, blank, blank, Cell(line)], _WIDTHS)

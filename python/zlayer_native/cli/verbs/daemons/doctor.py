@@ -1,0 +1,49 @@
+"""`zlayerd doctor`: what this machine can run, what it can't, and the command that mends it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from zlayer_native.cli import options, output
+from zlayer_native.cli.output import Format
+from zlayer_native.cli.output.checks import print_checks
+from zlayer_native.system.processes import exits
+
+app = options.new_app()
+
+
+@app.command()
+def doctor(
+    config: Annotated[
+        Path | None,
+        options.file("Check the daemon with this file, which has no unit.", "--config", "-c"),
+    ] = None,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Check this machine's daemons, and print the command that mends each defect.
+
+    As root, the checks run with the account and the variables of each daemon's systemd unit. They
+    start a test container, and change nothing. The exit code is 3 if a check has failed; a warning
+    leaves it 0.
+
+    Examples:
+        zlayerd doctor
+        zlayerd doctor -o json
+    """
+    from zlayer_native.node.doctor.examination import examine
+
+    found = examine(config)
+    checks = [{"daemon": role, **check} for role, each in found.items() for check in each]
+    failures = [check["name"] for check in checks if check["status"] == "failed"]
+
+    def draw(_: bool) -> None:
+        for role, each in found.items():
+            output.plain_line(f"{role}:")
+            print_checks(each)
+
+    output.show(form, {"ok": not failures, "checks": checks}, failures, draw)
+    if failures:
+        raise typer.Exit(exits.DEGRADED)

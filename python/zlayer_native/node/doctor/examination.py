@@ -1,0 +1,114 @@
+"""Finds the daemons of this machine, and has each checked with its own account."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pwd
+from collections.abc import Iterator
+from dataclasses import asdict
+from pathlib import Path
+
+from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.node.setup import systemctl
+from zlayer_native.node.setup.daemon import Daemon, account, installed
+from zlayer_native.node.setup.unit_text import UNIT_NAMES
+from zlayer_native.node.setup.units import program
+from zlayer_native.replicas.checks.installation import check_installation, check_restart
+from zlayer_native.replicas.checks.node import check_replicas, useradd
+from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
+
+_CHECK_DAEMON = "zlayer_native.node.doctor.membership:check_daemon"
+#: Of `check_replicas`, those that say nothing without a daemon.
+_OF_DAEMONS = ("replica-account", "hard-limits")
+
+
+def examine(config: Path | None = None) -> dict[str, list[Check]]:
+    """Return the checks of each daemon by its role, or those of `machine` if there is none.
+
+    Args:
+        config: the file of a daemon that this account starts without a unit.
+
+    Raises:
+        ConfigError: that file is wrong.
+    """
+    if config is not None:
+        user = pwd.getpwuid(os.geteuid()).pw_name
+        options = [("--config", str(config.absolute()))]
+        role = _role_of(options)
+        daemon = Daemon(role=role, user=user, options=options, env=dict(os.environ))
+        return {role: _as_daemon(daemon, 0)}
+    if found := {role: checks for role in UNIT_NAMES if (checks := examine_unit(role))}:
+        return found
+    why = "no daemon is set up here: see `zlayerd setup worker --help`, or pass --config FILE"
+    checks = asyncio.run(check_replicas(Subject(role="worker", data_dir="/nonexistent")))
+    checks = [one for one in checks if one["name"] not in _OF_DAEMONS]
+    checks += [check_installation("nobody")] if os.geteuid() == 0 else []
+    return {"machine": [warned("unit", why), *checks]}
+
+
+def examine_unit(role: str) -> list[Check]:
+    """Return the checks of the daemon that has this role; none if it has no unit."""
+    try:
+        daemon = installed(role)
+    except ConfigError as error:
+        return [failed("unit", str(error))]
+    return list(_of_unit(daemon)) if daemon else []
+
+
+def _role_of(options: list[tuple[str, str]]) -> str:
+    """Take a file without a mode for a worker's if it is a whole one."""
+    try:
+        found = Daemon(role="worker", options=options, env=os.environ).resolve()
+    except ConfigError:
+        return "server"
+    return "worker" if found.config.cluster.is_worker_tier_worker() else "server"
+
+
+def _of_unit(daemon: Daemon) -> Iterator[Check]:
+    pid = 0
+    if systemctl.has_systemd():
+        state = systemctl.state_of(daemon.unit)
+        pid = state.pid
+        yield _unit(daemon, state)
+    try:
+        uid = account(daemon.user).pw_uid
+    except KeyError:
+        fix = f"{command(*useradd(daemon.user))} && systemctl restart {daemon.unit}"
+        yield failed("account", f"the unit's account {daemon.user} does not exist", fix)
+        return
+    if os.geteuid() not in (0, uid):
+        yield warned("account", f"only root can run the other checks as {daemon.user}")
+        if pid:
+            yield check_restart(Subject(role=daemon.role, data_dir="", unit=daemon.unit, pid=pid))
+        return
+    if uid != os.geteuid():
+        yield (installation := check_installation(daemon.user))
+        if installation["status"] != "ok":
+            return
+    yield from _as_daemon(daemon, pid)
+
+
+def _as_daemon(daemon: Daemon, pid: int) -> list[Check]:
+    try:
+        return list(asyncio.run(daemon.call(_CHECK_DAEMON, fields=asdict(daemon), pid=pid)))
+    except ZLayerError as error:
+        return [failed("account", f"the checks can't run as {daemon.user}: {error}")]
+
+
+def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
+    unit, setup = daemon.unit, command("zlayerd", "setup", daemon.role)
+    if not os.access(daemon.program[0], os.X_OK) and os.geteuid() == 0:
+        return failed("unit", f"{unit} starts {daemon.program[0]}, which is gone", setup)
+    if not state.is_active:
+        last = [f"; its log ends with: {line}" for line in systemctl.last_log_lines(unit)[-1:]]
+        fix = f"systemctl enable {unit} && systemctl restart {unit}"
+        return failed("unit", f"{unit} is {state.state}{''.join(last)}", fix)
+    if not state.is_enabled:
+        detail = f"{unit} is not enabled, so it will not start at the next boot"
+        return failed("unit", detail, f"systemctl enable {unit}")
+    if state.needs_reload:
+        return warned("unit", f"{unit} was changed, and systemd has not read it again", setup)
+    if program(daemon.program) != list(daemon.program):
+        return warned("unit", f"{unit} runs {daemon.program[0]}, which is not this installation")
+    return passed("unit", f"{unit} is enabled and runs")

@@ -1,0 +1,137 @@
+"""The checks that need a daemon's configuration and keys. They run as the daemon's account."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from dataclasses import asdict
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from cryptography import x509
+
+from zlayer_native.errors import ApiError, ConfigError, IdentityError
+from zlayer_native.node.config import Config, WorkerTierWorker
+from zlayer_native.node.daemon.start_checks import check_start
+from zlayer_native.node.enroll.dial import Trust
+from zlayer_native.node.enroll.retry import ClockSkew
+from zlayer_native.node.identity.authority_files import CA_PEM
+from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.node.setup.daemon import Daemon
+from zlayer_native.node.setup.joining import reach
+from zlayer_native.node.setup.readiness import local_api, server_status
+from zlayer_native.node.setup.state import keys_folder, read_state
+from zlayer_native.node.setup.units import runs_replicas
+from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.replicas.checks.node import check_node
+from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned
+from zlayer_native.system.files import private_files as files
+
+#: Milliseconds from the cluster's time at which a server's clock is wrong, as for `zlayerd clock`.
+_SKEW_MS = 5000
+_SET_CLOCK = "timedatectl set-ntp true"
+
+
+async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
+    """Run the checks of the `Daemon` with these fields, whose process is `pid` or 0."""
+    daemon = Daemon(**fields)
+    try:
+        found = daemon.resolve()
+    except ConfigError as error:
+        return [failed("configuration", str(error))]
+    config = found.config
+    subject = Subject(
+        role=daemon.role,
+        data_dir=str(config.data_dir),
+        runs_replicas=runs_replicas(config),
+        replica_user=config.services.user,
+        unit=daemon.unit if daemon.files else "",
+        pid=pid,
+        files=(*map(str, filter(None, [daemon.config_file])), *daemon.files),
+    )
+    checks = await check_node(**asdict(subject))
+    # The checks of a start would report these again.
+    repeated = ("data-folder", "replica-account")
+    if not any(one["name"] in repeated and one["status"] == "failed" for one in checks):
+        try:
+            check_start(found)
+            checks.insert(0, passed("configuration", "it is valid, and its files can be used"))
+        except ConfigError as error:
+            checks.insert(0, failed("configuration", str(error)))
+    if isinstance(config.cluster, WorkerTierWorker):
+        return checks + await _of_worker(subject, config.cluster)
+    return checks + await asyncio.to_thread(_of_server, subject, config)
+
+
+async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]:
+    try:
+        with files.judged_as_after_start():
+            identity = IdentityStore(cluster.identity_dir).peek()
+    except IdentityError:
+        return []  # Another check has reported it.
+    if identity is None:
+        why = "this machine has not joined: run `zlayerd setup worker --token-file FILE`"
+        return [failed("certificate", why)]
+    servers = ServerList(cluster.identity_dir).with_configured(cluster.servers)
+    errors = await reach(servers, Trust(identity.cluster_id, identity.ca_pem))
+    skews = [str(error) for error in errors if isinstance(error, ClockSkew)]
+    problems = [str(error) for error in errors if error and not isinstance(error, ClockSkew)]
+    if not problems:
+        reached = passed("servers", f"{', '.join(servers)} can be reached")
+    else:
+        why = f"{'; '.join(problems)}: start the server, or open its worker port to this machine"
+        reached = (failed if len(problems) == len(servers) else warned)("servers", why)
+    certificates = [(cluster.identity_dir / "cert.pem", subject.and_restart())]
+    return [reached, *_of_dates(certificates, skews)]
+
+
+def _of_server(subject: Subject, config: Config) -> list[Check]:
+    checks, skews = [], []
+    if subject.pid or not subject.unit:
+        try:
+            is_ready, status = server_status(config)
+            way_out = "start the other servers, or open their Raft ports to this machine"
+            checks.append(
+                passed("servers", f"it has a leader: {status}")
+                if is_ready
+                else failed("servers", f"{status}: {way_out}")
+            )
+        except (ApiError, ConfigError) as error:
+            checks.append(warned("servers", f"the server can't be asked: {error}"))
+        with contextlib.suppress(ApiError, ConfigError):
+            skews = list(_skews(config))
+    certificates = [(keys_folder(config) / CA_PEM, "")]
+    certificates += [(config.http.cert_file, "")] if config.http.cert_file else []
+    return [*checks, *_of_dates(certificates, skews)]
+
+
+def _skews(config: Config) -> Iterator[str]:
+    joined = read_state("server", keys_folder(config)).joined
+    own = joined.node_id if joined else getattr(config.cluster, "node_id", None)
+    with local_api(config) as api:
+        for server in (api.get("/api/v1/status").get("clock") or {}).get("servers", ()):
+            if server["id"] == own and abs(skew_ms := server["skew_ms"] or 0) > _SKEW_MS:
+                yield f"it is {abs(skew_ms) // 1000} s from the time of the other servers"
+
+
+def _of_dates(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterator[Check]:
+    """Yield the checks `certificate` and `clock`, for files and the commands that renew them."""
+    now, ends = datetime.now(UTC), []
+    for file, fix in certificates:
+        with contextlib.suppress(OSError, ValueError):  # Another check has reported it.
+            first = x509.load_pem_x509_certificates(file.read_bytes())[0]
+            ends.append((first.not_valid_after_utc, file, fix))
+            if now < first.not_valid_before_utc:
+                skews.append(f"{file} was made after {first.not_valid_before_utc:%F %T} UTC")
+    if ends:
+        end, file, fix = min(ends)
+        if end > now:
+            yield passed("certificate", f"it is valid until {end:%F %T} UTC")
+        else:
+            yield failed("certificate", f"{file} expired at {end:%F %T} UTC: renew it", fix)
+    if skews:
+        yield failed("clock", f"it says {now:%F %T} UTC, but {skews[0]}", _SET_CLOCK)
+    elif ends:
+        yield passed("clock", f"it says {now:%F %T} UTC, which fits the cluster's certificates")

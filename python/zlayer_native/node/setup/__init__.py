@@ -1,0 +1,1 @@
+"""`zlayerd setup`: the accounts, folders, configuration and systemd units of a daemon."""

@@ -1,0 +1,143 @@
+"""The data folder of a daemon: which one it gets, and how it is made or moved.
+
+A server and a worker never share one: at each start, systemd gives all below a unit's
+`StateDirectory=` to that unit's account.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.node.daemon.settings import is_chosen
+from zlayer_native.node.identity.authority_files import is_there
+from zlayer_native.node.setup.daemon import Daemon, account, installed
+from zlayer_native.node.setup.managed_file import make_public_folder
+from zlayer_native.replicas.workdir import cache_folder, delete_tree
+from zlayer_native.system.files.private_files import sync_dir
+
+SERVER_DIR, WORKER_DIR = Path("/var/lib/zlayerd"), Path("/var/lib/zlayerd-worker")
+#: Holds all that a worker keeps in its data folder.
+_OF_WORKER = "worker"
+
+
+def data_dir_of(daemon: Daemon, changes: Mapping[str, Any] | None = None) -> Path:
+    """Return the data folder of a daemon that has a unit.
+
+    Raises:
+        ConfigError: its configuration is wrong.
+    """
+    found = daemon.resolve(changes)
+    if is_chosen(found, "data_dir"):
+        return Path("/", found.config.data_dir)
+    with contextlib.suppress(KeyError):
+        if (entry := account(daemon.user)).pw_uid:
+            return Path(entry.pw_dir, ".local/share/zlayerd")
+    return SERVER_DIR
+
+
+def choose_folders(
+    before: Daemon | None, base: Daemon, changes: Mapping[str, Any]
+) -> tuple[Path, Path]:
+    """Return the data folder that a daemon has, and the one that it gets.
+
+    Args:
+        before: as its unit starts it now, if it has one.
+        base: with the configuration file that it is to use.
+        changes: the options of the set-up, by dotted key.
+
+    Raises:
+        ConfigError: it would share its folder, or leave a cluster's keys behind.
+    """
+    role, found = base.role, base.resolve(changes)
+    rest = {key: value for key, value in changes.items() if key != "data_dir"}
+    asked = found.config.data_dir if is_chosen(found, "data_dir") else None
+    if asked is not None and not asked.is_absolute():
+        raise ConfigError(f"data_dir {str(asked)!r}: expected an absolute path")
+    if before or is_chosen(base.resolve(rest), "data_dir"):
+        old = data_dir_of(before or base, rest)
+    else:  # Root's default, where a daemon that was started by hand has its files.
+        old = asked or (SERVER_DIR if role == "server" or _has(SERVER_DIR, role) else WORKER_DIR)
+    new = asked or old
+    if role == "worker" and "data_dir" not in changes and _is_shared(new, "server"):
+        new = WORKER_DIR
+    if role == "worker" and _is_shared(new, "server"):
+        raise ConfigError(f"{new} is this machine's server's: give the worker another --data-dir")
+    if role == "server" and _is_shared(new, "worker"):
+        raise ConfigError(
+            f"{new} is this machine's worker's, and the two can't share a folder: move the"
+            f" worker's files first, with `zlayerd setup worker --data-dir {WORKER_DIR}`"
+        )
+    if role == "server" and old.resolve() != new.resolve() and _has(old, role):
+        raise ConfigError(
+            f"{old} holds this server's cluster, and {new} would start without it: stop the"
+            " server, move the folder there, and try again"
+        )
+    return (new if old.resolve() == new.resolve() else old), new
+
+
+def _has(folder: Path, role: str) -> bool:
+    if role == "worker":
+        return (folder / _OF_WORKER / "identity").exists()
+    return is_there(folder / "cluster") or (folder / "control").exists()
+
+
+def _is_shared(folder: Path, other_role: str) -> bool:
+    if _has(folder, other_role):
+        return True
+    with contextlib.suppress(ConfigError):  # Such a daemon does not start.
+        if other := installed(other_role):
+            one, two = folder.resolve(), data_dir_of(other).resolve()
+            return one.is_relative_to(two) or two.is_relative_to(one)
+    return False
+
+
+def is_unused(folder: Path) -> bool:
+    """Whether a folder is missing or empty, as the root of a new disk is."""
+    return not folder.exists() or all(one.name == "lost+found" for one in folder.iterdir())
+
+
+def make_folder(folder: Path, user: str) -> None:
+    """Make a folder, or take an empty one, that only an account can enter."""
+    entry = account(user)
+    make_public_folder(folder.parent)
+    folder.mkdir(0o700, exist_ok=True)
+    folder.chmod(0o700)
+    os.chown(folder, entry.pw_uid, entry.pw_gid)
+
+
+def check_move(old: Path, new: Path) -> None:
+    """Check that a worker's files can be renamed into another data folder.
+
+    Raises:
+        ConfigError: they can't.
+    """
+    source, target = old / _OF_WORKER, new / _OF_WORKER
+    if target.exists():
+        raise ConfigError(f"both {source} and {target} hold a worker's files: remove one of them")
+    nearest = next(one for one in (new, *new.parents) if one.exists())
+    if nearest.stat().st_dev != source.stat().st_dev or new.is_relative_to(source):
+        raise ConfigError(
+            f"{source} can't be renamed to {target}: stop the worker, move it with `mv`, delete"
+            f" {cache_folder(target / 'services')}, and try again"
+        )
+
+
+def move_worker(old: Path, new: Path, user: str) -> None:
+    """Move the identity, volumes, images and logs of a stopped worker, with one rename."""
+    source, entry = old / _OF_WORKER, account(user)
+    # Its Python environments name their own paths. They are installed again when they are needed.
+    delete_tree(cache_folder(source / "services"))
+    if (taker := source.stat().st_uid) != entry.pw_uid:  # The server's unit has taken them.
+        for _, folders, files, parent in os.fwalk(source):
+            for name in (*folders, *files):
+                if os.stat(name, dir_fd=parent, follow_symlinks=False).st_uid == taker:
+                    os.chown(name, entry.pw_uid, entry.pw_gid, dir_fd=parent, follow_symlinks=False)
+        os.chown(source, entry.pw_uid, entry.pw_gid)
+    source.rename(new / _OF_WORKER)
+    sync_dir(new)
+    sync_dir(old)

@@ -1,0 +1,120 @@
+"""Joins a cluster before the daemon's first start, so that no unit or file needs the token."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+from typing import Any
+
+from zlayer_native.errors import EnrollmentError, NotSupported, TokenInvalid, ZLayerError
+from zlayer_native.node.config import WorkerTierServer
+from zlayer_native.node.daemon import join_cluster
+from zlayer_native.node.daemon.worker_config import settings_of
+from zlayer_native.node.enroll import profile
+from zlayer_native.node.enroll.client import Expectation, check_expectation
+from zlayer_native.node.enroll.dial import Trust, check_server, normal_address
+from zlayer_native.node.identity import profiles
+from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.node.identity.token import decode
+from zlayer_native.node.setup.daemon import Daemon
+from zlayer_native.node.worker.enrollment import Enroller
+from zlayer_native.node.worker.error_codec import decode_error, encode_error
+from zlayer_native.node.worker.guard_folder import GuardFolder
+from zlayer_native.node.worker.registrar import SubprocessRegistrar
+from zlayer_native.node.worker.token_source import TokenSource
+from zlayer_native.system.time_limits import time_limit
+
+#: Seconds for a TLS handshake with one server, and for an enrolment.
+_HANDSHAKE_SECS, _ENROL_SECS = 30, 120
+
+
+def check_token(line: str, role: str, servers: Sequence[str]) -> None:
+    """Check all that can be known without using the token.
+
+    Raises:
+        TokenInvalid: it is damaged, has expired, or is for another role.
+        EnrollmentError: none of the addresses is a server of its cluster.
+    """
+    token = decode(line)
+    check_expectation(token, Expectation(role=role))
+    if token.claims.expires_s <= time.time():
+        ended = datetime.fromtimestamp(token.claims.expires_s, UTC)
+        raise TokenInvalid(
+            f"the token expired at {ended:%F %T} UTC, and this machine's clock says"
+            f" {datetime.now(UTC):%F %T}: create another one with `zlayerd token create`",
+            code="token_invalid",
+        )
+    trust = Trust(token.claims.cluster_id, "".join(profiles.pem(ca).decode() for ca in token.cas))
+    errors = [error for error in asyncio.run(reach(servers, trust)) if error is not None]
+    if len(errors) == len(servers):
+        errors[0].add_note("hint: --server is the worker port of a server, usually HOST:3670")
+        raise errors[0]
+
+
+async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | None]:
+    """Return for each address why it is no server of this cluster; None if it is one."""
+
+    async def reach_one(server: str) -> EnrollmentError | None:
+        try:
+            async with time_limit(_HANDSHAKE_SECS):
+                await check_server(normal_address(server), trust)
+        except TimeoutError:
+            why = f"{server}: no answer within {_HANDSHAKE_SECS} s; is a firewall in the way?"
+            return EnrollmentError(why, code="DEADLINE_EXCEEDED", retryable=True)
+        except EnrollmentError as error:
+            return error
+        return None
+
+    return await asyncio.gather(*map(reach_one, servers))
+
+
+def join(daemon: Daemon, line: str, servers: Sequence[str]) -> None:
+    """Redeem a token as the daemon's account. After a failure, it can be called again.
+
+    Raises:
+        ZLayerError: as the first start of the daemon would.
+    """
+    arguments = {"fields": asdict(daemon), "line": line, "servers": list(servers)}
+    if error := asyncio.run(daemon.call(f"{__name__}:join_here", **arguments)):
+        raise decode_error(error)
+
+
+async def join_here(fields: dict[str, Any], line: str, servers: list[str]) -> Any:
+    """Do the work of `join` in this process; return its error as JSON data, or None."""
+    daemon = Daemon(**fields)
+    try:
+        if daemon.role == "worker":
+            await _enrol(daemon, line)
+        else:
+            await asyncio.to_thread(_join_as_server, daemon, line, servers)
+    except ZLayerError as error:
+        return encode_error(error)
+    return None
+
+
+async def _enrol(daemon: Daemon, line: str) -> None:
+    settings = settings_of(daemon.resolve().config)
+    # A new node can't adopt them, and the daemon will not know that its identity is new.
+    await GuardFolder(settings.data_dir).end_former_replicas()
+    enroller = Enroller(
+        IdentityStore(settings.identity_dir),
+        SubprocessRegistrar(settings.servers, settings.identity_dir),
+        TokenSource(line=line),
+        profile.describe(settings.name, settings.labels, settings.data_dir),
+        secs=_ENROL_SECS,
+    )
+    await enroller.ensure_member(datetime.now(UTC))
+
+
+def _join_as_server(daemon: Daemon, line: str, servers: list[str]) -> None:
+    found = daemon.resolve()
+    if not isinstance(cluster := found.config.cluster, WorkerTierServer):
+        raise NotSupported(f"servers of mode {cluster.mode} do not join with a token")
+    reader, writer = os.pipe()
+    os.write(writer, line.encode())  # A token fits into a pipe's buffer.
+    os.close(writer)
+    join_cluster.join(found, cluster, token_file=f"/dev/fd/{reader}", servers=servers)

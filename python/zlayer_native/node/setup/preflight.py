@@ -1,0 +1,160 @@
+"""What a set-up checks before it changes anything."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+from zlayer_native.errors import ConfigError, FolderInUse, IdentityError, NotSupported
+from zlayer_native.model.scalars.addresses import split
+from zlayer_native.node.daemon.http.placement import Placement
+from zlayer_native.node.identity.token import decode
+from zlayer_native.node.setup import folders, joining, systemctl
+from zlayer_native.node.setup.target import API_PORT, Request, Target
+from zlayer_native.node.setup.units import runs_replicas
+from zlayer_native.replicas.checks.installation import check_installation
+from zlayer_native.system.files.token_file import read_token_file
+
+_LOCK = Path("/run/zlayerd-setup.lock")
+
+
+@contextlib.contextmanager
+def machine_for_setup() -> Iterator[None]:
+    """Check for root and systemd, and keep another set-up from running meanwhile.
+
+    Raises:
+        NotSupported: one of them is missing.
+        FolderInUse: another set-up runs.
+    """
+    if os.geteuid() != 0:
+        raise NotSupported("a set-up makes accounts and systemd units: run it as root")
+    if not systemctl.has_systemd():
+        raise NotSupported(
+            "systemd does not manage this machine: have its own service manager run"
+            " `zlayerd server` or `zlayerd worker`"
+        )
+    with os.fdopen(os.open(_LOCK, os.O_WRONLY | os.O_CREAT, 0o600), "w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise FolderInUse("another set-up is running: wait for its end") from None
+        yield
+
+
+def check(request: Request, target: Target, *, is_running: bool) -> str | None:
+    """Check that the daemon can be set up; return the token's line if it has to join.
+
+    Args:
+        request: the options.
+        target: what the daemon is to become.
+        is_running: whether its unit has a process, which holds its ports and folders.
+
+    Raises:
+        ZLayerError: it can't.
+    """
+    config, user = target.config, target.daemon.user
+    replica_user = config.services.user if runs_replicas(config) else None
+    if replica_user and user not in ("root", "0", replica_user):
+        raise ConfigError(
+            f"only root can run replicas as {replica_user} (services.user), and the daemon's"
+            f" account is {user}: pass --user root"
+        )
+    for name in sorted({user, replica_user or user} - {"root", "0"}):
+        if (found := check_installation(name))["status"] != "ok":
+            raise ConfigError(found["detail"] + (f": run `{found['fix']}`" if found["fix"] else ""))
+    _check_folder(target)
+    if target.daemon.role == "server":
+        _check_ports(target, is_running=is_running)
+    elif not is_running:
+        _check_not_run_by_hand(target.state.folder)
+    return _token(request, target)
+
+
+def _check_folder(target: Target) -> None:
+    folder = target.config.data_dir
+    if not next(one for one in (folder, *folder.parents) if os.path.lexists(one)).is_dir():
+        raise ConfigError(f"{folder} can't be the data folder: a file is in the way")
+    if target.moved_from:
+        folders.check_move(target.moved_from, folder)
+    own = {"worker", "cluster", "control", "services", "run"}
+    if not folders.is_unused(folder) and not own & {one.name for one in folder.iterdir()}:
+        raise ConfigError(
+            f"{folder} holds other files, which would become the daemon's: name a new or empty"
+            f" folder, such as --data-dir {folder / 'zlayerd'}"
+        )
+
+
+def _check_ports(target: Target, *, is_running: bool) -> None:
+    config, cluster = target.config, target.config.cluster
+    peers = [one for one in getattr(cluster, "peers", ()) if one.id == cluster.node_id]
+    own = target.state.joined or next(iter(peers), None)
+    raft = getattr(cluster, "raft_bind", None) or target.joins_at or getattr(own, "raft_addr", None)
+    addresses = [*Placement.of(config).listening, getattr(cluster, "worker_grpc_addr", None), raft]
+    if target.joins_at and "bind" not in config.http.model_fields_set:
+        addresses.append(f"{target.joins_at.rpartition(':')[0]}:{API_PORT}")
+    for address in filter(None, [*addresses, config.dns.bind]):
+        host, port = split(address)
+        try:
+            # A running server holds its ports; any port shows whether the address is this one's.
+            family, _, _, _, place = socket.getaddrinfo(host, 0 if is_running else port)[0]
+            socket.create_server(place, family=family).close()
+        except OSError as error:
+            raise ConfigError(
+                f"the server can't listen on {address}: {_why(error, port)}"
+            ) from None
+
+
+def _why(error: OSError, port: int) -> str:
+    if error.errno == errno.EADDRINUSE:
+        return f"the port is in use; `ss -ltnp sport = :{port}` names the program to stop"
+    if error.errno == errno.EADDRNOTAVAIL:
+        return (
+            "that is no address of this machine; behind NAT, add --set"
+            " cluster.raft_bind=0.0.0.0:3671 --set http.bind=0.0.0.0:3669"
+        )
+    return error.strerror or str(error)
+
+
+def _check_not_run_by_hand(identity_dir: Path) -> None:
+    with contextlib.suppress(FileNotFoundError), (identity_dir / "lock").open() as lock:
+        try:
+            fcntl.lockf(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError:
+            raise FolderInUse(
+                f"a worker that systemd did not start uses {identity_dir}: end it with SIGUSR2,"
+                " which keeps its replicas running, and try again"
+            ) from None
+
+
+def _token(request: Request, target: Target) -> str | None:
+    role, state, cluster = request.role, target.state, target.config.cluster
+    if not target.must_join:
+        # The same command works again after the token was used up, has expired or was deleted.
+        with contextlib.suppress(IdentityError):
+            if request.token_file is not None:
+                _check_cluster(read_token_file(request.token_file), target)
+        return None
+    if (file := request.token_file or getattr(cluster, "token_file", None)) is None:
+        raise ConfigError(
+            f"{state.folder} holds no identity yet: pass --token-file, with a token from"
+            " `zlayerd token create`"
+        )
+    line = read_token_file(file)
+    _check_cluster(line, target)
+    joining.check_token(line, role, request.servers or getattr(cluster, "servers", ()))
+    return line
+
+
+def _check_cluster(line: str, target: Target) -> None:
+    own, other = target.state.cluster_id, decode(line).claims.cluster_id
+    if own and own != other:
+        raise ConfigError(
+            f"{target.state.folder} belongs to cluster {own}, and the token is for cluster {other}:"
+            f" to leave the former, run this command with only --remove, and move"
+            f" {target.config.data_dir} away"
+        )

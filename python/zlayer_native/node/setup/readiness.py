@@ -1,0 +1,104 @@
+"""Whether a daemon is part of its cluster, and the wait until it is."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.target import ADMIN_FILE
+from zlayer_native.errors import ApiError, Unreachable, ZLayerError
+from zlayer_native.model.scalars.addresses import is_wildcard, split
+from zlayer_native.node.config import Config
+from zlayer_native.node.daemon.addresses import Addresses
+from zlayer_native.node.identity.authority_files import CA_PEM
+from zlayer_native.node.setup import systemctl
+from zlayer_native.node.setup.state import keys_folder, read_state
+
+#: A worker's status for systemd while it has a session.
+_CONNECTED = re.compile(r"node \d+, connected\b")
+#: Seconds between two questions to the daemon, at first and at most. A slow machine gets fewer.
+_POLL_MIN_SECS, _POLL_MAX_SECS = 0.25, 3.0
+#: Seconds between two notes of what the daemon waits for.
+_NOTE_SECS = 10.0
+
+
+def local_api(config: Config) -> Api:
+    """Return a client of this machine's server, with its admin secret.
+
+    Raises:
+        ApiError: the server does not listen, or the secret can't be read.
+    """
+    if (addresses := Addresses.read(config.data_dir)) is None:
+        raise Unreachable("the server does not listen yet")
+    scheme, _, address = addresses.api.partition("://")
+    host, port = split(address)
+    url = f"{scheme}://localhost:{port}" if is_wildcard(host) else addresses.api
+    ca: Path | None = None
+    if scheme == "https" and not config.http.cert_file:
+        ca = keys_folder(config) / CA_PEM
+    remote = Remote(url, config.data_dir / ADMIN_FILE, ca, ignores_project=True)
+    return remote.connect()
+
+
+def server_status(config: Config) -> tuple[bool, str]:
+    """Return whether this machine's server has a leader and a vote, and a few words on that.
+
+    Raises:
+        ApiError: its API can't be asked, as with a revoked admin secret or another name's
+            certificate.
+    """
+    try:
+        with local_api(config) as api:
+            if not api.is_ready():
+                return False, "it has no leader"
+            state = read_state("server", keys_folder(config))
+            if state.joined is None:
+                return True, f"cluster {state.cluster_id}"
+            members = {one["id"]: one for one in api.get("/api/v1/raft/peers")["items"]}
+    except ApiError as error:
+        if isinstance(error, Unreachable) or error.status >= 500:
+            return False, str(error)
+        raise
+    if not members.get(state.joined.node_id, {}).get("voter"):
+        return False, "it is catching up with the other servers"
+    return True, f"server {state.joined.node_id} of cluster {state.cluster_id}"
+
+
+def wait_until_joined(unit: str, config: Config, secs: float, note: Callable[[str], None]) -> str:
+    """Wait until a worker is connected, or a server is ready; return a line that says so.
+
+    Raises:
+        ZLayerError: the unit has ended, or the time is over.
+    """
+    began = noted = time.monotonic()
+    while True:
+        state = systemctl.state_of(unit)
+        if state.state in ("inactive", "failed"):
+            error = ZLayerError(f"{unit} has ended")
+            break
+        if config.cluster.is_worker_tier_worker():
+            if state.is_active and _CONNECTED.match(status := state.status):
+                return f"the worker has joined: {status}"
+            status = state.status or "it is starting"
+        else:
+            try:
+                is_ready, status = server_status(config)
+            except ApiError as refusal:
+                return f"the server runs, but can't be asked whether it is ready: {refusal}"
+            if is_ready:
+                return f"the server is ready: {status}"
+        if (now := time.monotonic()) - began > secs:
+            error = Unreachable(f"{unit} keeps trying, but has not joined in {secs:g} s: {status}")
+            break
+        if now - noted > _NOTE_SECS:
+            noted = now
+            note(f"waiting for {unit}: {status}")
+        time.sleep(min(_POLL_MAX_SECS, _POLL_MIN_SECS + (now - began) / 10))
+    for line in systemctl.last_log_lines(unit):
+        error.add_note(f"  {line}")
+    error.add_note("hint: `zlayerd doctor` looks for the cause")
+    raise error

@@ -1,0 +1,69 @@
+"""What a data folder holds, as root finds it in the files of any account."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import pwd
+from dataclasses import dataclass
+from pathlib import Path
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.node.config import Config, WorkerTierWorker
+from zlayer_native.node.enroll.joined_server import JoinedServer
+from zlayer_native.node.identity.authority_files import CLUSTER, is_there
+from zlayer_native.node.identity.store import Identity
+
+
+@dataclass(frozen=True, kw_only=True)
+class State:
+    """The keys of one daemon.
+
+    Attributes:
+        folder: a worker's identity folder, or a server's CA folder.
+        is_member: whether it has made or joined a cluster.
+        cluster_id: of that cluster; empty if it is not known.
+        joined: the record of a server that has joined with a token.
+    """
+
+    folder: Path
+    is_member: bool = False
+    cluster_id: str = ""
+    joined: JoinedServer | None = None
+
+    @property
+    def owner(self) -> str | None:
+        """The account that the keys belong to; None without any."""
+        if not self.is_member:
+            return None
+        uid = self.folder.stat().st_uid
+        try:
+            return pwd.getpwuid(uid).pw_name
+        except KeyError:
+            return str(uid)
+
+
+def keys_folder(config: Config) -> Path:
+    """Return a worker's identity folder, or a server's CA folder."""
+    if isinstance(config.cluster, WorkerTierWorker):
+        return config.cluster.identity_dir
+    folder: Path = getattr(config.cluster, "worker_ca_dir", config.data_dir / "cluster")
+    return folder
+
+
+def read_state(role: str, folder: Path) -> State:
+    """Read the folder that `keys_folder` names. The daemon reports files that are damaged."""
+    cluster_id, joined = "", None
+    if role == "worker":
+        is_member = any((folder / name).exists() for name in ("cert.pem", "next-cert.pem"))
+        with contextlib.suppress(OSError, ValueError, IdentityError):
+            texts = [(folder / name).read_text() for name in ("cert.pem", "key.pem", "ca.pem")]
+            cluster_id = Identity.of(*texts).cluster_id
+        return State(folder=folder, is_member=is_member, cluster_id=cluster_id)
+    with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
+        cluster_id = json.loads((folder / CLUSTER).read_text())["cluster_id"]
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        joined = JoinedServer(**json.loads((folder / "server.json").read_text()))
+    # A join that was interrupted has left the cluster's keys, but not its record.
+    is_member = is_there(folder) and (joined is not None or not (folder / "join.key").exists())
+    return State(folder=folder, is_member=is_member, cluster_id=cluster_id, joined=joined)

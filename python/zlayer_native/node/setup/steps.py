@@ -1,0 +1,254 @@
+"""The changes of a set-up. Each is left out where the machine has it already.
+
+So a set-up that was interrupted goes on where it was. The order keeps every state between two steps
+safe at a reboot: a unit is installed only when its daemon has its configuration and its identity.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import grp
+import shutil
+import socket
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refused, ZLayerError
+from zlayer_native.node.setup import folders, joining, preflight, systemctl, units
+from zlayer_native.node.setup.daemon import UNITS, account, is_profile_loaded
+from zlayer_native.node.setup.managed_file import ManagedFile
+from zlayer_native.node.setup.target import CONFIGS, Request, Target
+from zlayer_native.node.setup.unit_text import GUARD_NAMES, UNIT_NAMES
+from zlayer_native.replicas.checks.installation import check_restart
+from zlayer_native.replicas.checks.node import useradd
+from zlayer_native.replicas.checks.subject import Subject
+from zlayer_native.replicas.guard import socket_path
+
+#: The token for workers that the set-up of a first server leaves.
+JOIN_TOKEN = CONFIGS / "join.token"
+_PROFILES = Path("/etc/apparmor.d")
+_JOIN = "join the cluster"
+
+
+@dataclass(frozen=True)
+class Step:
+    """One change.
+
+    Attributes:
+        text: what it does, as an imperative.
+        run: does it.
+        difference: of the file that it writes or deletes.
+        question: has to be answered with yes before the first step runs; empty if there is none.
+        undo: takes it back when the cluster refuses the token.
+    """
+
+    text: str
+    run: Callable[[], object]
+    difference: str = ""
+    question: str = ""
+    undo: Callable[[], object] | None = None
+
+
+def carry_out(steps: Sequence[Step], announce: Callable[[str], None]) -> None:
+    """Run the steps. A token that the cluster refuses leaves the machine as it was.
+
+    Raises:
+        ZLayerError: a step has failed.
+    """
+    for at, step in enumerate(steps):
+        announce(step.text)
+        try:
+            step.run()
+        except OSError as error:
+            raise ZLayerError(f"could not {step.text}: {error}") from error
+        except ZLayerError as error:
+            is_refusal = isinstance(error, EnrollmentError | Refused | ConfigError)
+            if step.text != _JOIN or not is_refusal or getattr(error, "retryable", False):
+                error.add_note("hint: once that is mended, the same command goes on from here")
+                raise
+            for undo in filter(None, (done.undo for done in reversed(steps[:at]))):
+                with contextlib.suppress(ZLayerError, OSError):
+                    undo()
+            error.add_note("the new accounts, folders and files were removed again")
+            raise
+
+
+def plan_setup(request: Request, target: Target) -> list[Step]:
+    """Check the machine, and return what differs from the target. Nothing is changed.
+
+    Raises:
+        ZLayerError: the daemon can't be set up so.
+    """
+    daemon, state = target.daemon, systemctl.state_of(target.daemon.unit)
+    is_running = state.state not in ("inactive", "failed")
+    unit_files = list(_unit_files(target))
+    line = preflight.check(request, target, is_running=is_running)
+    steps = [*_accounts(target), *_folders(target), *_move(target)]
+    config: list[Step] = []
+    if target.config_text is not None:
+        file = ManagedFile.read(target.config_file)
+        config.append(replace(_write(file, target.config_text), undo=file.restore))
+    steps += config
+    if line is not None:
+        raft = [("--raft", target.joins_at)] if target.joins_at else []
+        joiner = replace(daemon, options=[*daemon.options, *raft])
+        steps.append(Step(_JOIN, partial(joining.join, joiner, line, request.servers)))
+    written = [_write(file, text) for file, text in unit_files if not file.is_based_on(text)]
+    steps += written
+    name = _profile_name(daemon.role)
+    if units.needs_profile(target.config, daemon.user) and not is_profile_loaded(name):
+        load = partial(systemctl.run, "apparmor_parser", "--replace", str(_PROFILES / name))
+        steps.append(Step(f"load the AppArmor profile {name}", load))
+    guard = GUARD_NAMES[daemon.role] if units.runs_replicas(target.config) else None
+    states = {daemon.unit: state} | ({guard: systemctl.state_of(guard)} if guard else {})
+    if written or any(one.needs_reload for one in states.values()):
+        steps.append(Step("reload systemd", partial(systemctl.run, "systemctl", "daemon-reload")))
+    is_moved = target.moved_from is not None
+    steps += [_do("enable", unit) for unit, one in states.items() if is_moved or not one.is_enabled]
+    subject = Subject(
+        role=daemon.role,
+        data_dir=str(target.config.data_dir),
+        runs_replicas=guard is not None,
+        pid=state.pid,
+        files=(str(target.config_file), *daemon.files),
+    )
+    is_changed = config or line or any(daemon.unit in step.text for step in written)
+    if is_moved or not is_running:
+        steps.append(_do("start", daemon.unit))
+    elif is_changed or not state.is_active or check_restart(subject)["status"] != "ok":
+        steps.append(_do("restart", daemon.unit))
+    elif guard and not _is_listening(subject.guard_folder):
+        steps.append(_do("start", guard))
+    return steps
+
+
+def plan_removal(role: str) -> list[Step]:
+    """Return the steps that remove a daemon's units. Its data, configuration and accounts stay."""
+    present = _present_units(role)
+    steps = _stop(present)
+    if (profile := ManagedFile.read(_PROFILES / _profile_name(role))).text is not None:
+        if is_profile_loaded(profile.path.name):
+            unload = partial(systemctl.run, "apparmor_parser", "--remove", str(profile.path))
+            steps.append(Step(f"unload the AppArmor profile {profile.path.name}", unload))
+        steps.append(_delete(profile))
+    steps += [_delete(ManagedFile.read(UNITS / unit)) for unit in reversed(present)]
+    if present:
+        steps.append(Step("reload systemd", partial(systemctl.run, "systemctl", "daemon-reload")))
+    if role == "server" and JOIN_TOKEN.exists():
+        steps.append(Step(f"delete {JOIN_TOKEN}", JOIN_TOKEN.unlink))
+    return steps
+
+
+def _profile_name(role: str) -> str:
+    return UNIT_NAMES[role].removesuffix(".service")
+
+
+def _unit_files(target: Target) -> Iterator[tuple[ManagedFile, str]]:
+    daemon, name = target.daemon, _profile_name(target.daemon.role)
+    has_profile = units.needs_profile(target.config, daemon.user)
+    unit = units.unit_of(
+        daemon.role,
+        target.found,
+        target.config.data_dir,
+        command=[*daemon.program, daemon.role, *(word for pair in daemon.options for word in pair)],
+        user=daemon.user,
+        profile=name if has_profile else None,
+        variable_lines=daemon.variable_lines,
+    )
+    if has_profile:
+        yield ManagedFile.read(_PROFILES / name), units.PROFILE.format(name=name)
+    if unit.stop_secs is not None:
+        yield ManagedFile.read(UNITS / GUARD_NAMES[daemon.role]), units.guard_text(unit)
+    yield ManagedFile.read(UNITS / daemon.unit), unit.text()
+
+
+def _write(file: ManagedFile, text: str) -> Step:
+    question = f"Replace {file.path}? A copy of it is kept." if file.is_edited else ""
+    return Step(f"write {file.path}", partial(file.write, text), file.difference(text), question)
+
+
+def _delete(file: ManagedFile) -> Step:
+    question = f"Delete {file.path}? A copy of it is kept." if file.is_edited else ""
+    return Step(f"delete {file.path}", file.remove, file.difference(""), question)
+
+
+def _do(verb: str, unit: str) -> Step:
+    def run() -> None:
+        try:
+            systemctl.run("systemctl", verb, unit)
+        except ZLayerError as error:
+            for line in systemctl.last_log_lines(unit):
+                error.add_note(f"  {line}")
+            raise
+
+    return Step(f"{verb} {unit}", run)
+
+
+def _stop(present: Sequence[str]) -> list[Step]:
+    """The daemon stops first, which lets the cluster move its replicas."""
+    return [_do(verb, unit) for unit in present for verb in ("stop", "disable")]
+
+
+def _accounts(target: Target) -> Iterator[Step]:
+    config = target.config
+    replica_user = config.services.user if units.runs_replicas(config) else None
+    for name in dict.fromkeys(filter(None, (target.daemon.user, replica_user))):
+        try:
+            account(name)
+        except KeyError:
+            words = useradd(name)
+            has_group = any(group.gr_name == name for group in grp.getgrall())
+            words[1:1] = ["--gid", name] if has_group else ["--user-group"]
+            undo = partial(systemctl.run, "userdel", "--", name)
+            yield Step(f"create the account {name}", partial(systemctl.run, *words), undo=undo)
+
+
+def _folders(target: Target) -> Iterator[Step]:
+    data_dir, user = target.config.data_dir, target.daemon.user
+    keys = [] if target.state.is_member else [target.state.folder]
+    for folder in (data_dir, *(one for one in keys if not one.is_relative_to(data_dir))):
+        make = partial(folders.make_folder, folder, user)
+        if not folder.exists():
+            # Never what a move has put there.
+            undo = None if target.moved_from else partial(shutil.rmtree, folder)
+            yield Step(f"create {folder}", make, undo=undo)
+        elif folders.is_unused(folder) and not _is_owner(user, folder):
+            yield Step(f"give {folder} to {user}", make)
+
+
+def _is_owner(user: str, folder: Path) -> bool:
+    with contextlib.suppress(KeyError):
+        return folder.stat().st_uid == account(user).pw_uid
+    return False
+
+
+def _move(target: Target) -> Iterator[Step]:
+    if (old := target.moved_from) is None:
+        return
+    new = target.config.data_dir
+
+    def move() -> None:
+        if _is_listening(old / "worker" / "services"):
+            raise FolderInUse(f"replicas still run in {old}: start the worker, and stop it again")
+        folders.move_worker(old, new, target.daemon.user)
+
+    yield from _stop(_present_units("worker"))
+    question = f"Move the worker's files from {old} to {new}? Its replicas stop for that."
+    yield Step(f"move {old / 'worker'} to {new / 'worker'}", move, question=question)
+
+
+def _present_units(role: str) -> list[str]:
+    return [unit for unit in (UNIT_NAMES[role], GUARD_NAMES[role]) if (UNITS / unit).exists()]
+
+
+def _is_listening(guard_folder: Path) -> bool:
+    with (
+        contextlib.suppress(OSError),
+        socket_path(guard_folder) as path,
+        socket.socket(socket.AF_UNIX) as guard,
+    ):
+        guard.connect(str(path))
+        return True
+    return False

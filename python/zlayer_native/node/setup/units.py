@@ -1,0 +1,96 @@
+"""The units of a daemon with a given configuration, for `systemd print` and for a set-up."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.model.scalars.addresses import split
+from zlayer_native.node.config import Config
+from zlayer_native.node.config.load import Resolved
+from zlayer_native.node.daemon.settings import is_chosen
+from zlayer_native.node.setup.unit_text import Unit
+from zlayer_native.replicas.checks.containers import is_kept_by_apparmor
+from zlayer_native.replicas.checks.subject import Subject
+from zlayer_native.replicas.guard_program import find_guard
+
+#: Keys of folders that can be set apart from the data folder.
+_FOLDERS = ("worker_ca_dir", "identity_dir")
+#: Lowest port that needs no privilege.
+_FIRST_FREE_PORT = 1024
+#: Some 30 years: a guard that waits for its daemon does not end.
+_GUARD_IDLE_MS = 10**12
+
+#: It restricts nothing. Ubuntu lets only processes with such a profile use user namespaces.
+PROFILE = """\
+abi <abi/4.0>,
+include <tunables/global>
+
+profile {name} flags=(unconfined) {{
+  userns,
+}}
+"""
+
+
+def program(known: Sequence[str] = ()) -> list[str]:
+    """Return the command of this installation by its absolute path; `known` if that is the same."""
+    for path in (Path(sys.argv[0]), Path(sys.executable).with_name("zlayerd")):
+        if path.name == "zlayerd" and path.is_file():
+            is_same = len(known) == 1 and Path(known[0]).resolve() == path.resolve()
+            return [*known] if is_same else [str(path.absolute())]
+    return [sys.executable, "-m", "zlayer_native.cli"]
+
+
+def runs_replicas(config: Config) -> bool:
+    """Whether services are placed on a daemon with this configuration."""
+    return config.services.enabled and not config.cluster.is_worker_tier_server()
+
+
+def needs_profile(config: Config, user: str) -> bool:
+    """Whether AppArmor would keep this daemon from running images and sandboxes."""
+    return user not in ("root", "0") and runs_replicas(config) and is_kept_by_apparmor()
+
+
+def unit_of(role: str, found: Resolved, data_dir: Path, **fields: Any) -> Unit:
+    """Return a daemon's unit. `fields` are those of `Unit` that no configuration holds.
+
+    Raises:
+        ConfigError: as `Unit`.
+    """
+    config = found.config
+    has_replicas = runs_replicas(config)
+    apart = [getattr(config.cluster, key) for key in _FOLDERS if is_chosen(found, "cluster", key)]
+    return Unit(
+        role=role,
+        replica_user=config.services.user if has_replicas else None,
+        folders=[data_dir, *apart],
+        stop_secs=config.services.stop_timeout if has_replicas else None,
+        has_low_port=_has_low_port(config),
+        **fields,
+    )
+
+
+def guard_text(unit: Unit) -> str:
+    """Return the unit of the guard of a daemon's replicas.
+
+    Raises:
+        ZLayerError: the installation has no guard, or a path can't stand in a unit.
+    """
+    folder = Subject(role=unit.role, data_dir=str(unit.folders[0])).guard_folder
+    words = [find_guard(), "start", "--dir", folder, "--idle-ms", _GUARD_IDLE_MS]
+    return unit.guard_text([str(word) for word in words])
+
+
+def _has_low_port(config: Config) -> bool:
+    """Whether the daemon is configured to listen on a port that needs a privilege."""
+    cluster = config.cluster
+    own = [one for one in getattr(cluster, "peers", ()) if one.id == getattr(cluster, "node_id", 0)]
+    addresses = [
+        config.dns.bind,
+        config.http.bind,
+        getattr(cluster, "raft_bind", None),
+        *(getattr(one, key, None) for one in own for key in ("raft_addr", "api_addr")),
+    ]
+    return any(0 < split(address)[1] < _FIRST_FREE_PORT for address in addresses if address)

@@ -1,0 +1,77 @@
+"""Whether this account can run sandboxes and images, by the tests that a daemon starts with."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import tempfile
+from pathlib import Path
+
+from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed
+from zlayer_native.replicas.containers import support
+
+_INSTALLERS = ("apt-get install -y", "dnf install -y", "zypper install -y", "apk add", "pacman -S")
+#: Settings of the kernel that turn user namespaces off at 0, and a value that turns them on.
+_SWITCHES = {"user.max_user_namespaces": 15000, "kernel.unprivileged_userns_clone": 1}
+
+
+def is_kept_by_apparmor() -> bool:
+    """Whether an account other than root needs an AppArmor profile for user namespaces."""
+    return _sysctl("kernel.apparmor_restrict_unprivileged_userns") == "1"
+
+
+async def check_containers(subject: Subject) -> list[Check]:
+    """Return the checks `sandboxes` and `images`."""
+    if missing := [name for name in ("crun", "podman") if shutil.which(name) is None]:
+        install = _install(subject, missing)
+        images = failed("images", f"{' and '.join(missing)} must be installed", install)
+        if "crun" in missing:
+            return [failed("sandboxes", "crun must be installed", install), images]
+    with contextlib.ExitStack() as exits:
+        folder = subject.guard_folder.parent
+        if not os.access(folder, os.W_OK):
+            folder = Path(exits.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
+        why = await support.try_container(folder, with_overlay=True)
+        if why and (simpler := await support.try_container(folder, with_overlay=False)):
+            detail, fix = _explained(subject, f"a test container did not start: {simpler}")
+            return [failed("sandboxes", detail, fix), failed("images", detail, fix)]
+    sandboxes = passed("sandboxes", "a test container ran")
+    if missing:
+        return [sandboxes, images]
+    if why:
+        detail = f"an overlay can't be mounted ({why}): put data_dir on ext4, XFS or Btrfs"
+        return [sandboxes, failed("images", detail)]
+    if why := await support.why_no_pulls():
+        return [sandboxes, failed("images", *_explained(subject, why))]
+    users = "" if os.geteuid() == 0 else "; each has one user, so no subordinate ids are needed"
+    return [sandboxes, passed("images", f"Podman and crun can run them{users}")]
+
+
+def _install(subject: Subject, packages: list[str]) -> str:
+    installer = next((one for one in _INSTALLERS if shutil.which(one.split()[0])), None)
+    return subject.and_restart(f"{installer} {' '.join(packages)}") if installer else ""
+
+
+def _explained(subject: Subject, why: str) -> tuple[str, str]:
+    """Return a failure with its cause, where the kernel's settings show one, and the fix."""
+    if os.geteuid() == 0:
+        return why, ""
+    for name, value in _SWITCHES.items():
+        if _sysctl(name) == "0":
+            file = f"/etc/sysctl.d/90-zlayer-{name}.conf"
+            fix = subject.and_restart(f"echo {name}={value} > {file}", f"sysctl -p {file}")
+            return f"user namespaces are turned off by {name}; {why}", fix
+    if is_kept_by_apparmor():
+        fix = [command("zlayerd", "setup", subject.role)]
+        if subject.unit:  # The guard gets the profile only when it starts.
+            fix += [command("systemctl", verb, subject.unit) for verb in ("stop", "start")]
+        return f"AppArmor keeps this account from user namespaces; {why}", " && ".join(fix)
+    return why, ""
+
+
+def _sysctl(name: str) -> str:
+    try:
+        return Path("/proc/sys", name.replace(".", "/")).read_text().strip()
+    except OSError:
+        return ""

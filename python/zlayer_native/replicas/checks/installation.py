@@ -1,0 +1,95 @@
+"""Whether an account can run this installation, and whether a daemon still runs the present one."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pwd
+import shutil
+import stat
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
+from zlayer_native.system.processes.interpreter import find_interpreter
+
+_PACKAGE = Path(__file__).parents[2]
+#: Stands for an account that does not exist yet.
+_NOBODY = 65534
+_IMPORT_SECS = 600
+#: Seconds by which the start of a process may be known too early: the kernel counts hundredths.
+_SLACK_SECS = 0.02
+#: Place of the start time in /proc/PID/stat, after the name.
+_STARTED = 19
+
+
+def check_installation(user: str) -> Check:
+    """Import the package as an account. Needs root."""
+    try:
+        entry = pwd.getpwnam(user)
+        uid, gid, groups = entry.pw_uid, entry.pw_gid, os.getgrouplist(user, entry.pw_gid)
+    except KeyError:
+        uid, gid, groups = _NOBODY, _NOBODY, []
+    words = [find_interpreter(), "-P", "-B", "-c", "import zlayer_native.errors"]
+    with contextlib.suppress(OSError, subprocess.SubprocessError):
+        subprocess.run(  # noqa: S603 - the same interpreter
+            words,
+            user=uid,
+            group=gid,
+            extra_groups=groups,
+            cwd="/",
+            capture_output=True,
+            timeout=_IMPORT_SECS,
+            check=True,
+        )
+        return passed("installation", f"{user} can run {sys.prefix}")
+    detail = f"the account {user} can't run the installation in {sys.prefix}"
+    ways = (Path(sys.executable), Path(sys.executable).resolve(), _PACKAGE / "errors.py")
+    outside = (one for way in ways for one in way.parents if not one.is_relative_to(sys.prefix))
+    if closed := next((one for one in outside if not one.stat().st_mode & stat.S_IXOTH), None):
+        return failed(
+            "installation",
+            f"{detail}, because it can't enter {closed}: install zlayer-native and its Python where"
+            " every account can read them, such as in /opt/zlayer",
+        )
+    # Never all of /usr.
+    own = sys.prefix if sys.prefix != sys.base_prefix else _PACKAGE.parent
+    return failed("installation", detail, command("chmod", "-R", "a+rX", own))
+
+
+def check_restart(subject: Subject) -> Check:
+    """Compare the start of a running daemon with the files that it has read then."""
+    newer = dict(_newer_files(subject))
+    if not newer:
+        return passed("restart", "the daemon runs the installed package and configuration")
+    detail = f"{', '.join(newer)} changed after the daemon started, so it needs a restart"
+    return (failed if any(newer.values()) else warned)("restart", detail, subject.and_restart())
+
+
+def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
+    """Yield each change since the start, and whether it can harm the running daemon."""
+    now = time.time()
+    try:
+        fields = Path(f"/proc/{subject.pid}/stat").read_text().rpartition(")")[2].split()
+    except OSError:
+        return
+    age = time.clock_gettime(time.CLOCK_BOOTTIME) - int(fields[_STARTED]) / os.sysconf("SC_CLK_TCK")
+
+    def is_newer(path: str | Path, kind: str = "st_mtime") -> bool:
+        # A time in the future comes from a clock that was set back.
+        with contextlib.suppress(OSError):
+            return bool(now - age + _SLACK_SECS < getattr(Path(path).stat(), kind) <= now)
+        return False
+
+    # Installers write this file anew, also where they link the others from a cache.
+    records = (one for at in sys.path for one in Path(at).glob("zlayer_native-*.dist-info/RECORD"))
+    if any(map(is_newer, records)):
+        yield "the package zlayer-native", True
+    yield from ((file, False) for file in subject.files if is_newer(file))
+    for program in ("crun", "podman") if subject.runs_replicas else ():
+        # A system package keeps the times of its build.
+        if (path := shutil.which(program)) and is_newer(path, "st_ctime"):
+            yield program, False

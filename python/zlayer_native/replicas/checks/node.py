@@ -1,0 +1,116 @@
+"""The list of a node's checks. They run as the daemon's account, and change nothing."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.replicas.account import account_of
+from zlayer_native.replicas.checks.containers import check_containers
+from zlayer_native.replicas.checks.installation import check_installation, check_restart
+from zlayer_native.replicas.checks.resources import check_gpus, check_limits
+from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
+from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.system.files import modes
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.machine.durability import why_passing
+from zlayer_native.system.machine.kernel import why_no_pidfd
+
+#: A disk is full below the smaller of these bytes and this share, as in `verdict/disk.rs`.
+_FREE_MIN, _FREE_SHARE = 256 << 20, 20
+
+
+async def check_node(**fields: Any) -> list[Check]:
+    """Run all checks for the `Subject` with these fields."""
+    subject = Subject(**fields)
+    found = [check_restart(subject)] if subject.pid else []
+    found += [_data_folder(subject), _disk(Path(subject.data_dir))]
+    return found + (await check_replicas(subject) if subject.runs_replicas else [])
+
+
+async def check_replicas(subject: Subject) -> list[Check]:
+    """Run the checks that concern replicas."""
+    found = [_guard(), _replica_account(subject)]
+    if subject.replica_user and os.geteuid() == 0:
+        found.append(check_installation(subject.replica_user))
+    sandboxes, images = await check_containers(subject)
+    gpus = await check_gpus(subject, runs_images=images["status"] == "ok")
+    return [*found, sandboxes, images, await check_limits(subject), gpus]
+
+
+def useradd(name: str) -> list[str]:
+    """Return the command that makes a system account without a home or a login."""
+    shell = next((one for one in ("/usr/sbin/nologin", "/sbin/nologin") if Path(one).exists()), "")
+    options = ["--system", "--no-create-home", "--home-dir", "/nonexistent"]
+    return ["useradd", *options, "--shell", shell or "/bin/false", "--", name]
+
+
+def _data_folder(subject: Subject) -> Check:
+    folder = files.behind_link(Path(subject.data_dir))
+    if not files.exists(folder) and subject.unit:
+        return failed("data-folder", f"{folder} is missing")
+    try:
+        files.check_usable_dir(folder)
+    except IdentityError as error:
+        return failed("data-folder", str(error), _mend_folder(subject, folder))
+    if why := why_passing(folder):
+        return warned("data-folder", f"{folder} will be lost: {why}")
+    return passed("data-folder", f"{folder} is private to the daemon")
+
+
+def _mend_folder(subject: Subject, folder: Path) -> str:
+    """Return the commands that give the daemon its own files back, but not those of replicas."""
+    try:
+        owner = folder.stat().st_uid
+    except OSError:
+        return ""
+    user, survey = os.geteuid(), modes.survey(folder)
+    commands = []
+    if owner != user or survey.foreign:
+        skipped = ("-path", subject.guard_folder / "*", "-prune", "-o")
+        commands.append(command("find", folder, *skipped, "-exec", "chown", "-h", user, "{}", "+"))
+    if survey.exposed:
+        commands.append(command("chmod", "600", *(path for path, _ in survey.exposed)))
+    if not commands and not survey.links:
+        commands.append(command("chmod", "700", folder))
+    return subject.and_restart(*commands) if commands else ""
+
+
+def _disk(folder: Path) -> Check:
+    _, used, free = shutil.disk_usage(next(filter(os.path.exists, (folder, *folder.parents))))
+    if free < min(_FREE_MIN, (used + free) // _FREE_SHARE):
+        detail = f"the disk of {folder} is full ({free >> 20} MiB free): delete files, or grow it"
+        return failed("disk", detail)
+    return passed("disk", f"{free / 2**30:.1f} GiB are free")
+
+
+def _guard() -> Check:
+    try:
+        find_guard()
+    except ZLayerError as error:
+        return failed("guard", str(error))
+    return failed("guard", why) if (why := why_no_pidfd()) else passed("guard", "it can run here")
+
+
+def _replica_account(subject: Subject) -> Check:
+    name, user = "replica-account", subject.replica_user
+    try:
+        account = account_of(user)
+    except ZLayerError as error:
+        return failed(name, str(error), "" if _exists(user) else command(*useradd(str(user))))
+    if account.ids is None or account.ids.uid == os.geteuid():
+        fix = command("zlayerd", "setup", subject.role, "--set", "services.user=zlayer-apps")
+        detail = "replicas run as the daemon's account, and can read its keys"
+        return warned(name, detail, fix if subject.unit and os.geteuid() == 0 else "")
+    return passed(name, f"replicas run as {user}")
+
+
+def _exists(user: str | None) -> bool:
+    try:
+        return bool(pwd.getpwnam(user or ""))
+    except KeyError:
+        return False

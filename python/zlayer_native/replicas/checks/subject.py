@@ -1,0 +1,73 @@
+"""The daemon whose machine is checked, and the result of one check."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal, TypedDict
+
+
+class Check(TypedDict):
+    """The result of one check of a machine."""
+
+    #: What was checked, such as `images` or `disk`.
+    name: str
+    #: `warning` stands for a limit of the machine that may be intended.
+    status: Literal["ok", "warning", "failed"]
+    detail: str
+    #: A shell command that mends it, for root on that machine; empty if there is none.
+    fix: str
+
+
+def passed(name: str, detail: str) -> Check:
+    """Return the result of a check that found nothing wrong."""
+    return {"name": name, "status": "ok", "detail": detail, "fix": ""}
+
+
+def warned(name: str, detail: str, fix: str = "") -> Check:
+    """Return the result of a check that found a limit of the machine."""
+    return {"name": name, "status": "warning", "detail": detail, "fix": fix}
+
+
+def failed(name: str, detail: str, fix: str = "") -> Check:
+    """Return the result of a check that found a defect."""
+    return {"name": name, "status": "failed", "detail": detail, "fix": fix}
+
+
+def command(*words: object) -> str:
+    """Return a line for a shell."""
+    return shlex.join(map(str, words))
+
+
+@dataclass(frozen=True, kw_only=True)
+class Subject:
+    """A daemon, as far as the checks need to know it. Its fields are JSON data.
+
+    Attributes:
+        role: `server` or `worker`.
+        data_dir: its data folder.
+        runs_replicas: whether services are placed on it.
+        replica_user: `services.user`.
+        unit: name of its systemd unit; empty if it has none.
+        pid: id of its process; 0 if it is not known to run.
+        files: its configuration and unit, which it reads only when it starts.
+    """
+
+    role: str
+    data_dir: str
+    runs_replicas: bool = True
+    replica_user: str | None = None
+    unit: str = ""
+    pid: int = 0
+    files: tuple[str, ...] = ()
+
+    @property
+    def guard_folder(self) -> Path:
+        """The folder of the guard of its replicas."""
+        return Path(self.data_dir, "worker/services" if self.role == "worker" else "services")
+
+    def and_restart(self, *commands: str) -> str:
+        """Return a line that runs these commands, and then restarts the daemon if it has a unit."""
+        restart = [command("systemctl", "restart", self.unit)] if self.unit else []
+        return " && ".join([*commands, *restart])
