@@ -60,6 +60,17 @@ def test_a_pickle_finds_its_class():
     assert pickle.loads(b"czlayer_native.services.blocks\nResources\n.") is blocks.Resources
 
 
+@pytest.mark.parametrize(
+    "value", [zl.Job(name="a", exec=["true"]), zl.Service(name="a", exec=["true"])]
+)
+def test_a_pickle_gets_the_defaults_of_keys_that_its_release_lacked(value):
+    state = value.__getstate__()
+    state["__dict__"] = {key: state["__dict__"][key] for key in value.model_fields_set}
+    loaded = type(value).__new__(type(value))
+    loaded.__setstate__(state)
+    assert loaded == value
+
+
 def test_the_helpers_of_a_running_worker_are_found():
     code = "".join(f"from zlayer_native.{name} import main\n" for name in HELPERS)
     python("-c", code, check=True)

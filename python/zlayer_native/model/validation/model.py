@@ -30,6 +30,15 @@ class Model(BaseModel):
         # Tells pydantic that nested models need not come through here: an error keeps its path.
         __init__.__pydantic_base_init__ = True
 
+    def __setstate__(self, state: dict[Any, Any]) -> None:
+        """Unpickle; keys that the pickle's release did not have get their defaults."""
+        known = state["__dict__"]
+        values = {
+            key: known[key] if key in known else field.get_default(call_default_factory=True)
+            for key, field in type(self).model_fields.items()
+        }
+        super().__setstate__({**state, "__dict__": values})
+
     @model_validator(mode="before")
     @classmethod
     def _drop_nulls(cls, data: Any) -> Any:

@@ -24,7 +24,7 @@ def test_every_public_name_is_there_and_documented() -> None:
     ("code", "loaded"),
     [
         ("import zlayer_native.node.config", []),
-        ("from zlayer_native.node.config import labels, addresses, durations", []),
+        ("from zlayer_native.model.scalars import labels, addresses, durations", []),
         ("from zlayer_native import ClusterMode, load_config", ["pydantic"]),
         ("from zlayer_native import load_config; load_config(env={})", ["pydantic"]),
         (
