@@ -43,6 +43,9 @@ _GATEWAY = frozenset({502, 503, 504})
 #: Codes of a server that reaches no leader, and so has done nothing. Another one may reach one.
 _LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 
+#: OpenSSL's codes for a certificate of another host name, and of another address.
+_OTHER_NAME = (62, 64)
+
 Query = Mapping[str, str | int | list[str]]
 
 
@@ -358,14 +361,17 @@ class Api:
         return f"{first} or {others} more" if others else first
 
     def _connect_hint(self, error: Exception) -> str:
-        if "certificate is not valid for" in str(error):
-            return "use the server's api_addr, or add this name to its http.allowed_hosts"
-        if "CERTIFICATE_VERIFY_FAILED" in str(error):
+        import ssl
+
+        cause = error.__cause__
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            if cause.verify_code in _OTHER_NAME:
+                return "use the server's api_addr, or add this name to its http.allowed_hosts"
             return (
                 "name the CA of the server's https certificate with --ca or ZLAYER_CACERT; the"
                 " cluster's own is <data_dir>/cluster/ca.pem, which changes with `ca rotate`"
             )
-        if "SSL" in str(error):
+        if isinstance(cause, ssl.SSLError):
             return "does the server speak https at this address?"
         return _WHERE
 
