@@ -15,6 +15,7 @@ from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.routing import ApiRoute
 from zlayer_native.api.security.auth import Scope
 from zlayer_native.model.text.text_table import aligned
+from zlayer_native.system.processes import own_package
 
 PATH = Path(__file__).with_name("openapi.json")
 
@@ -47,4 +48,4 @@ def _scope_shown(needed: Scope | None) -> str:
 
 async def openapi(request: Request) -> Json[dict[str, Any]]:
     """Get the OpenAPI document of this API."""
-    return Json(Document(await asyncio.to_thread(PATH.read_bytes)))
+    return Json(Document(await asyncio.to_thread(own_package.current(PATH).read_bytes)))

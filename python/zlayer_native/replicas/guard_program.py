@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.system.processes import soft_limits
+from zlayer_native.system.processes import own_package, soft_limits
 from zlayer_native.system.supervision import end_process, start_process
 
 #: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
@@ -22,7 +22,7 @@ def find_guard() -> Path:
         ZLayerError: there is none.
     """
     named = os.environ.get(VARIABLE)
-    path = Path(named) if named else Path(__file__).parents[1] / "_bin" / "zlayer-guard"
+    path = Path(named) if named else own_package.FOLDER / "_bin" / "zlayer-guard"
     if not os.access(path, os.X_OK):
         raise ZLayerError(
             f"{path}: the guard executable (the replica supervisor) was not found: install"

@@ -16,6 +16,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from zlayer_native.api.messages.etag import unless_known
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import is_page
+from zlayer_native.system.processes import own_package
 
 FOLDER = Path(__file__).with_name("static")
 
@@ -100,8 +101,8 @@ class PageFiles:
 
     async def _file(self, name: str) -> _File | None:
         """Return a file; read and compress it only if it has changed."""
-        path = self._folder / name
         try:
+            path = own_package.current(self._folder / name)
             stat = path.stat()
             stamp, known = (stat.st_mtime_ns, stat.st_size), self._files.get(name)
             if known is None or known.stamp != stamp:

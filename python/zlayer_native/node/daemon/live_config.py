@@ -52,7 +52,7 @@ class LiveConfig(Generic[_Config]):
             config = self._read() if self._is_readable else self._config
             values = self._values_of(config)
             logs.set_level(values["log.level"])
-        except (ZLayerError, ValueError) as error:
+        except (ZLayerError, OSError, ValueError) as error:
             _log.error("the configuration was not reloaded", why=str(error))
             return self._config
         self._config = config

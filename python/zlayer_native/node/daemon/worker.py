@@ -41,10 +41,11 @@ def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
     from zlayer_native.node.identity.hardening import forbid_core_dumps
     from zlayer_native.node.worker.agent import Agent
     from zlayer_native.node.worker.registrar import SubprocessRegistrar, load_identity
-    from zlayer_native.system.processes import soft_limits
+    from zlayer_native.system.processes import own_package, soft_limits
     from zlayer_native.system.supervision import background_tasks, restarted, start
 
     logs.configure(config.values["log.level"], config.values["log.format"])
+    own_package.keep(config.settings.data_dir / "worker-package")
     soft_limits.remember()
     forbid_core_dumps(keep_hard_limit=True)
 

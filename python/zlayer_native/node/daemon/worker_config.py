@@ -20,7 +20,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from zlayer_native.errors import ConfigError, IdentityError, NotSupported, ZLayerError
-from zlayer_native.system.processes import collector
+from zlayer_native.system.processes import collector, own_package
 from zlayer_native.system.processes.child_process import as_child, die_with_parent
 from zlayer_native.system.processes.interpreter import find_interpreter
 
@@ -82,7 +82,7 @@ def reread_in_subprocess(arguments: Sequence[str]) -> Mapping[str, Any]:
 
 
 def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
-    paths = [os.path.abspath(path) for path in sys.path]  # noqa: PTH100 - "" is a path too
+    paths = own_package.search_path()
     answers, writer = os.pipe()
     os.set_inheritable(writer, True)
     child = subprocess.Popen(  # noqa: S603 - the same interpreter, with the code above

@@ -13,13 +13,13 @@ import contextlib
 import json
 import os
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Mapping
 from typing import IO, Any, cast
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.node.worker.error_codec import decode_error
+from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Program of the subprocess: imports the package from the same `sys.path` as this process.
@@ -97,7 +97,10 @@ def _start() -> subprocess.Popen[bytes]:
 
 def _send(child: subprocess.Popen[bytes], request: Mapping[str, Any]) -> None:
     """Write the request. The pipe stays open: its end tells the child that this process ended."""
-    paths = [os.path.abspath(path) for path in sys.path]  # noqa: PTH100 - "" is a path too
+    try:
+        paths = own_package.search_path()
+    except OSError as error:
+        raise ZLayerError(str(error)) from error
     content = f"{json.dumps(paths)}\n{json.dumps(dict(request))}\n"
     with contextlib.suppress(BrokenPipeError):  # It has ended; its standard error says why.
         stdin = cast("IO[bytes]", child.stdin)

@@ -13,6 +13,7 @@ from typing import Any
 from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.containers import oci
 from zlayer_native.replicas.workdir import without_own_links
+from zlayer_native.system.processes import own_package
 
 #: Empty folders that each run gets on disk: a sandbox's /tmp, and the `TMPDIR` of a task.
 TMP, TASK_TMP = "tmp", "task"
@@ -75,7 +76,7 @@ def _is_python(prefix: str) -> bool:
 
 def _of_sandbox() -> list[oci.Mount]:
     """The worker's Python counts as a part of the system, wherever it is installed."""
-    package, resolver = Path(__file__).parents[2], os.path.realpath("/etc/resolv.conf")
+    package, resolver = own_package.FOLDER, os.path.realpath("/etc/resolv.conf")
     system = oci.system_folders()
     seen = tuple(f"{one['destination']}/" for one in system)
     more = of_environment(os.path.realpath(sys.prefix))

@@ -22,6 +22,7 @@ from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.storage.volumes import prepare_volumes
 from zlayer_native.replicas.workdir import make_workdir, without_own_links
 from zlayer_native.system.machine.gpus import Gpus
+from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Version of the specification that this daemon writes for a guard that reads it.
@@ -93,7 +94,7 @@ def guard_spec(
     if "argv" in probe:
         probe["argv"] = [fill(word, env) for word in probe["argv"]]
     elif probe.get("kind") == "https":
-        program = Path(__file__).with_name("https_probe.py").read_text()
+        program = own_package.current(Path(__file__).with_name("https_probe.py")).read_text()
         # Not the link in a virtual environment, which may be replaced while the replica runs.
         probe["client"] = [str(Path(find_interpreter()).resolve()), "-S", "-P", "-c", program]
     if lane and version >= 3 and "TMPDIR" not in {*spec["env"], *additions.variables}:
@@ -120,7 +121,7 @@ def _command(run: Any, venv: Path | None) -> tuple[list[str], dict[str, str]]:
         case {"exec": list(words)}:
             return [str(word) for word in words], {}
         case {"python": str(function)} if venv is not None:  # Which need not have this package.
-            program = (Path(__file__).parents[1] / "run_function.py").read_text()
+            program = own_package.current(Path(__file__).parents[1] / "run_function.py").read_text()
             return [f"{venv}/bin/python", "-c", program, function], {}
         case {"python": str(function)}:
             words = ["-m", "zlayer_native.replicas.run_function", function]

@@ -7,11 +7,11 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import start_process
 
@@ -49,7 +49,7 @@ async def run_step(
     assert child.stdin is not None and child.stdout is not None  # noqa: S101, PT018 - pipes
     last_words = ""
     try:
-        lines = (json.dumps([*map(str, sys.path)]), json.dumps([step, arguments], default=str))
+        lines = (json.dumps(own_package.search_path()), json.dumps([step, arguments], default=str))
         child.stdin.write("".join(f"{line}\n" for line in lines).encode())
         async for line in child.stdout:
             match json.loads(line) if line.startswith(b'{"') else None:

@@ -20,6 +20,7 @@ from zlayer_native.replicas.streams.commands import run
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.system.archives.listing import Excludes
+from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import first_of, start, start_process
 
@@ -101,7 +102,7 @@ async def _from_ended(stream: Stream, call: Call, request: Head, excluded: list[
 
 async def _run_program(stream: Stream, package: str, arguments: list[str], *passed: int) -> None:
     """Run a package's `copy_program`. It ends by itself, and cleans up, when its pipes close."""
-    program = Path(__file__).parents[1] / package / "copy_program.py"
+    program = own_package.current(Path(__file__).parents[1] / package / "copy_program.py")
     with contextlib.closing(Stdio(None, None)) as stdio:
         stdin, stdout, stderr = stdio.theirs
         command = (find_interpreter(), "-S", "-P", str(program), *arguments)

@@ -195,8 +195,10 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
 def _run(config: Config, live: LiveConfig[Config]) -> None:
     from zlayer_native.node.daemon import logs, loop, notify
     from zlayer_native.node.daemon.server_process import ServerProcess
+    from zlayer_native.system.processes import own_package
 
     logs.configure(config.log.level, config.log.format)
+    own_package.keep(config.data_dir / "server-package")
 
     running: list[ServerProcess] = []
     keeping = threading.Event()

@@ -1,0 +1,182 @@
+"""Lets a daemon go on with the code that it started with, after pip has replaced the package.
+
+A daemon imports many modules at their first use, and runs parts of the package as helper programs.
+Both would mix two releases. So `keep` writes the package into a file without a name, which costs no
+memory and goes with the process. Once the installation has changed, that file is unpacked, and
+imports and helpers use the copy.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import marshal
+import os
+import shutil
+import sys
+import threading
+from collections.abc import Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
+from typing import BinaryIO
+
+from zlayer_native.system.log import get_logger
+
+_NAME = __name__.partition(".")[0]
+#: The installation. Unlike `__file__` of a module that is imported late, it is never the copy.
+FOLDER = Path(__file__).absolute().parents[2]
+
+_log = get_logger(__name__)
+
+
+class KeptPackage:
+    """The files that a package had when this object was made; also the finder of its modules.
+
+    Args:
+        installed: the package's folder.
+        copy: where to unpack the files if that becomes necessary.
+
+    Raises:
+        OSError: there is no room for the files.
+    """
+
+    def __init__(self, installed: Path, copy: Path) -> None:
+        self._installed, self._copy = installed, copy
+        self._stamp = self._read_stamp()
+        self._lock = threading.Lock()
+        self._is_unpacked = False
+        with contextlib.ExitStack() as files:
+            self._archive = files.enter_context(_nameless_file())
+            #: The core is large, and an open file outlives its name.
+            self._libraries: dict[str, BinaryIO] = {}
+            for name in _names(str(installed)):
+                if name.endswith(".so"):
+                    self._libraries[name] = files.enter_context((installed / name).open("rb"))
+                    continue
+                with open(f"{installed}/{name}", "rb", buffering=0) as file:  # noqa: PTH123 - faster
+                    marshal.dump((name, file.read()), self._archive)
+            marshal.dump(("", b""), self._archive)
+            self._archive.flush()
+            self._files = files.pop_all()
+
+    def _read_stamp(self) -> tuple[int, int] | None:
+        """Identify the installation: installers delete every file, and write a new one."""
+        try:
+            found = (self._installed / "__init__.py").stat()
+        except OSError:
+            return None
+        return found.st_ino, found.st_mtime_ns
+
+    def is_replaced(self) -> bool:
+        """Whether the package has been removed or installed again."""
+        return self._is_unpacked or self._read_stamp() != self._stamp
+
+    def current(self, path: Path) -> Path:
+        """Return where a file or folder of the installation is now, as it was at the start.
+
+        Raises:
+            OSError: the package has been replaced, and the copy can't be written.
+        """
+        if not (path.is_relative_to(self._installed) and self.is_replaced()):
+            return path
+        with self._lock:
+            if not self._is_unpacked:
+                self._unpack()
+        return self._copy / self._installed.name / path.relative_to(self._installed)
+
+    def _unpack(self) -> None:
+        shutil.rmtree(self._copy, ignore_errors=True)  # A killed daemon has left it.
+        folder = self._copy / self._installed.name
+        try:
+            self._copy.mkdir(0o700, parents=True)
+            self._archive.seek(0)
+            while (entry := marshal.load(self._archive))[0]:  # noqa: S302 - written above
+                (folder / entry[0]).parent.mkdir(parents=True, exist_ok=True)
+                (folder / entry[0]).write_bytes(entry[1])
+            for name, library in self._libraries.items():
+                library.seek(0)
+                with (folder / name).open("wb") as target:
+                    shutil.copyfileobj(library, target)
+        except OSError as error:
+            shutil.rmtree(self._copy, ignore_errors=True)
+            raise OSError(
+                error.errno,
+                f"restart this daemon: its package has been replaced, and the running version"
+                f" can't be copied to {self._copy} ({error.strerror})",
+            ) from error
+        self._is_unpacked = True
+        _log.warning(
+            "the package has been replaced; this daemon runs the former one until it is restarted"
+        )
+
+    def find_spec(self, name: str, path: Sequence[str] | None, *_: object) -> ModuleSpec | None:
+        """Find a module of a replaced package in the copy; leave all others to Python."""
+        if path is None or not name.startswith(f"{self._installed.name}."):
+            return None
+        if not self.is_replaced():
+            return None
+        return PathFinder.find_spec(name, [str(self.current(Path(one).absolute())) for one in path])
+
+    def close(self) -> None:
+        """Delete the copy, and let the files go."""
+        self._files.close()
+        if self._is_unpacked:
+            shutil.rmtree(self._copy, ignore_errors=True)
+
+
+def _names(folder: str, below: str = "") -> Iterator[str]:
+    """Yield the files to keep. The guard is not among them: a newer one serves older daemons."""
+    with os.scandir(f"{folder}/{below}") as entries:
+        for entry in entries:
+            if entry.name in ("__pycache__", "zlayer-guard"):
+                continue
+            if entry.is_dir():
+                yield from _names(folder, f"{below}{entry.name}/")
+            else:
+                yield below + entry.name
+
+
+def _nameless_file() -> BinaryIO:
+    try:
+        # Not /tmp, which is often in memory.
+        descriptor = os.open("/var/tmp", os.O_TMPFILE | os.O_RDWR, 0o600)  # noqa: S108 - no name
+    except OSError:  # A container's root may be read-only.
+        descriptor = os.memfd_create(_NAME)
+    return os.fdopen(descriptor, "r+b")
+
+
+_kept: KeptPackage | None = None
+
+
+def keep(copy: Path) -> None:
+    """Keep this process's package for the rest of its life.
+
+    Args:
+        copy: a folder of this daemon alone, which is made only if the package is replaced.
+    """
+    global _kept
+    if _kept is not None:
+        return
+    try:
+        _kept = KeptPackage(FOLDER, copy.absolute())
+    except OSError as error:
+        _log.warning("restart this daemon as soon as its package is upgraded", why=str(error))
+        return
+    sys.meta_path.insert(0, _kept)
+    atexit.register(_kept.close)
+
+
+def is_replaced() -> bool:
+    """Whether a restart would run another installation than this daemon does."""
+    return _kept is not None and _kept.is_replaced()
+
+
+def current(path: Path) -> Path:
+    """Return where a file of the package is as this process knows it; see `KeptPackage.current`."""
+    return path if _kept is None else _kept.current(path)
+
+
+def search_path() -> list[str]:
+    """Return the `sys.path` with which a helper program imports this process's version."""
+    first = [str(current(FOLDER).parent)] if is_replaced() else []
+    return first + [os.path.abspath(path) for path in sys.path]  # noqa: PTH100 - "" is a path too
