@@ -21,6 +21,12 @@ REQUIRED = _by_name(PYPROJECT["project"]["dependencies"])
 OF_WORKERS = _by_name((ROOT / "requirements" / "worker.txt").read_text().splitlines())
 #: Modules that the small installation lacks.
 LEFT_OUT = frozenset(name.replace("-", "_") for name in REQUIRED.keys() - OF_WORKERS.keys())
+#: Modules of the packages that macOS and Windows do not get.
+ONLY_ON_LINUX = frozenset(
+    {"grpcio": "grpc", "protobuf": "google"}.get(name, name.replace("-", "_"))
+    for name, one in REQUIRED.items()
+    if one.marker and not one.marker.evaluate({"sys_platform": "darwin"})
+)
 
 
 def path_without(folder: Path, modules: frozenset[str] = LEFT_OUT) -> str:

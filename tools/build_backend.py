@@ -4,6 +4,7 @@ maturin puts one Rust library into a wheel, and the guard is a program of its ow
 docs/decisions/0017-the-guard-is-a-program-in-the-wheel.md.
 
 A machine that can't build the package is told so in a line, before anything is downloaded for it.
+Other systems than Linux get the client alone, which needs neither Rust nor maturin.
 """
 
 from __future__ import annotations
@@ -22,27 +23,17 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import maturin
+import client_wheel
 from crate_licenses import crate_licenses
-from maturin import (
-    get_requires_for_build_sdist,
-    prepare_metadata_for_build_editable,
-    prepare_metadata_for_build_wheel,
-)
 from sdist import write_sdist
 from source_commit import write_commit
 
-__all__ = [
-    "build_editable",
-    "build_guard",
-    "build_sdist",
-    "build_wheel",
-    "get_requires_for_build_editable",
-    "get_requires_for_build_sdist",
-    "get_requires_for_build_wheel",
-    "prepare_metadata_for_build_editable",
-    "prepare_metadata_for_build_wheel",
-]
+# These hooks are optional: without them, pip reads the metadata from the wheel.
+if sys.platform == "linux":
+    import maturin
+    from maturin import get_requires_for_build_sdist as get_requires_for_build_sdist
+    from maturin import prepare_metadata_for_build_editable as prepare_metadata_for_build_editable
+    from maturin import prepare_metadata_for_build_wheel as prepare_metadata_for_build_wheel
 
 _ROOT = Path(__file__).resolve().parent.parent
 #: Where the package looks for it; git leaves it out, pyproject.toml puts it into the wheel.
@@ -62,7 +53,7 @@ get_requires_for_build_editable = get_requires_for_build_wheel
 def obstacle() -> str:
     """Return what keeps the package from being built for this Python; empty if nothing does."""
     if sys.platform != "linux":
-        return "it runs on Linux alone"
+        return ""
     if sysconfig.get_config_var("Py_GIL_DISABLED"):
         return (
             "this is a free-threaded Python, which grpcio has no packages for;"
@@ -89,6 +80,9 @@ def _workspace() -> dict[str, Any]:
 
 def build_sdist(sdist_directory: str, config_settings: dict[str, Any] | None = None) -> str:
     """Build the source distribution; git is not needed."""
+    if sys.platform != "linux":
+        stem, metadata = client_wheel.stem(_ROOT), client_wheel.metadata(_ROOT)
+        return write_sdist(_ROOT, Path(sdist_directory), stem, metadata).name
     with tempfile.TemporaryDirectory() as folder:
         name = prepare_metadata_for_build_wheel(folder, config_settings)
         metadata = Path(folder, name, "METADATA").read_bytes()
@@ -101,6 +95,8 @@ def build_wheel(
     metadata_directory: str | None = None,
 ) -> str:
     """Build the guard and a wheel."""
+    if sys.platform != "linux":
+        return client_wheel.write_wheel(_ROOT, Path(wheel_directory), client_wheel.own_tag()).name
     build_guard(_profile(config_settings))
     write_licenses()
     name: str = maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
@@ -113,6 +109,9 @@ def build_editable(
     metadata_directory: str | None = None,
 ) -> str:
     """Build the guard and an editable installation."""
+    if sys.platform != "linux":
+        tag = client_wheel.own_tag()
+        return client_wheel.write_wheel(_ROOT, Path(wheel_directory), tag, is_editable=True).name
     build_guard(_profile(config_settings))
     name: str = maturin.build_editable(wheel_directory, config_settings, metadata_directory)
     return name

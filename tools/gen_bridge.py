@@ -64,7 +64,22 @@ def modules(core: dict[str, Any]) -> Iterator[tuple[str, str]]:
                         type="object", customTypePath=f"{PACKAGE}.{homes[used]}.{used}"
                     )
         yield module, _source(own, docstring)
+    yield "constants", _constants()
     yield "__init__", f'"""The types of what crosses the bridge.\n\n{_NOTICE}\n"""\n'
+
+
+def _constants() -> str:
+    """Return the core's values that the client needs, which runs without the core."""
+    keys = json.loads(_native.spec_keys())
+    ranges = {key: tuple(both) for key, both in keys["limits"].items()}
+    return (
+        f'"""Values of the core.\n\n{_NOTICE}\n"""\n\n'
+        f"#: Of the package.\nVERSION = {_native.version()!r}\n"
+        f"#: What every way into the cluster goes by.\nLIMITS = {dict(_native.limits())!r}\n"
+        "#: A job's spec with every default.\n"
+        f"SPEC_DEFAULTS: dict[str, object] = {keys['defaults']!r}\n"
+        f"#: The least and the most value of a job's whole numbers.\nSPEC_LIMITS = {ranges!r}\n"
+    )
 
 
 def _source(definitions: dict[str, Schema], docstring: str) -> str:

@@ -16,7 +16,6 @@ from unittest.mock import Mock
 from openapi_schemas import Schemas, prose
 
 # isort: split
-from zlayer_native._bridge.limits import KEY_BYTES_MAX
 from zlayer_native.api import ApiOptions, Scope, create_app
 from zlayer_native.api.document import PATH
 from zlayer_native.api.messages.consistency import HEADER, Consistency
@@ -25,6 +24,7 @@ from zlayer_native.api.messages.problem import ProblemDocument, ProblemResponse
 from zlayer_native.api.middleware import OPEN_PATHS
 from zlayer_native.api.routing import ApiRoute
 from zlayer_native.api.security.access import Reach
+from zlayer_native.model.limits import KEY_BYTES_MAX
 from zlayer_native.model.scalars.labels import NAME_PATTERN
 from zlayer_native.model.scalars.projects import PROJECT_PATTERN
 

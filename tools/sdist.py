@@ -74,7 +74,7 @@ def _found(root: Path) -> Iterator[str]:
         for folder, below, files in os.walk(root / top):
             below[:] = filter(_is_source, below)
             for name in filter(_is_source, files):
-                yield str(Path(folder, name).relative_to(root))
+                yield Path(folder, name).relative_to(root).as_posix()
 
 
 def _is_source(name: str) -> bool:

@@ -1,10 +1,11 @@
-"""Builds the sdist, and from it the wheels for each processor and libc; checks what came out.
+"""Builds the sdist, and from it the wheels for each platform; checks what came out.
 
     python tools/wheels.py                     all
     python tools/wheels.py musllinux-aarch64   one
 
 zig links them (PyPI: ziglang, cargo-zigbuild), so any Linux machine with rustup builds all of them,
 and they run on an older glibc than its own. Everything stays below target/ until it is in dist/.
+The wheels for macOS and Windows have the client alone, and need neither.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from argparse import ArgumentParser
 from dataclasses import dataclass
 from pathlib import Path
 
+import client_wheel
 from build_backend import build_sdist
 from wheel_contents import problems_of
 
@@ -57,15 +59,20 @@ _PLATFORMS = {
 def main() -> int:
     """Build what is asked for; return the exit code."""
     parser = ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("platforms", nargs="*", metavar="PLATFORM", help=", ".join(_PLATFORMS))
+    known = [*_PLATFORMS, *client_wheel.TAGS]
+    parser.add_argument("platforms", nargs="*", metavar="PLATFORM", help=", ".join(known))
     parser.add_argument("--profile", default="release", help="cargo's; default: %(default)s")
     given = parser.parse_args()
-    if unknown := set(given.platforms) - set(_PLATFORMS):
+    if unknown := set(given.platforms) - set(known):
         parser.error(f"no such platform: {', '.join(sorted(unknown))}")
 
     source = _unpacked_sdist()
     failed = False
-    for name in given.platforms or _PLATFORMS:
+    for name in given.platforms or known:
+        if tag := client_wheel.TAGS.get(name):
+            wheel = client_wheel.write_wheel(source, _DIST, tag)
+            print(f"{wheel.name}: {wheel.stat().st_size / 2**20:.1f} MiB")
+            continue
         platform = _PLATFORMS[name]
         wheel = _build(source, platform, given.profile)
         print(f"{wheel.name}: {wheel.stat().st_size / 2**20:.1f} MiB")

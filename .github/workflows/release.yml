@@ -7,7 +7,7 @@ on:
   push:
     tags: ["v*"]
   pull_request:
-    paths: [.github/workflows/release.yml, tools/build_backend.py, tools/sdist.py, tools/wheel*.py, pyproject.toml, Cargo.*]
+    paths: [.github/workflows/release.yml, tools/build_backend.py, tools/client_wheel.py, tools/sdist.py, tools/wheel*.py, pyproject.toml, Cargo.*]
   workflow_dispatch:
 
 permissions: {}
@@ -20,7 +20,12 @@ jobs:
       contents: read
     strategy:
       matrix:
-        platform: [manylinux-x86_64, manylinux-aarch64, musllinux-x86_64, musllinux-aarch64]
+        platform:
+          - manylinux-x86_64
+          - manylinux-aarch64
+          - musllinux-x86_64
+          - musllinux-aarch64
+          - macos-arm64 macos-x86_64 windows-amd64 windows-arm64
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -59,8 +64,32 @@ jobs:
         env:
           IMAGE: ${{ matrix.image }}
 
+  # pip finds the client's wheel, and wheels of all that it needs.
+  install-client:
+    needs: build
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    permissions: {}
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, windows-2025, windows-11-arm]
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: dist-*
+          path: dist
+          merge-multiple: true
+      - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
+      - shell: bash
+        run: |
+          uv venv --python 3.13
+          uv pip install --no-index --no-deps --only-binary :all: --find-links dist zlayer-native
+          uv pip install --only-binary :all: --find-links dist zlayer-native
+          uv run --no-project zlayerd version
+
   publish:
-    needs: install
+    needs: [install, install-client]
     if: startsWith(github.ref, 'refs/tags/v')
     runs-on: ubuntu-24.04
     environment: pypi

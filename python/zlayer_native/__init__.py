@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.lease import ExpiredLease as ExpiredLease
     from zlayer_native._bridge.lease import LeaseTable as LeaseTable
     from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
-    from zlayer_native._bridge.version import VERSION as __version__  # noqa: F401, N811
     from zlayer_native.advice import Advice as Advice
     from zlayer_native.client.inside.ports import PortForward as PortForward
     from zlayer_native.client.remote.connection import connect as connect
@@ -97,6 +96,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.jobs.reading import read_jobs as read_jobs
     from zlayer_native.model.services import Service as Service
     from zlayer_native.model.services import read_services as read_services
+    from zlayer_native.model.version import VERSION as __version__  # noqa: F401, N811
     from zlayer_native.node.cluster import KV as KV
     from zlayer_native.node.cluster import Applied as Applied
     from zlayer_native.node.cluster import Cluster as Cluster

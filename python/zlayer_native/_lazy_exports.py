@@ -13,6 +13,9 @@ This module imports nothing but `sys`: `import zlayer_native` has to stay quick.
 
 import sys
 
+#: The modules that an installation for macOS or Windows may be unable to import.
+_OF_LINUX = tuple(f"zlayer_native.{one}" for one in ("_bridge", "blocking", "node", "replicas"))
+
 
 class LazyExports:
     """Gives the calling package `__getattr__`, `__dir__` and `__all__` for the imports it skipped.
@@ -50,6 +53,17 @@ class LazyExports:
     def _current(self) -> list[str]:
         return [name for name, (home, _) in self.homes().items() if not home.endswith(".compat")]
 
+    def _load(self, home: str, name: str) -> object:
+        from importlib import import_module
+
+        try:
+            return import_module(home)
+        except (ImportError, AttributeError) as error:  # Such as a constant that Windows lacks.
+            core = import_module("zlayer_native.model.optional_core")
+            if home.startswith(_OF_LINUX) and not core.has_core():
+                raise ImportError(core.needs_linux(f"{self._package}.{name}"), name=home) from error
+            raise
+
     def _get(self, name: str) -> object:
         value: object
         if name == "__all__":
@@ -63,7 +77,7 @@ class LazyExports:
             if home == self._package:
                 value = import_module(f"{home}.{original}")
             else:
-                value = getattr(import_module(home), original)
+                value = getattr(self._load(home, name), original)
         else:
             raise AttributeError(f"module {self._package!r} has no attribute {name!r}")
         self._namespace[name] = value

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from tests.contract.test_reasons import REFUSAL, statuses
-from zlayer_native._bridge.limits import REQUEST_BYTES_MAX, TRANSACTION_BYTES_MAX
+from zlayer_native.model.limits import REQUEST_BYTES_MAX, TRANSACTION_BYTES_MAX
 from zlayer_native.model.scalars.labels import LABELS_MAX
 from zlayer_native.node.config.worker_limits import WorkerLimits
 from zlayer_native.node.enroll import node_proof, serve

@@ -1,13 +1,24 @@
-"""What pip says where the package can't be built: a line, before anything is downloaded."""
+"""What pip says where the package can't be built: a line, before anything is downloaded.
+
+Other systems than Linux get the client.
+"""
 
 from __future__ import annotations
 
+import itertools
+import platform
 import sys
 import sysconfig
 from pathlib import Path
 from types import ModuleType
+from zipfile import ZipFile
 
 import pytest
+from packaging.metadata import parse_email
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from tests.installations import ROOT
 
 
 @pytest.fixture
@@ -65,6 +76,45 @@ def test_a_free_threaded_python(backend: ModuleType, cargo: Path, monkeypatch: p
     assert "free-threaded" in backend.obstacle()
 
 
-def test_another_system(backend: ModuleType, monkeypatch: pytest.MonkeyPatch):
+def test_another_system_gets_the_client_without_rust(
+    backend: ModuleType, cargo: Path, monkeypatch: pytest.MonkeyPatch
+):
+    cargo.unlink()
     monkeypatch.setattr(sys, "platform", "darwin")
-    assert backend.obstacle() == "it runs on Linux alone"
+    monkeypatch.setattr(platform, "machine", lambda: "arm64")
+    assert backend.get_requires_for_build_wheel() == []
+    wheel = cargo.with_name(backend.build_wheel(str(cargo.parent)))
+    assert wheel.name.endswith("-py3-none-macosx_11_0_arm64.whl")
+    with ZipFile(wheel) as archive:
+        names = archive.namelist()
+    assert {"zlayer_native/cli/run.py", "zlayer_native/py.typed"} <= {*names}
+    assert not [name for name in names if name.endswith((".so", ".pyc", "zlayer-guard"))]
+
+
+def test_the_client_has_the_metadata_of_the_wheels_for_linux(
+    backend: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """Lock files take the requirements of all platforms from one wheel."""
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")  # For maturin.
+    monkeypatch.chdir(ROOT)
+    folder = tmp_path / backend.prepare_metadata_for_build_wheel(str(tmp_path))
+    theirs, _ = parse_email((folder / "METADATA").read_bytes())
+    ours, _ = parse_email(backend.client_wheel.metadata(ROOT))
+    for fields in (ours, theirs):
+        fields["requires_dist"] = [*map(_meaning, fields["requires_dist"])]
+        fields["description"] = fields["description"].strip()
+        fields["provides_extra"].sort()
+    assert {**ours, "requires_dist": {*ours["requires_dist"]}} == {
+        **theirs,
+        "requires_dist": {*theirs["requires_dist"]},
+    }
+
+
+def _meaning(line: str) -> tuple[object, ...]:
+    """maturin spells names and markers in its own way."""
+    one = Requirement(line)
+    cases = itertools.product(("linux", "win32"), ("3.11", "3.14"), ("", "bench", "dask", "gpu"))
+    keys = ("sys_platform", "python_version", "python_full_version", "extra")
+    places = (dict(zip(keys, (a, b, f"{b}.0", c), strict=True)) for a, b, c in cases)
+    applies = [not one.marker or one.marker.evaluate(place) for place in places]
+    return canonicalize_name(one.name), frozenset(one.extras), one.specifier, *applies

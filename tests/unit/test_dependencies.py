@@ -25,7 +25,10 @@ def test_the_extras_cli_and_server_are_valid_and_add_nothing():
 
 
 def test_the_file_for_workers_has_the_bounds_of_the_package():
-    assert {name: REQUIRED.get(name) for name in OF_WORKERS} == OF_WORKERS
+    for name, one in OF_WORKERS.items():
+        # That file is for Linux alone, so it needs no marker for the system.
+        on_linux = re.sub(r'(;| and) sys_platform == "linux"$', "", str(REQUIRED[name]))
+        assert on_linux == str(one)
 
 
 def test_the_file_for_workers_leaves_out_what_they_must_not_import():

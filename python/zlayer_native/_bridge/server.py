@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import cast, overload
 
 from zlayer_native._bridge.documents import Document, Metrics, T, parse
-from zlayer_native._bridge.limits import TRANSACTION_BYTES_MAX
 from zlayer_native._bridge.requests import DRAIN_MAX, Requests
 from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
@@ -46,6 +45,7 @@ from zlayer_native.model.generated.views import (
     Value,
     ValuesPage,
 )
+from zlayer_native.model.limits import TRANSACTION_BYTES_MAX
 from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native.system.time_limits import time_limit_at
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import functools
 import json
 from typing import Any, NamedTuple
 
-from zlayer_native._native import fencing_deadlines, guard_fields, spec_keys
+from zlayer_native._native import fencing_deadlines, guard_fields
 from zlayer_native.model.generated.spec import Spec
 
 
@@ -29,22 +28,6 @@ def fencing_of(spec: Spec) -> Fencing | None:
         spec["singleton"],
     )
     return None if found is None else Fencing(found[0], found[1] - found[0])
-
-
-@functools.cache
-def _keys() -> Any:
-    return json.loads(spec_keys())
-
-
-def default_of(field: str) -> Any:
-    """Return the default of a field of a spec, such as `logs.files`; None if it is left out."""
-    return functools.reduce(dict.get, field.split("."), _keys()["defaults"])
-
-
-def limits_of(key: str) -> tuple[int, int]:
-    """Return the least and the most value of a job's key that is a whole number."""
-    least, most = _keys()["limits"][key]
-    return least, most
 
 
 def fields_for_guard(spec: Spec, ports: list[int], run: int | None, version: int) -> dict[str, Any]:

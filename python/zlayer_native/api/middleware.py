@@ -21,10 +21,10 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Send
 from starlette.types import Scope as AsgiScope
 
-from zlayer_native._bridge.limits import REQUEST_BYTES_MAX
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.security.audit import Audit
 from zlayer_native.api.security.auth import PREFIX, SESSION_PREFIX, ApiToken, Authenticator
+from zlayer_native.model.limits import REQUEST_BYTES_MAX
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.system.files.token_file import bare_token
 

@@ -7,8 +7,9 @@ import atexit
 import contextlib
 import os
 import signal
+import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Generic, TypeVar
 
 from zlayer_native.errors import Closed, ZLayerError
@@ -17,6 +18,8 @@ from zlayer_native.system.supervision import start
 
 #: Seconds for what still runs when the interpreter ends. Chosen.
 _EXIT_SECS = 2.0
+#: Seconds of one wait for a lock, or no limit: on Windows, Ctrl-C does not interrupt it.
+_WAIT_SECS = 0.2 if sys.platform == "win32" else -1
 
 _T = TypeVar("_T")
 
@@ -73,7 +76,8 @@ class _Call(Generic[_T]):
     def wait(self) -> None:
         """Wait for its end, in another thread."""
         if not self.has_ended:
-            self._running.acquire()
+            while not self._running.acquire(timeout=_WAIT_SECS):
+                pass
 
     def result(self) -> _T:
         """Wait for its end; return its result, or raise its error."""
@@ -107,9 +111,9 @@ class EventLoopThread:
             ZLayerError: threads are green ones here, and another of them runs an event loop.
         """
         # Signals wait until the thread runs: one in between would leave it half made.
-        signals = signal.pthread_sigmask(signal.SIG_BLOCK, ())
+        signals = _block_signals(())
         try:
-            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+            _block_signals(signal.valid_signals())
             self._loop = asyncio.new_event_loop()
             self._thread = threading.Thread(
                 target=self._serve, args=(signals,), name="zlayer-cluster", daemon=True
@@ -119,7 +123,7 @@ class EventLoopThread:
             # After that a daemon thread stands still, and whoever waits for it waits for ever.
             atexit.register(self.end, _EXIT_SECS)
         finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, signals)
+            _block_only(signals)
         self.run(asyncio.sleep(0))
 
     @property
@@ -208,7 +212,7 @@ class EventLoopThread:
 
     def _serve(self, signals: set[int]) -> None:
         self._is_started.wait()
-        signal.pthread_sigmask(signal.SIG_SETMASK, signals)
+        _block_only(signals)
         if _has_running_loop():
             self._refusal = ZLayerError(
                 "an event loop is already running in this thread, because asyncio sees all of "
@@ -227,6 +231,18 @@ class EventLoopThread:
         # What came too late for the loop.
         for call in self._waiting.copy():
             call.refuse(self._refusal)
+
+
+def _block_signals(numbers: Iterable[int]) -> set[int]:
+    """Block further signals in this thread, where the system can; return those that were."""
+    if sys.platform == "win32":
+        return set()
+    return signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+
+
+def _block_only(numbers: Iterable[int]) -> None:
+    if sys.platform != "win32":
+        signal.pthread_sigmask(signal.SIG_SETMASK, numbers)
 
 
 def _has_running_loop() -> bool:

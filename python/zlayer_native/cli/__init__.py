@@ -13,7 +13,11 @@ from zlayer_native.system.processes import collector
 
 def main() -> None:
     """Run the command line of this process and exit."""
-    if sys.argv[1:2] in (["server"], ["worker"]):
+    if sys.platform == "win32":
+        from zlayer_native.system.windows.console import prepare_output
+
+        prepare_output()
+    elif sys.argv[1:2] in (["server"], ["worker"]):
         # A daemon reloads on SIGHUP, once it can. Before that, the signal must not end it.
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
     if sys.argv[1:2] != ["worker"]:  # It imports little, and its memory matters more.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import selectors
 import signal
 import socket
 import sys
@@ -18,13 +19,9 @@ from typing import Any, TypeVar
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.model.text import text
+from zlayer_native.system.processes.stop_signals import STOP_SIGNALS
 
 _T = TypeVar("_T")
-
-#: The signals that ask a verb to end. Windows has no SIGHUP.
-_ENDING = [
-    getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)
-]
 
 
 def backend_of(api: Api) -> RemoteBackend:
@@ -41,7 +38,8 @@ class _Loop(asyncio.SelectorEventLoop):
     """
 
     def __init__(self) -> None:
-        super().__init__()
+        # The kqueue of macOS reports neither the end of a file, nor every kind of terminal.
+        super().__init__(None if sys.platform == "linux" else selectors.SelectSelector())
         self._woken, self.alarm = socket.socketpair()
         self.alarm.setblocking(False)
         self.add_reader(self._woken, self._woken.recv, 4096)
@@ -100,7 +98,7 @@ def _step(loop: _Loop, work: Awaitable[_T]) -> _T:
     interrupts: list[KeyboardInterrupt] = []
     handlers = {
         number: handler
-        for number in _ENDING
+        for number in STOP_SIGNALS
         if callable(handler := signal.getsignal(number)) and _is_main_thread()
     }
 

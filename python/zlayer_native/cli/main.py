@@ -97,7 +97,8 @@ def run_verb() -> Any:
     """Run the verb of `sys.argv`, or answer a shell that asks for words; return the exit code."""
     if COMPLETE_VARIABLE in os.environ:
         register_shells()
-    return command().main(prog_name=PROGRAM)
+    # On Windows, typer would expand the `*`, `~` and `$NAME` of a command for the cluster.
+    return command().main(prog_name=PROGRAM, windows_expand_args=False)
 
 
 def report(error: Exception) -> Any:

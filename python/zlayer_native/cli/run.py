@@ -10,7 +10,9 @@ import os
 import sys
 from typing import Any, NoReturn
 
+from zlayer_native.cli.verb_table import LINUX_VERBS, overview
 from zlayer_native.errors import NotSupported, ZLayerError
+from zlayer_native.model import optional_core
 from zlayer_native.model.text import suggested, text
 from zlayer_native.system.processes import exits
 
@@ -78,22 +80,22 @@ def _run_verb() -> Any:
         NotSupported: the verb needs a package that is not installed.
     """
     if sys.argv[1:] == ["--version"]:
-        from zlayer_native import __version__  # Loads the core.
+        from zlayer_native import __version__
 
         print(f"zlayerd {__version__}")
         return exits.OK
     if sys.argv[1:] in (["-h"], ["--help"]):
-        from zlayer_native.cli.verb_table import overview
-
         print(overview())
         return exits.OK
     from zlayer_native.system.processes.lean_imports import defer_init, without
 
-    if "ZLAYER_PARENT_PID" in os.environ:
+    verb = sys.argv[1] if len(sys.argv) > 1 else ""
+    if "ZLAYER_PARENT_PID" in os.environ and sys.platform == "linux":
         from zlayer_native.system.processes.child_process import die_with_parent
 
         die_with_parent()
-    verb = sys.argv[1] if len(sys.argv) > 1 else ""
+    if verb in LINUX_VERBS:
+        optional_core.require(f"`zlayerd {verb}`")
     if verb == "worker":
         with without("ssl"):  # The core has the connections; 3 MB.
             import asyncio  # noqa: F401
@@ -106,6 +108,8 @@ def _run_verb() -> Any:
     try:
         return _run_declared()
     except ModuleNotFoundError as error:
+        if error.name == "cryptography":  # macOS and Windows get it only with the extra `dask`.
+            raise NotSupported("this command needs `pip install cryptography`") from error
         if error.name not in _NOT_OF_WORKERS:
             raise
         raise NotSupported(

@@ -67,6 +67,12 @@ VERBS = (
     ("man", "man", "Print a manual page, or write all of them."),
 )
 
+#: The verbs that an installation for macOS or Windows refuses.
+LINUX_VERBS = frozenset(
+    {"bench", "config", "debug", "dev", "doctor", "elect", "init", "lock", "man", "server"}
+    | {"setup", "systemd", "worker"}
+)
+
 #: Columns that typer's help uses at least and at most.
 _WIDTH_MIN, _WIDTH_MAX = 50, 78
 

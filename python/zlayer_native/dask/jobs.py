@@ -57,7 +57,7 @@ class DaskJobs:
         keys["files"] = {
             **keys.get("files", {}),
             program.KEY_FILE: {"secret": self.name},
-            "zlayer_dask.py": {"text": Path(program.__file__).read_text()},
+            "zlayer_dask.py": {"text": Path(program.__file__).read_text("utf-8")},
         }
         command = (self._python, "${REPLICA_FILES}/zlayer_dask.py")
         return Job(name=f"{self.name}-{part}", exec=command, temporary=True, retries=0, **keys)

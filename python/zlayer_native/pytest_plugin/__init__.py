@@ -36,6 +36,9 @@ def zlayer_cluster(request: pytest.FixtureRequest) -> Iterator[TemporaryCluster]
     It has one server and no worker, unless `@pytest.mark.zlayer_cluster(servers=3, workers=2)`
     says otherwise.
     """
+    from zlayer_native.model import optional_core
+
+    optional_core.require("the fixture zlayer_cluster")
     from zlayer_native.pytest_plugin.cluster import TemporaryCluster
 
     options: dict[str, Any] = {}

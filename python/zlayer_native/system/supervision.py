@@ -155,6 +155,10 @@ async def start_process(*command: str | PathLike[str], **options: Any) -> Proces
         raise
 
 
+#: On Windows, every signal but those of the console ends a process at once.
+_SIGKILL = getattr(signal, "SIGKILL", signal.SIGTERM)
+
+
 async def end_process(child: Process) -> None:
     """Kill a process unless it has ended, and close its pipes.
 
@@ -164,7 +168,7 @@ async def end_process(child: Process) -> None:
     try:
         if child.returncode is None:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(child.pid, signal.SIGKILL)  # `kill` could reap it ahead of asyncio.
+                os.kill(child.pid, _SIGKILL)  # `kill` could reap it ahead of asyncio.
             with contextlib.suppress(TimeoutError):
                 async with time_limit(1):
                     await child.wait()

@@ -13,7 +13,6 @@ from tests.unit.cli.fake_state import FakeState, node_view
 from tests.unit.cli.running import ZLAYERD, Zlayerd, start
 from tests.unit.cli.scripted import SILENCE, answer, problem, said, scripted
 from tests.unit.core_views import health_view
-from zlayer_native._bridge.limits import ANSWER_BYTES_MAX
 from zlayer_native.client.http import client
 from zlayer_native.errors import (
     ApiError,
@@ -25,6 +24,7 @@ from zlayer_native.errors import (
     Unreachable,
     ZLayerError,
 )
+from zlayer_native.model.limits import ANSWER_BYTES_MAX
 from zlayer_native.system.processes import exits
 
 SECRET = "zlat_a-secret-of-this-test"

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from typing import NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.commands import Command, SecretWritten
+from zlayer_native.model.limits import VALUE_BYTES_MAX
 from zlayer_native.model.scalars import labels
 from zlayer_native.model.scalars.projects import local_name, qualify
 

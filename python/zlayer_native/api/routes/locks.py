@@ -11,7 +11,6 @@ from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native._bridge.limits import KEY_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
@@ -21,6 +20,7 @@ from zlayer_native.api.security.needed_grants import of_lock
 from zlayer_native.model.generated.commands import AcquireLock
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.generated.views import LocksPage
+from zlayer_native.model.limits import KEY_BYTES_MAX
 
 _TTL_MS_MIN, _TTL_MS_MAX = 1000, 3_600_000
 _WAIT_MS_MAX = 10_000

@@ -12,7 +12,6 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.types import Send
 
-from zlayer_native._bridge.limits import VALUE_BYTES_MAX
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.messages import compat, fields, parsing
 from zlayer_native.api.messages.answers import Json
@@ -24,6 +23,7 @@ from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING
 from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.coordination import ValueDocument, ValuesNews
+from zlayer_native.model.limits import VALUE_BYTES_MAX
 
 #: Most characters of a value in base64.
 _VALUE_CHARACTERS_MAX = (VALUE_BYTES_MAX + 2) // 3 * 4

@@ -14,7 +14,7 @@ from zlayer_native.client.http.connection import Remote
 
 app = options.new_app()
 
-#: Without one of these there is no graphical browser, and a text browser can't show the page.
+#: On Linux, without one of these there is only a text browser, which can't show the page.
 _DESKTOP_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
 
 
@@ -57,4 +57,5 @@ def _open(link: str) -> bool:
     import webbrowser
 
     sys.stdout.flush()
-    return any(map(os.environ.get, _DESKTOP_VARIABLES)) and webbrowser.open(link)
+    has_desktop = sys.platform != "linux" or any(map(os.environ.get, _DESKTOP_VARIABLES))
+    return has_desktop and webbrowser.open(link)

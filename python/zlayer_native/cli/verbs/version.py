@@ -27,7 +27,7 @@ def version(form: options.Output = Format.TABLE) -> None:
 
 def versions() -> dict[str, object]:
     """Return the versions as a document."""
-    from zlayer_native._bridge.version import COMMIT, VERSION
+    from zlayer_native.model.version import COMMIT, VERSION
 
     return {
         "zlayer_native": VERSION,

@@ -10,11 +10,12 @@ from __future__ import annotations
 import json
 import os
 import stat
+import sys
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.errors import ConfigError
+from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.system.files.limited_input import read_limited
 
 #: Bytes of the file. Chosen: a context has less than a KiB.
@@ -77,8 +78,10 @@ class Contexts:
 
 
 def path() -> Path:
-    """Return the place of the file: `~/.config`, or an absolute `XDG_CONFIG_HOME`."""
+    """Return the file's place: `~/.config` or `%APPDATA%`, or an absolute `XDG_CONFIG_HOME`."""
     home = Path(os.environ.get("XDG_CONFIG_HOME", ""))
+    if not home.is_absolute() and sys.platform == "win32":
+        home = Path(os.environ.get("APPDATA", ""))
     if not home.is_absolute():
         home = Path("~/.config").expanduser()
     return home / "zlayerd" / "contexts.json"
@@ -103,7 +106,7 @@ def load() -> Contexts:
         return Contexts()
     except OSError as error:
         raise ConfigError(f"{file}: {error.strerror}") from error
-    if mode & _PRIVATE_BITS:
+    if mode & _PRIVATE_BITS and sys.platform != "win32":
         raise ConfigError(f"{file}: mode {mode:04o} lets others read its secrets: chmod 600 {file}")
     try:
         document = json.loads(content)
@@ -147,6 +150,16 @@ def save(contexts: Contexts) -> None:
 
 def write(file: Path, text: str) -> None:
     """Replace a file in the folder of the contexts; raises as `save`."""
+    if sys.platform == "win32":
+        from zlayer_native.system.files.whole_file import whole_file
+
+        try:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            with whole_file(file) as new:
+                new.write(text.encode())
+        except OSError as error:
+            raise IdentityError(f"{file}: can't be written: {error.strerror}") from error
+        return
     from zlayer_native.system.files import private_files as files
 
     if not file.parent.is_dir():

@@ -33,6 +33,8 @@ def check_listener(port: int, secret_file: Path) -> None:
     Raises:
         ApiError: a user that is neither root, nor this one, nor the file's owner listens there.
     """
+    if sys.platform != "linux":  # No server runs here.
+        return
     try:
         trusted = {_ROOT, os.geteuid(), secret_file.stat().st_uid}
     except OSError:

@@ -8,16 +8,17 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
-import os
-import select
 import socket
+import sys
 import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote, urlencode
 
 from zlayer_native.client.http.dialling import Dialler
+from zlayer_native.system.network.errors import reason_of
+from zlayer_native.system.readiness import is_readable
 
 #: Longest time for a connection, seconds. Chosen: it needs no leader, and the next server waits.
 _CONNECT_SECS_MAX = 10.0
@@ -44,7 +45,7 @@ class TransportError(Exception):
             text = "the answer is incomplete"
         elif isinstance(cause, OSError):
             if cause.errno and type(cause).__module__ == "builtins":
-                text = os.strerror(cause.errno)  # asyncio says "Connect call failed" for any cause.
+                text = reason_of(cause)  # asyncio says "Connect call failed" for any cause.
         else:
             text = "the answer is not HTTP"
         super().__init__(text)
@@ -70,6 +71,13 @@ class Response:
     def iter_bytes(self) -> Iterator[bytes]:
         """Yield the pieces of the body as they arrive; raises `TransportError`."""
         return iter(self._pieces)
+
+
+class _InterruptibleResponse(http.client.HTTPResponse):
+    def __init__(self, own: socket.socket, *arguments: Any, **options: Any) -> None:
+        from zlayer_native.system.windows.waiting import InterruptibleSocket
+
+        super().__init__(cast("socket.socket", InterruptibleSocket(own)), *arguments, **options)
 
 
 class Transport:
@@ -101,6 +109,8 @@ class Transport:
             headers["Content-Type"] = "application/json"
         connection = http.client.HTTPConnection(self.dialler.host, self.dialler.port)
         connection.default_port, connection.auto_open = 443 if self.dialler.tls else 80, False
+        if sys.platform == "win32":
+            connection.response_class = _InterruptibleResponse
         with _mapped(is_connected=False):
             own = connection.sock = self._unused() or self.dialler.dial(
                 min(timeout, _CONNECT_SECS_MAX)
@@ -145,8 +155,7 @@ class Transport:
         with contextlib.suppress(IndexError):
             while True:
                 own, since = self._idle.pop()
-                (poller := select.poll()).register(own, select.POLLIN)
-                if time.monotonic() - since < _IDLE_SECS and not poller.poll(0):
+                if time.monotonic() - since < _IDLE_SECS and not is_readable(own.fileno()):
                     return own
                 own.close()
         return None

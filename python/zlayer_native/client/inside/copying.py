@@ -7,9 +7,10 @@ import contextlib
 import io
 import os
 import re
+import sys
 import tarfile
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from stat import S_ISDIR
 from typing import IO, Any, TypeAlias, cast
 
@@ -22,8 +23,9 @@ from zlayer_native.system.archives import packing, tar_messages
 from zlayer_native.system.archives import unpacking as archives
 from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe
 from zlayer_native.system.archives.listing import Excludes, entries
-from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import start
+from zlayer_native.system.windows.names import why_not_here
 
 #: Takes the bytes that have been copied, and the whole if that is known.
 OnProgress: TypeAlias = Callable[[int, int | None], None]
@@ -77,6 +79,8 @@ async def copy(
 
 def _split(word: str) -> tuple[str, str] | None:
     target, colon, path = word.partition(":")
+    if sys.platform == "win32" and (re.fullmatch("[A-Za-z]", target) or "\\" in target):
+        return None
     return (target, path or ".") if colon and target and "/" not in target else None
 
 
@@ -129,7 +133,7 @@ async def _send(
 ) -> LeftOut:
     (source, path), left_out, errors = ends, LeftOut(), bytearray()
     real = Path(await asyncio.to_thread(os.path.realpath, source, strict=True))
-    with Folder(real.parent) as root:
+    with local_folder(real.parent) as root:
         found = await asyncio.to_thread(entries, root, {"": real.name}, left_out, excludes)
         if "" not in found and not left_out:
             raise Refused(f"{source} is neither a file nor a folder", code="invalid")
@@ -151,7 +155,8 @@ async def _send(
         with await target.open(backend, "cp") as stream:
             # A folder may be given a new name that ends with a slash.
             path = (path.rstrip("/") or "/") if "" in found and S_ISDIR(found[""].mode) else path
-            command = Command(stream, {"to": path, "name": _name_in_folder(source)}, inputs())
+            name = _name_in_folder(os.path.splitdrive(source)[1].replace(os.sep, "/"))
+            command = Command(stream, {"to": path, "name": name}, inputs())
             async for _ in _data(command, errors):
                 pass
     if command.code:
@@ -235,21 +240,24 @@ class _Fetch:
             if code > tar_messages.EXIT_CODE_MAX or len(errors) >= _ERRORS_MAX:
                 raise _failure(label, command.code, errors)
             by_tar = tar_messages.left_out_by_tar(bytes(errors), code)
+            by_tar = {archives.staged_name(name): why for name, why in by_tar.items()}
             archives.discard(folder, by_tar)
             left_out |= {
                 a: b for a, b in by_tar.items() if a.partition("/")[2] not in self._excludes
             }
             top = _only_entry(folder, f"{label}: {self._path}", left_out)
-            if self._destination.endswith("/") and not Path(self._destination).is_dir():
-                _check_folder(top, self._destination.rstrip("/"))
+            if self._destination.endswith(("/", os.sep)) and not Path(self._destination).is_dir():
+                _check_folder(top, self._destination.rstrip(f"/{os.sep}"))
             archives.publish(top, final)
-        shown = str(Path(self._path, "x"))[:-1]
+        shown = str(PurePosixPath(self._path, "x"))[:-1]
         return {re.sub(r"^[^/]*/", lambda _: shown, name): why for name, why in left_out.items()}
 
 
 def _final(path: str, destination: str) -> Path:
     if (final := Path(destination)).is_dir():
-        return final.resolve() / _name_in_folder(path)
+        if why := why_not_here(name := _name_in_folder(path)):
+            raise Refused(f"{name}: {why}; give the copy another name", code="invalid")
+        return final.resolve() / name
     _check_folder(final.parent, str(final.parent))
     return final
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
-import os
+import posixpath
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -16,7 +16,7 @@ from zlayer_native.model.jobs import runs
 from zlayer_native.system.archives import listing, packing
 from zlayer_native.system.archives import unpacking as archives
 from zlayer_native.system.archives.left_out import LeftOut, describe
-from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import all_of
 
 #: Downloads at a time.
@@ -63,12 +63,12 @@ class _Remarks:
         """Note a task's files. One that it did not change replaces none, which may be newer."""
         unchanged, left_out = unpacked
         self._left_out |= {str(folder / name): why for name, why in left_out.items()}
-        self._unwritten |= {*map(os.path.normpath, self._patterns)}.intersection(unchanged)
-        with Folder.own(files) as new, Folder.own(folder) as old:
+        self._unwritten |= {*map(posixpath.normpath, self._patterns)}.intersection(unchanged)
+        with local_folder(files) as new, local_folder(folder) as old:
             self._unmatched -= {
                 one
                 for one in [*self._unmatched]
-                if os.path.normpath(one) in left_out or listing.matches(new, one, {})
+                if posixpath.normpath(one) in left_out or listing.matches(new, one, {})
             }
             for name in unchanged:
                 if (folder / name).is_file():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from typing import Self
 
 from zlayer_native._public import public
@@ -13,6 +12,7 @@ from zlayer_native.client.inside import targets
 from zlayer_native.errors import Refused, ZLayerError
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.tunnel import tunnel
+from zlayer_native.system.network.errors import reason_of
 from zlayer_native.system.supervision import start
 
 
@@ -53,7 +53,7 @@ class PortForward:
         try:
             server = await asyncio.start_server(self._accept, "127.0.0.1", local, limit=CHUNK_BYTES)
         except OSError as error:
-            why = f"can't listen on 127.0.0.1:{local}: {os.strerror(error.errno or 0)}"
+            why = f"can't listen on 127.0.0.1:{local}: {reason_of(error)}"
             raise Refused(f"{why}; choose another port, or 0 for any", code="failed") from None
         self.port = server.sockets[0].getsockname()[1]
         listening = start(_for_ever())

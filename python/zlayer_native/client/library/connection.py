@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from zlayer_native._bridge.selector import Selector
 from zlayer_native._public import public
 from zlayer_native.client.apply.applying import apply_all
 from zlayer_native.client.apply.parts import How, of_application
@@ -24,6 +23,7 @@ from zlayer_native.client.library.events import Event, EventsCompacted, NodeEven
 from zlayer_native.client.library.events import follow as follow_nodes
 from zlayer_native.client.library.jobs import ClusterJobs
 from zlayer_native.client.library.secrets import ClusterSecrets
+from zlayer_native.client.library.selectors import NodeSelector
 from zlayer_native.client.library.services import ClusterServices
 from zlayer_native.client.library.volumes import ClusterVolumes
 from zlayer_native.errors import (
@@ -131,17 +131,7 @@ class Connection(ProcessBound):
             ConfigError: the selector is not valid.
             NoLeader: there is no leader, and `stale` is not set.
         """
-        return (await self._read_nodes(Selector(selector), stale=stale))[0]
-
-    async def _read_nodes(self, selector: Selector, *, stale: bool) -> tuple[list[Node], int]:
-        """Return all nodes that are selected, and the revision of the first page of them."""
-        found: list[Node] = []
-        page = oldest = await self._backend.nodes(str(selector), 0, _PAGE, stale=stale)
-        while True:
-            found += map(Node.of, page["items"])
-            if len(page["items"]) < _PAGE:
-                return found, oldest["revision"]
-            page = await self._backend.nodes(str(selector), found[-1].id, _PAGE, stale=stale)
+        return (await NodeSelector(self._backend, selector).read(stale=stale))[0]
 
     async def watch_nodes(
         self, selector: str = ""
@@ -151,10 +141,10 @@ class Connection(ProcessBound):
         A reader that is too slow gets one `EventsCompacted` in place of the events that were
         dropped, and should list the nodes again. Raises as `nodes`.
         """
-        selects = Selector(selector)
-        nodes, revision = await self._read_nodes(selects, stale=False)
+        chosen = NodeSelector(self._backend, selector)
+        nodes, revision = await chosen.read(stale=False)
         parts, ids = self._backend.event_news(revision), [node.id for node in nodes]
-        return nodes, follow_nodes(parts, lambda node: selects.matches(dict(node.labels)), ids)
+        return nodes, follow_nodes(parts, chosen.selects, ids)
 
     async def events(
         self, after: int = 0, *, follow: bool = False, all_projects: bool = False

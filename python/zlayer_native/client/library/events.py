@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
@@ -137,7 +144,7 @@ class EventsPart(TypedDict):
 @short_traceback
 async def follow(
     parts: AsyncIterator[EventsPart],
-    selects: Callable[[Node], bool],
+    selects: Callable[[Node], bool | Awaitable[bool]],
     selected: Iterable[int] = (),
 ) -> AsyncIterator[NodeEvent | EventsCompacted]:
     """Yield the events of nodes, for as long as there are more.
@@ -157,7 +164,8 @@ async def follow(
             event = _event(item)
             if event is None:
                 continue
-            if selects(event.node):
+            verdict = selects(event.node)
+            if verdict if isinstance(verdict, bool) else await verdict:
                 known.add(event.node.id)
                 yield event
             elif event.node.id in known:

@@ -18,6 +18,10 @@ from zlayer_native.errors import JobNotFound, SecretInUse, SecretNotFound
 
 #: Seconds for the jobs to stop: the default stop timeout, twice.
 _STOP_SECS = 60.0
+if sys.platform == "win32":  # It has no sessions, and Ctrl-C goes to all that share a console.
+    _OWN_CONSOLE = subprocess.CREATE_NO_WINDOW
+else:
+    _OWN_CONSOLE = 0
 
 
 async def remove(cluster: Connection, name: str) -> None:
@@ -54,6 +58,7 @@ class Reaper:
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             start_new_session=True,
+            creationflags=_OWN_CONSOLE,
         )
         if self._child.stdin:
             with self._child.stdin as pipe:
@@ -67,9 +72,14 @@ class Reaper:
 
 async def _outlive(parent: int, name: str, where: Mapping[str, Any]) -> None:
     connection = connect(**where)  # Now: the current context may change.
-    # The end of a pipe would not do: the parent's forks keep it open.
-    while os.getppid() == parent:  # noqa: ASYNC110
-        await asyncio.sleep(0.5)
+    if sys.platform == "win32":  # There, a process keeps the id of a parent that has ended.
+        from zlayer_native.system.windows.calls import wait_for_process
+
+        await asyncio.to_thread(wait_for_process, parent)
+    else:
+        # The end of a pipe would not do: the parent's forks keep it open.
+        while os.getppid() == parent:  # noqa: ASYNC110
+            await asyncio.sleep(0.5)
     async with connection as cluster:
         await remove(cluster, name)
 

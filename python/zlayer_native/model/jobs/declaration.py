@@ -8,13 +8,13 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BeforeValidator, model_validator
 
-from zlayer_native._bridge.spec import limits_of
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.validation.fields import Switch, choice, whole
 from zlayer_native.model.workload.artifact import SHA256
 from zlayer_native.model.workload.blocks import Block, default
+from zlayer_native.model.workload.defaults import limits_of
 from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, decimal
 from zlayer_native.model.workload.inputs import check_inputs
 from zlayer_native.model.workload.workload import Errors, Workload, as_list

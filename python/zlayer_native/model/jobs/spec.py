@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
-from zlayer_native._bridge.spec import default_of
 from zlayer_native.model.generated.spec import JobSpec, Spec
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars import units
 from zlayer_native.model.services.spec import declaration_of, shared_spec
+from zlayer_native.model.workload.defaults import default_of
 from zlayer_native.model.workload.workload import Workload
 
 

@@ -12,17 +12,22 @@ import contextlib
 import functools
 import hashlib
 import os
+import posixpath
 import stat
+import sys
 import tarfile
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Generator, Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.packing.checkout import Checkout, with_line_feeds
 from zlayer_native.model.packing.credentials import looks_like_credential
 from zlayer_native.model.packing.file_names import is_file_name
+from zlayer_native.model.packing.repository import as_in_git
 from zlayer_native.model.packing.selection import select
+from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
 #: Name of every packed folder, so that renaming the folder doesn't make a new version.
 FOLDER_NAME = "folder.tar"
@@ -37,6 +42,8 @@ _WAY_OUT = "list it in .zlayerignore"
 _END = bytes(2 * tarfile.BLOCKSIZE)
 #: Paths that a message names.
 _NAMED_MAX = 5
+#: Whether files have the executable bit here; if not, git is asked.
+_HAS_MODES = sys.platform != "win32"
 #: No file has this hash. An offer of it asks the servers about a size alone.
 NO_SHA256 = "0" * 64
 
@@ -49,6 +56,40 @@ class Entry(NamedTuple):
     mode: int
     size: int = 0
     target: str = ""
+    #: Each CRLF of the file is packed as a line feed, and `size` counts it so.
+    has_crlf: bool = False
+
+
+class _Suspects(NamedTuple):
+    """Names of files that the user is warned of."""
+
+    credentials: list[str]
+    scripts_with_crlf: list[str]
+
+    def review(self, entry: Entry, start: bytes) -> None:
+        if looks_like_credential(entry.name, start):
+            self.credentials.append(entry.name)
+        is_script = entry.name.endswith(".sh") or (start[:2] == b"#!" and entry.mode == 0o755)
+        if is_script and start[: start.find(b"\n") + 1].endswith(b"\r\n"):
+            self.scripts_with_crlf.append(entry.name)
+
+    def warnings(self) -> Iterator[str]:
+        if self.credentials:
+            yield (
+                f"the artifact has what looks like credentials: {_some(self.credentials)};"
+                " artifacts are stored unencrypted, so list these files in .zlayerignore and use"
+                " `zlayerd secret put NAME`"
+            )
+        if self.scripts_with_crlf:
+            yield (
+                f"scripts with CRLF line ends fail on Linux: {_some(self.scripts_with_crlf)}; save"
+                " them with LF"
+            )
+
+
+def _some(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _NAMED_MAX} more" * (len(names) > _NAMED_MAX)
+    return ", ".join(names[:_NAMED_MAX]) + more
 
 
 @dataclass(frozen=True)
@@ -68,7 +109,7 @@ class Contents:
         for top, size in sizes.most_common(_NAMED_MAX):
             names = [one.name for one in self.entries if one.size and _top_of(one.name) == top]
             # As deep as it can be said: data/raw/ for a folder data/ that has nothing else.
-            shared = os.path.commonpath(names) if names else top.removesuffix("/")
+            shared = posixpath.commonpath(names) if names else top.removesuffix("/")
             if not named or size * 100 >= self.size:
                 named.append(f"{shared}{'/' * (len(names) > 1)} ({show(size)})")
         return f"largest in {self.source}: {', '.join(named)}"
@@ -103,43 +144,40 @@ def pack(
         if source.is_dir():
             root = source.resolve()
             name, entries = FOLDER_NAME, _entries(root, warnings.setdefault)
-            entries = [one for one in entries if f"{root}/{one.name}" not in without] or entries
+            kept = (one for one in entries if os.path.normpath(f"{root}/{one.name}") not in without)
+            entries = [*kept] or entries
             size = sum(map(_archived_size, entries)) + len(_END)
             chunks = functools.partial(_archive, root, entries)
         elif source.is_file() and is_file_name(source.name):
             name, size = source.name, source.stat().st_size
             entries = [Entry(name, tarfile.REGTYPE, 0o755, size)]
-            chunks = functools.partial(_content, str(source), size)
+            chunks = functools.partial(_content, str(source), entries[0])
         else:
             source.stat()  # A missing path gets the system's reason.
             raise ConfigError(f"{source} is not a folder, or a regular file with a printable name")
     if admit is not None:
         admit(Contents(source, entries, size))
     digest = hashlib.sha256()
-    suspects: list[str] = []
+    suspects = _Suspects([], [])
     for chunk in chunks(suspects):
         digest.update(chunk)
-    if suspects:
-        shown = [os.path.relpath(one, root) if source.is_dir() else name for one in suspects]
-        more = f" and {len(shown) - _NAMED_MAX} more" * (len(shown) > _NAMED_MAX)
-        warnings.setdefault(
-            f"the artifact has what looks like credentials: {', '.join(shown[:_NAMED_MAX])}{more};"
-            " artifacts are stored unencrypted, so list these files in .zlayerignore and use"
-            " `zlayerd secret put NAME`"
-        )
+    warnings |= dict.fromkeys(suspects.warnings())
     return Packed(source, entries, size, name, digest.hexdigest(), chunks, [*warnings])
 
 
 def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
     """List what is packed, each folder before its contents. Sockets and devices are skipped."""
     entries: dict[str, Entry] = {}
-    start = len(f"{root}".rstrip("/")) + 1
+    start = len(as_in_git(root).rstrip("/")) + 1
+    checkout = None if _HAS_MODES else Checkout(as_in_git(root), warn)
     for one in select(root, warn):
-        name, found = one.path[start:], one.stat(follow_symlinks=False)
+        name, found = as_in_git(one.path)[start:], one.stat(follow_symlinks=False)
         if stat.S_ISDIR(found.st_mode):
             entries[name] = Entry(name, tarfile.DIRTYPE, 0o755)
         elif stat.S_ISLNK(found.st_mode):
             entries[name] = Entry(name, tarfile.SYMTYPE, 0o777, target=_target(root, name))
+        elif stat.S_ISREG(found.st_mode) and checkout is not None:
+            entries[name] = _as_on_linux(root, name, checkout)
         elif stat.S_ISREG(found.st_mode):
             mode = 0o755 if found.st_mode & stat.S_IXUSR else 0o644
             entries[name] = Entry(name, tarfile.REGTYPE, mode, found.st_size)
@@ -165,11 +203,28 @@ def _top_of(name: str) -> str:
     return "".join(name.partition("/")[:2])
 
 
-def _target(root: Path, name: str) -> str:
+def _as_on_linux(root: Path, name: str, checkout: Checkout) -> Entry:
+    """Return the entry of what is a plain file on Windows."""
+    path = root / name
+    found = path.stat()  # The size in a folder's listing may be out of date there.
+    if (tracked := checkout.tracked(as_in_git(path))) is None:
+        mode = stat.S_IMODE(linux_mode(str(path), found.st_mode))
+        return Entry(name, tarfile.REGTYPE, mode, found.st_size)
+    if tracked.is_link:
+        text = path.read_bytes().decode(errors="surrogateescape")
+        return Entry(name, tarfile.SYMTYPE, 0o777, target=_target(root, name, text))
+    mode, size = 0o755 if tracked.is_executable else 0o644, found.st_size
+    if tracked.was_converted:
+        size = sum(map(len, with_line_feeds(_chunks(str(path)))))
+    return Entry(name, tarfile.REGTYPE, mode, size, has_crlf=tracked.was_converted)
+
+
+def _target(root: Path, name: str, text: str = "") -> str:
     """Return a link's target, which must stay in the folder wherever that is unpacked."""
     link = root / name
-    target = str(link.readlink())
-    written = Path(os.path.normpath(Path(name).parent / target))
+    text = text or str(link.readlink())
+    target = linux_target(text) if sys.platform == "win32" else str(PurePosixPath(text))
+    written = PurePosixPath(posixpath.normpath(PurePosixPath(name).parent / target))
     is_inside = not written.is_absolute() and written.parts[:1] != ("..",)
     if not is_inside or not Path(os.path.realpath(link)).is_relative_to(root):
         raise ConfigError(
@@ -194,14 +249,14 @@ def _archived_size(entry: Entry) -> int:
 
 
 def _archive(
-    root: Path, entries: Sequence[Entry], suspects: list[str] | None = None
+    root: Path, entries: Sequence[Entry], suspects: _Suspects | None = None
 ) -> Iterator[bytes]:
     """Yield the archive in large chunks, however small its files are."""
     buffer = bytearray()
     for entry in entries:
         buffer += _header(entry)
         is_file = entry.kind == tarfile.REGTYPE
-        for chunk in _content(f"{root}/{entry.name}", entry.size, suspects) if is_file else ():
+        for chunk in _content(f"{root}/{entry.name}", entry, suspects) if is_file else ():
             buffer += chunk
             if len(buffer) >= _CHUNK_BYTES:
                 yield bytes(buffer)
@@ -210,18 +265,29 @@ def _archive(
     yield bytes(buffer) + _END
 
 
-def _content(path: str, size: int, suspects: list[str] | None = None) -> Iterator[bytes]:
-    """Yield a file's bytes, and add its path to `suspects` if it looks like a credential."""
-    with _readable(path), open(path, "rb") as file:  # noqa: PTH123 - a Path takes as long as the read
-        chunk = file.read(min(size, _CHUNK_BYTES))
-        if suspects is not None and looks_like_credential(path, chunk):
-            suspects.append(path)
-        while chunk:
-            size -= len(chunk)
+def _content(path: str, entry: Entry, suspects: _Suspects | None = None) -> Iterator[bytes]:
+    """Yield the bytes of a file's entry, and let `suspects` review the first of them."""
+    left = entry.size
+    with _readable(path), contextlib.closing(_chunks(path, left)) as chunks:
+        for chunk in with_line_feeds(chunks) if entry.has_crlf else chunks:
+            if suspects is not None:
+                suspects.review(entry, chunk)
+                suspects = None
+            if (left := left - len(chunk)) < 0:
+                break
+            if chunk:
+                yield chunk
+    if left:
+        raise ConfigError(f"{path}: changed while it was being read; try again, or {_WAY_OUT}")
+
+
+def _chunks(path: str, size: int = _CHUNK_BYTES) -> Generator[bytes]:
+    """Yield a file in chunks; an empty file has one. `size` saves large buffers for small files."""
+    with open(path, "rb") as file:  # noqa: PTH123 - a Path takes as long as the read
+        most = min(size + 1, _CHUNK_BYTES)
+        yield file.read(most)
+        while chunk := file.read(most):
             yield chunk
-            chunk = file.read(min(size, _CHUNK_BYTES))
-        if size or file.read(1):
-            raise ConfigError(f"{path}: changed while it was being read; try again, or {_WAY_OUT}")
 
 
 @contextlib.contextmanager

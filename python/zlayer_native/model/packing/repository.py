@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import subprocess
+import sys
+import unicodedata
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from pathlib import Path
@@ -46,8 +48,10 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
     submodules, untracked = set(), None
     only = ("--", part[len(top) :] or ".")
     try:
-        settings = dict(one.partition("\n")[::2] for one in _git(top, "config", "-z", "--list"))
-        for line in _git(top, "ls-files", "-z", "-t", "--stage", *only):
+        settings = dict(
+            one.partition("\n")[::2] for one in git_lines(top, "config", "-z", "--list")
+        )
+        for line in git_lines(top, "ls-files", "-z", "-t", "--stage", *only):
             facts, _, name = line.partition("\t")
             is_submodule = facts[2:].startswith("160000")
             tracked.append(name + "/" * is_submodule)
@@ -56,15 +60,18 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
             if facts[0] == "S" and not os.path.lexists(top + name):
                 warn(f"{top} is a sparse checkout: files that are not checked out are not sent")
         others = ("ls-files", "-z", "--others", "--exclude-standard", *only)
-        untracked = _with_folders(top, _git(top, *others, secs=_MATCHING_SECS))
+        untracked = _with_folders(top, git_lines(top, *others, secs=_MATCHING_SECS))
     except subprocess.TimeoutExpired as error:
         warn(_without_git(top, f"no answer within {error.timeout:.0f} s", bool(tracked)))
     except subprocess.CalledProcessError as error:
-        said = " ".join(os.fsdecode(error.stderr).split()) or f"exit code {error.returncode}"
+        said = (
+            " ".join(error.stderr.decode(errors="replace").split())
+            or f"exit code {error.returncode}"
+        )
         warn(_without_git(top, said[:400], bool(tracked)))
     except OSError as error:
         warn(_without_git(top, f"it can't be run: {error.strerror}", bool(tracked)))
-    ignores_case = settings.get("core.ignorecase", "no").lower() in ("", "true", "yes", "on", "1")
+    ignores_case = is_true(settings.get("core.ignorecase", "no"))
     known = _with_folders(top, tracked)
     known = {path.lower() for path in known} if ignores_case else known
     return Repository(known, untracked, submodules, _ignore_files(top, settings), ignores_case)
@@ -76,15 +83,20 @@ def commit_of(folder: Path) -> str:
     with contextlib.suppress(OSError, subprocess.SubprocessError, StopIteration):
         top = str(next(one for one in (folder, *folder.parents) if (one / ".git").exists()))
         # Comparing files would run the repository's filters.
-        keys = _git(top, "config", "-z", "--list", "--name-only")
+        keys = git_lines(top, "config", "-z", "--list", "--name-only")
         off = [word for key in keys if key.startswith("filter.") for word in ("-c", f"{key}=")]
         if all(word.count("=") <= 1 for word in off):
             how = ("-z", "--porcelain=v2", "--branch", "--ignore-submodules=dirty")
-            lines = _git(top, *off, "--no-optional-locks", "status", *how)
+            lines = git_lines(top, *off, "--no-optional-locks", "status", *how)
             commit = next(one.split()[-1] for one in lines if one.startswith("# branch.oid "))
             is_dirty = not all(one.startswith("# ") for one in lines)
             return "" if commit == "(initial)" else commit + "-dirty" * is_dirty
     return ""
+
+
+def is_true(setting: str) -> bool:
+    """Whether git takes the value of a setting for true."""
+    return setting.lower() in ("", "true", "yes", "on", "1")
 
 
 def _without_git(top: str, why: str, knows_tracked: bool) -> str:
@@ -92,7 +104,8 @@ def _without_git(top: str, why: str, knows_tracked: bool) -> str:
     return f"git did not list {top} ({why}); its ignore files are applied without it{loss}"
 
 
-def _git(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str]:
+def git_lines(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str]:
+    """Run git in a work tree, and return the parts of its output that end with NUL."""
     # In a hook, GIT_DIR and GIT_INDEX_FILE are those of the repository that runs the hook.
     variables = {
         name: value
@@ -107,7 +120,19 @@ def _git(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str]:
         timeout=secs,
         check=True,
     )
-    return os.fsdecode(done.stdout).split("\0")[:-1]
+    return composed(done.stdout.decode(sys.getfilesystemencoding(), "surrogateescape")).split("\0")[
+        :-1
+    ]
+
+
+def composed(text: str) -> str:
+    """Return names as git has them. macOS may list an accent apart from its letter."""
+    return unicodedata.normalize("NFC", text) if sys.platform == "darwin" else text
+
+
+def as_in_git(path: str | Path) -> str:
+    """Return a path as git spells it, with slashes."""
+    return composed(str(path).replace(os.sep, "/"))
 
 
 def _with_folders(top: str, names: list[str]) -> set[str]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.packing.ignoring import Patterns, read_ignore_file
-from zlayer_native.model.packing.repository import Repository, read_repository
+from zlayer_native.model.packing.repository import Repository, as_in_git, read_repository
 
 #: The metadata of version control.
 _METADATA = frozenset({".git", ".hg", ".svn", ".bzr", ".jj", ".pijul", "_darcs", ".fslckout"})
@@ -72,7 +72,7 @@ def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[st
         rules = _entering(rules, here, root, {entry.name for entry in entries}, warn)
         for entry in entries:
             is_folder = entry.is_dir(follow_symlinks=False)
-            path = entry.path + "/" * is_folder
+            path = as_in_git(entry.path) + "/" * is_folder
             is_out = _verdict(rules.own, path)
             if is_out or (is_out is None and path.endswith(_LOCAL)):
                 continue
@@ -163,4 +163,4 @@ def _verdict(files: Sequence[Patterns], path: str) -> bool | None:
 
 
 def _as_folder(path: Path) -> str:
-    return f"{path}".rstrip("/") + "/"
+    return as_in_git(path).rstrip("/") + "/"

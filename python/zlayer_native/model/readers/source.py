@@ -6,7 +6,6 @@ import functools
 import os
 import pathlib
 import re
-import select
 import stat
 import sys
 import time
@@ -18,6 +17,8 @@ from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.model.reporting.origins import Layer, Origin
 from zlayer_native.model.reporting.problems import ConfigProblem, SyntaxProblem, is_null, shown
 from zlayer_native.model.reporting.redaction import shown_path
+from zlayer_native.system.files.open_flags import BINARY, CLOEXEC, NOCTTY, NONBLOCK
+from zlayer_native.system.readiness import is_readable
 
 Format: TypeAlias = Literal["yaml", "toml", "json"]
 
@@ -83,7 +84,7 @@ def read_file(path: pathlib.Path | str) -> Source:
 def _content(path: str) -> bytes:
     try:
         # O_NONBLOCK: opening a pipe must not wait for its writer; the reading does, for a while.
-        flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
+        flags = os.O_RDONLY | CLOEXEC | NONBLOCK | NOCTTY | BINARY
         descriptor = os.dup(sys.stdin.fileno()) if path == _STDIN else os.open(path, flags)
     except (OSError, ValueError, AttributeError) as error:
         reason = error.strerror if isinstance(error, OSError) else None
@@ -94,7 +95,8 @@ def _content(path: str) -> bytes:
         mode = os.fstat(descriptor).st_mode
         if not (stat.S_ISREG(mode) or stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)):
             raise SyntaxProblem(f"is {_kind(descriptor, mode)}", expected="a file or a pipe")
-        content = _read(descriptor, is_stream=not stat.S_ISREG(mode))
+        # Windows can't wait for a pipe, except by reading it.
+        content = _read(descriptor, is_stream=not stat.S_ISREG(mode) and sys.platform != "win32")
     except OSError as error:
         raise SyntaxProblem(f"can't be read: {error.strerror}") from None
     finally:
@@ -106,12 +108,10 @@ def _content(path: str) -> bytes:
 
 def _read(descriptor: int, *, is_stream: bool) -> bytes:
     """Read to the end: at most one byte more than is allowed, and a stream for a limited time."""
-    poll = select.poll()
-    poll.register(descriptor, select.POLLIN)
     deadline = time.monotonic() + STREAM_SECS
     content = bytearray()
     while len(content) <= SOURCE_BYTES_MAX:
-        if is_stream and not poll.poll(max(0.0, deadline - time.monotonic()) * 1000):
+        if is_stream and not is_readable(descriptor, max(0.0, deadline - time.monotonic())):
             raise SyntaxProblem(
                 "is a pipe whose writer did not finish in time",
                 expected=f"its end within {STREAM_SECS:g} s",

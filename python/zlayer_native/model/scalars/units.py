@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-import signal
 from fractions import Fraction
 
+from zlayer_native.model.scalars import signals
 from zlayer_native.model.scalars.durations import parse_duration
 from zlayer_native.model.scalars.sizes import AmbiguousSize as AmbiguousSize
 from zlayer_native.model.scalars.sizes import byte_count as byte_count
@@ -82,17 +82,14 @@ def signal_number(name: str) -> int:
     if name.isascii() and name.isdigit() and len(name) <= 2 and 1 <= int(name) <= 64:
         return int(name)
     try:
-        return int(signal.Signals["SIG" + name.upper().removeprefix("SIG")])
+        return signals.OF_LINUX["SIG" + name.upper().removeprefix("SIG")]
     except KeyError:
         raise ValueError("not a signal name") from None
 
 
 def signal_name(wanted: int) -> str:
-    """Return the name of a signal, or its number where it has none here."""
-    try:
-        return signal.Signals(wanted).name
-    except ValueError:
-        return str(wanted)
+    """Return the name of a signal, or its number where it has none."""
+    return signals.name_of(wanted) or str(wanted)
 
 
 def mode(value: object) -> int:

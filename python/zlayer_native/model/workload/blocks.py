@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
 from pydantic import BaseModel, Field, ValidationError, model_validator
 
-from zlayer_native._bridge.spec import default_of
 from zlayer_native.model.reporting.field_errors import field_error
 from zlayer_native.model.reporting.origins import Layer
 from zlayer_native.model.reporting.problems import report
 from zlayer_native.model.scalars import units
 from zlayer_native.model.validation.fields import Count, Name, Rate, Switch, choice, whole
 from zlayer_native.model.validation.model import Model
+from zlayer_native.model.workload.defaults import default_of
 from zlayer_native.model.workload.fields import (
     Cores,
     Devices,

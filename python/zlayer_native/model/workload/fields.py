@@ -13,6 +13,7 @@ from typing import Annotated, Literal, TypeVar
 from pydantic import BeforeValidator
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.model import optional_core
 from zlayer_native.model.reporting.field_errors import field_error
 from zlayer_native.model.reporting.origins import UntypedText
 from zlayer_native.model.reporting.problems import shown
@@ -196,10 +197,10 @@ def _label_key(value: object) -> str:
 
 
 def _selector(value: object) -> str:
-    from zlayer_native._bridge.selector import Selector  # Loads the core.
-
+    """Without the core it stays as it is, for a server to judge."""
+    core = optional_core.bridge("selector")
     try:
-        return str(Selector(_text(value)))
+        return _text(value) if core is None else str(core.Selector(_text(value)))
     except ConfigError as error:
         raise field_error(str(error), "a selector such as 'gpu=a100,zone in (a,b)'") from None
 

@@ -7,12 +7,14 @@ import fnmatch
 import os
 import re
 import stat
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from zlayer_native.errors import InvalidRequest, Refused
 from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_not
 from zlayer_native.system.files.folders import Entry, Folder, LinkRefused
+from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
 #: Most files, folders and links of an archive.
 ENTRIES_MAX = 1_000_000
@@ -106,7 +108,7 @@ def _expand(root: Folder, parts: Sequence[str]) -> Iterator[tuple[str, str]]:
                 else:
                     waiting.append((_join(name, part), root.resolve(inner), at + 1))
                 continue
-            children = _children(root, real)
+            children = root.children(real)
             if part == "**" and is_last and name == real:
                 yield name, real
                 continue
@@ -117,16 +119,6 @@ def _expand(root: Folder, parts: Sequence[str]) -> Iterator[tuple[str, str]]:
                     yield _join(name, base), _join(real, base)
                 elif children[base]:
                     waiting.append((_join(name, base), _join(real, base), at + (part != "**")))
-
-
-def _children(root: Folder, real: str) -> dict[str, bool]:
-    """Return the names in a folder, each with whether it is a folder itself."""
-    descriptor = root.open(real, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        with os.scandir(descriptor) as listed:
-            return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
-    finally:
-        os.close(descriptor)
 
 
 def _is_folder(root: Folder, real: str) -> bool:
@@ -182,6 +174,8 @@ def _add_tree(
         if name in skipped or not (stat.S_ISREG(mode) or stat.S_ISDIR(mode) or stat.S_ISLNK(mode)):
             return
         target = os.readlink(entry.base, dir_fd=entry.parent) if stat.S_ISLNK(mode) else ""
+        if sys.platform == "win32":
+            mode, target = linux_mode(entry.base, mode), linux_target(target)
         size = entry.status.st_size if stat.S_ISREG(mode) else 0
         found[name] = Item(entry.name, mode, size, int(entry.status.st_mtime), target)
         if len(found) > ENTRIES_MAX:

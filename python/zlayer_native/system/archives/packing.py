@@ -16,6 +16,7 @@ from zlayer_native.errors import Refused
 from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe, why_not
 from zlayer_native.system.archives.listing import Excludes, Item, entries
 from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.files.open_flags import NOCTTY, NONBLOCK
 
 CHUNK_BYTES = 512 << 10
 END = bytes(2 * tarfile.BLOCKSIZE)
@@ -82,7 +83,7 @@ def _pack_file(
 
 def _open(root: Folder, real: str) -> BinaryIO:
     """Open a regular file. `Folder.read` needs this process's /proc, which an image lacks."""
-    descriptor = root.open(real, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+    descriptor = root.open(real, os.O_RDONLY | NONBLOCK | NOCTTY)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
         raise OSError(errno.EINVAL, "it was replaced before it was read")

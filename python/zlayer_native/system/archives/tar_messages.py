@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import re
+import sys
 
 from zlayer_native.system.archives.left_out import SHRANK, LeftOut
 
@@ -21,7 +21,7 @@ _REASONS = {"File shrank": SHRANK, "File removed": "it was deleted before it was
 def left_out_by_tar(errors: bytes, exit_code: int) -> LeftOut:
     """Return what is missing from a complete archive, or is not whole in it."""
     said = [
-        (os.fsdecode(_ESCAPE.sub(_unescaped, name)), why.decode(errors="replace"))
+        (_decoded(_ESCAPE.sub(_unescaped, name)), why.decode(errors="replace"))
         for name, why in _ABOUT_A_FILE.findall(errors)
     ]
     left_out = {
@@ -33,6 +33,11 @@ def left_out_by_tar(errors: bytes, exit_code: int) -> LeftOut:
         first = errors.decode(errors="replace").strip().partition("\n")[0]
         return {"some files": first or f"tar has ended with {exit_code}"}
     return left_out
+
+
+def _decoded(name: bytes) -> str:
+    # As tarfile does. On Windows, `os.fsdecode` raises for a name that is not UTF-8.
+    return name.decode(sys.getfilesystemencoding(), "surrogateescape")
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import json
 import os
 import stat
+import sys
 import tarfile
-import tempfile
+import unicodedata
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, NamedTuple
@@ -17,10 +19,19 @@ from zlayer_native.errors import Refused
 from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_not
 from zlayer_native.system.archives.listing import ENTRIES_MAX, NO_EXCLUDES, Excludes
 from zlayer_native.system.archives.packing import CHUNK_BYTES, LEFT_OUT_MARK, UNCHANGED
-from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.files.open_flags import BINARY
+from zlayer_native.system.files.path_folders import local_folder
+from zlayer_native.system.windows.names import why_not_here
 
 #: Errors of one name that this file system does not take.
 _BAD_NAME = (errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL)
+#: Errors of a name that the file system takes for another one.
+_TAKEN = (errno.EEXIST, errno.ENOTDIR, errno.EISDIR, errno.EACCES, errno.ENOENT)
+_TWIN = "its name differs only in case from another, and this file system ignores that"
+_NO_LINKS = "it is a link, which this account may not make: turn on Windows' Developer Mode"
+_PRIVILEGE_NOT_HELD = 1314
+#: Characters of a folder's path, unless long paths are turned on.
+_WINDOWS_PATH_MAX = 247
 #: Most bytes that are read after the end of an archive.
 _TRAILER_BYTES_MAX = 16 << 20
 
@@ -42,11 +53,13 @@ def _refused(why: str) -> Refused:
 def staging(folder: Path) -> Iterator[Path]:
     """Provide a new folder within another, from which whole files are moved to their names."""
     try:
-        made = Path(tempfile.mkdtemp(prefix=".zlayer-", dir=folder)).resolve()
+        made = folder.resolve() / f".zlayer-{os.urandom(6).hex()}"
+        # On Windows, files would keep the rights of a private folder when they are moved.
+        made.mkdir(0o777 if sys.platform == "win32" else 0o700)
         try:
             yield made
         finally:
-            with Folder(made.parent) as around:
+            with local_folder(made.parent) as around:
                 around.delete(made.name)
     except OSError as error:
         raise Refused(f"can't write to {folder}: {error.strerror}", code="failed") from None
@@ -66,7 +79,7 @@ def unpack(
     Raises:
         Refused: it is incomplete or malformed, or a name leads outside.
     """
-    writer = _Writer(folder)
+    writer = _Writer(folder, depth)
     try:
         with tarfile.open(fileobj=file, mode="r|", bufsize=CHUNK_BYTES) as archive:
             for count, member in enumerate(archive):
@@ -78,9 +91,16 @@ def unpack(
             listed = _read_end(stream.read(_TRAILER_BYTES_MAX))
     except tarfile.TarError as error:
         raise _refused(f"the archive is incomplete or malformed: {error}") from None
+    listed = {staged_name(name) if depth else name: why for name, why in listed.items()}
     discard(folder, listed)
-    writer.make_links(depth)
+    writer.make_links()
     return Unpacked(writer.unchanged, listed | writer.left_out)
+
+
+def staged_name(name: str) -> str:
+    """Return a name in an archive of one file or folder, whose own name may be impossible here."""
+    top, slash, rest = name.partition("/")
+    return f"data{slash}{rest}" if why_not_here(top) else name
 
 
 def _read_end(rest: bytes) -> LeftOut:
@@ -106,8 +126,8 @@ def _name(name: str) -> str:
 class _Writer:
     """Makes the members of an archive. Links come last, so that nothing is written through one."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, depth: int) -> None:
+        self._folder, self._depth = folder, depth
         self._links: dict[str, str] = {}
         #: Names of pipes and devices.
         self._special: set[str] = set()
@@ -119,11 +139,24 @@ class _Writer:
         try:
             yield
         except OSError as error:
-            if error.errno not in _BAD_NAME:
+            if getattr(error, "winerror", None) == _PRIVILEGE_NOT_HELD:
+                self.left_out[name] = _NO_LINKS
+            elif error.errno in _BAD_NAME:
+                self.left_out[name] = why_not(error)
+            elif error.errno in _TAKEN and _has_twin(self._folder, name):
+                self.left_out[name] = _TWIN
+            elif sys.platform == "win32" and len(str(self._folder / name)) > _WINDOWS_PATH_MAX:
+                self.left_out[name] = f"its path is too long for Windows ({why_not(error)})"
+            else:
                 raise
-            self.left_out[name] = why_not(error)
+
+    def _staged(self, name: str) -> str:
+        return staged_name(name) if self._depth else name
 
     def add(self, archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> None:
+        if why := why_not_here(name := self._staged(name)):
+            self.left_out[name] = why
+            return
         path = self._folder / name
         with self._making(name):
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -132,7 +165,7 @@ class _Writer:
             elif member.isdir():
                 path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
             elif member.islnk():
-                self._add_name(name, _name(member.linkname))
+                self._add_name(name, self._staged(_name(member.linkname)))
             elif member.isfile() and (content := archive.extractfile(member)):
                 _write(path, member, content)
                 self.unchanged += [name] * (member.uname == UNCHANGED)
@@ -142,23 +175,59 @@ class _Writer:
     def _add_name(self, name: str, of: str) -> None:
         if of in self._links:
             self._links[name] = self._links[of]
-        elif (self._folder / of).is_file():
+        elif of not in self.left_out and not why_not_here(of) and (self._folder / of).is_file():
             (self._folder / name).hardlink_to(self._folder / of)
         elif of not in self._special:
             self.left_out[name] = f"it is another name of {of}, which was left out"
 
-    def make_links(self, depth: int) -> None:
-        self.left_out |= (outward := outward_links(self._links, depth))
+    def make_links(self) -> None:
+        self.left_out |= (outward := outward_links(self._links, self._depth))
         for name, target in self._links.items():
             if not target or "\0" in target:
                 self.left_out[name] = "it is a link without a valid target"
+            elif name not in outward and why_not_here(target):
+                self.left_out[name] = f"it is a link to {target}, which can't exist here"
             elif name not in outward:
                 with self._making(name):
-                    (self._folder / name).symlink_to(target)
+                    (self._folder / name).symlink_to(target.replace("/", os.sep))
+        if sys.platform != "linux":
+            self._check_links()
+
+    def _check_links(self) -> None:
+        """Ask the system where links lead: it may take other spellings for the names of links."""
+        for name in self._links.keys() - self.left_out.keys():
+            link, top = self._folder / name, self._folder.joinpath(*name.split("/")[: self._depth])
+            if not link.is_symlink():
+                self.left_out[name] = _NO_LINKS
+            elif not Path(os.path.realpath(link)).is_relative_to(os.path.realpath(top)):
+                link.unlink()
+                self.left_out[name] = "it is a link that leads outside"
+
+
+def _has_twin(folder: Path, name: str) -> bool:
+    """Whether the file system takes a part of this name for another one that is there."""
+    for part in name.split("/"):
+        if not os.path.lexists(folder / part):
+            break
+        if _composed(part) not in _spellings(folder):
+            return True
+        folder /= part
+    return False
+
+
+def _spellings(folder: Path) -> set[str]:
+    return {_composed(one.name) for one in folder.iterdir()}
+
+
+def _composed(name: str) -> str:
+    """Return a name as it is compared: some file systems of macOS store letters decomposed."""
+    return unicodedata.normalize("NFC", name)
 
 
 def _write(path: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, member.mode & 0o777)
+    # Windows can neither replace nor delete a read-only file.
+    mode = 0o666 if sys.platform == "win32" else member.mode & 0o777
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | BINARY, mode)
     with os.fdopen(descriptor, "wb") as new:
         while chunk := content.read(CHUNK_BYTES):
             new.write(chunk)
@@ -168,10 +237,10 @@ def _write(path: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
 
 def discard(folder: Path, names: Iterable[str]) -> None:
     """Delete the files with these names: their writer has found that they are not whole."""
-    with Folder.own(folder) as root:
+    with local_folder(folder) as root:
         for name in names:
             with contextlib.suppress(OSError):
-                if stat.S_ISREG(root.status(name).st_mode):
+                if stat.S_ISREG(root.status(name).st_mode) and not _has_twin(folder, name):
                     root.delete(name)
 
 
@@ -186,7 +255,7 @@ def publish(source: Path, destination: Path) -> None:
 
 
 def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
-    waiting = [(source, destination)]
+    waiting, spellings = [(source, destination)], functools.cache(_spellings)
     while waiting:
         old, new = waiting.pop()
         is_folder = [one.is_dir() and not one.is_symlink() for one in (old, new)]
@@ -195,5 +264,9 @@ def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
             raise _refused(f"{new} {what}, and is in the way: choose another destination")
         if all(is_folder):
             waiting += ((inner, new / inner.name) for inner in old.iterdir())
-        else:
-            yield old, new
+            continue
+        may_have_twin = sys.platform != "linux" and os.path.lexists(new)
+        if may_have_twin and _composed(new.name) not in spellings(new.parent):
+            why = "would replace a file whose name differs only in case"
+            raise _refused(f"{new} {why}: choose another destination")
+        yield old, new

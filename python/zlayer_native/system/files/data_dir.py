@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pathlib
+import sys
 
 _SYSTEM = pathlib.Path("/var/lib/zlayerd")
 
@@ -13,7 +14,7 @@ def default_data_dir() -> pathlib.Path:
 
     An absolute `XDG_DATA_HOME` takes the place of `~/.local/share`.
     """
-    if os.geteuid() == 0:
+    if sys.platform != "win32" and os.geteuid() == 0:
         return _SYSTEM
     data_home = pathlib.Path(os.environ.get("XDG_DATA_HOME", ""))
     if data_home.is_absolute():

@@ -17,9 +17,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, Self
 
+from zlayer_native.system.files.open_flags import CLOEXEC, DIRECTORY, NOFOLLOW, NONBLOCK
+
 #: Opens a path without reading it, which needs no permission on its last part.
 _PATH = getattr(os, "O_PATH", os.O_RDONLY)
-_LISTING = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_LISTING = os.O_RDONLY | DIRECTORY | NOFOLLOW
 _OPENAT2, _AT_FDCWD, _RESOLVE_NO_SYMLINKS = 437, -100, 0x04
 #: Most links in one path, as in Linux.
 LINKS_MAX = 40
@@ -42,7 +44,7 @@ class Entry(NamedTuple):
     name: str
     status: os.stat_result
     #: For `dir_fd`, until the walk goes on: its folder, and its name in that.
-    parent: int
+    parent: int | None
     base: str
 
 
@@ -60,7 +62,7 @@ class Folder:
     def __init__(self, path: str | Path, within: Folder | None = None) -> None:
         #: Where it was when it was opened. For messages: it may lead elsewhere by now.
         self.path: Path = Path(path).absolute() if within is None else within.path / path
-        self.fd = _open(within, str(path if within else self.path), _PATH | os.O_DIRECTORY)
+        self.fd = _open(within, str(path if within else self.path), _PATH | DIRECTORY)
 
     @classmethod
     def own(cls, path: str | Path) -> Self:
@@ -87,11 +89,11 @@ class Folder:
 
     def read(self, name: str | Path) -> BinaryIO:
         """Open a regular file for reading. A pipe or a device is refused without being opened."""
-        with _closing(self.open(name, _PATH | os.O_NONBLOCK)) as found:
+        with _closing(self.open(name, _PATH | NONBLOCK)) as found:
             if not stat.S_ISREG(os.fstat(found).st_mode):
                 raise OSError(errno.EINVAL, "Not a regular file", str(self.path / name))
             try:
-                again = os.open(_by_descriptor(found), os.O_RDONLY | os.O_NONBLOCK)
+                again = os.open(_by_descriptor(found), os.O_RDONLY | NONBLOCK)
             except OSError as error:
                 raise OSError(error.errno, error.strerror, str(self.path / name)) from None
         return os.fdopen(again, "rb")
@@ -101,9 +103,9 @@ class Folder:
         return os.fdopen(self.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb")
 
     @contextlib.contextmanager
-    def at(self, name: str | Path) -> Iterator[tuple[int, str]]:
+    def at(self, name: str | Path) -> Iterator[tuple[int | None, str]]:
         """Yield the `dir_fd` and the last part of a name, for a call that follows no link there."""
-        *above, base = _parts(str(name)) or ["."]
+        *above, base = parts_of(str(name)) or ["."]
         with self.folder("/".join(above)) as parent:
             yield parent.fd, base
 
@@ -121,6 +123,11 @@ class Folder:
         """Return the sorted names in a folder."""
         with _closing(self.open(name, _LISTING)) as listed:
             return sorted(os.listdir(listed))  # noqa: PTH208 - of a descriptor
+
+    def children(self, name: str | Path = "") -> dict[str, bool]:
+        """Return the names in a folder, each with whether it is a folder itself."""
+        with _closing(self.open(name, _LISTING)) as folder, os.scandir(folder) as listed:
+            return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
 
     def resolve(self, name: str | Path) -> str:
         """Return the name without links that a name stands for. It need not exist.
@@ -168,7 +175,7 @@ class Folder:
             on_error: gets the name of what can't be read, and why; by default that is raised.
                 What has been removed meanwhile is left out.
         """
-        prefix = "".join(f"{part}/" for part in _parts(str(name)))
+        prefix = "".join(f"{part}/" for part in parts_of(str(name)))
         above: list[tuple[list[str], os.stat_result, str, os.stat_result]] = []
         here = self.open(name, _LISTING)  # The only descriptor, however deep the folders are.
         try:
@@ -222,11 +229,13 @@ class Folder:
         A file with several names may have one outside. It is given only if it belongs to the
         folder's present owner. The folder comes last, so that an interrupted change is noticed.
         """
+        if sys.platform == "win32":
+            raise NotImplementedError
         former = os.fstat(self.fd).st_uid
         for entry in self.walk():
             with (
                 contextlib.suppress(FileNotFoundError),
-                _closing(os.open(entry.base, _PATH | os.O_NOFOLLOW, dir_fd=entry.parent)) as one,
+                _closing(os.open(entry.base, _PATH | NOFOLLOW, dir_fd=entry.parent)) as one,
             ):
                 found = os.fstat(one)
                 if stat.S_ISDIR(found.st_mode) or found.st_nlink == 1 or found.st_uid == former:
@@ -253,7 +262,7 @@ def _listed(folder: int) -> list[str]:
 
 def _unlock(entry: Entry) -> bool:
     if entry.status.st_mode & stat.S_IRWXU != stat.S_IRWXU:
-        flags = _PATH | os.O_DIRECTORY | os.O_NOFOLLOW
+        flags = _PATH | DIRECTORY | NOFOLLOW
         with (
             contextlib.suppress(OSError),
             _closing(os.open(entry.base, flags, dir_fd=entry.parent)) as folder,
@@ -268,7 +277,8 @@ def _remove(entry: Entry) -> None:
         remove(entry.base, dir_fd=entry.parent)
 
 
-def _parts(name: str) -> list[str]:
+def parts_of(name: str) -> list[str]:
+    """Split a name; raise `OSError` unless it stays within its folder."""
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if name.startswith("/") or ".." in parts or "\0" in name:
         raise OSError(errno.EINVAL, "Not a name within the folder", name)
@@ -277,19 +287,19 @@ def _parts(name: str) -> list[str]:
 
 def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
     """Open a name in a folder, or else an absolute path."""
-    parts = _parts(name if within else name.lstrip("/")) or ["."]
+    parts = parts_of(name if within else name.lstrip("/")) or ["."]
     if within is None:
         parts[0] = f"/{parts[0]}"
     start, mode = within.fd if within else None, mode if flags & os.O_CREAT else 0
     if flags & _PATH:
-        flags &= ~os.O_NONBLOCK
-    if (found := _open_at_once(start, "/".join(parts), flags & ~os.O_NOFOLLOW, mode)) >= 0:
+        flags &= ~NONBLOCK
+    if (found := _open_at_once(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:
         return found
     # Linux before 5.6 has no openat2. After any other error, this finds the part to blame.
     shown = within.path if within else Path()
     with contextlib.ExitStack() as opened:
         for part in parts[:-1]:
-            start = _open_part(start, part, _PATH | os.O_DIRECTORY, 0, shown := shown / part)
+            start = _open_part(start, part, _PATH | DIRECTORY, 0, shown := shown / part)
             opened.close()
             opened.callback(os.close, start)
         return _open_part(start, parts[-1], flags, mode, shown / parts[-1])
@@ -297,7 +307,7 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
 
 def _open_part(parent: int | None, part: str, flags: int, mode: int, shown: Path) -> int:
     try:
-        found = os.open(part, flags | os.O_NOFOLLOW, mode, dir_fd=parent)
+        found = os.open(part, flags | NOFOLLOW, mode, dir_fd=parent)
     except OSError as error:
         is_link = False
         with contextlib.suppress(OSError):
@@ -315,7 +325,7 @@ def _open_at_once(start: int | None, name: str, flags: int, mode: int) -> int:
     """Return the descriptor that `openat2` gives, or -1."""
     if (call := _system_call()) is None:
         return -1
-    how = struct.pack("QQQ", flags | os.O_CLOEXEC, mode, _RESOLVE_NO_SYMLINKS)
+    how = struct.pack("QQQ", flags | CLOEXEC, mode, _RESOLVE_NO_SYMLINKS)
     return call(_OPENAT2, _AT_FDCWD if start is None else start, os.fsencode(name), how, len(how))
 
 

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import secrets
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Self
@@ -36,7 +37,7 @@ class NewFile:
 
     def __enter__(self) -> Self:
         with self._mapped_errors():
-            self._descriptor = _create(self._part)
+            self._descriptor = create_private(self._part)
         return self
 
     def write(self, piece: bytes) -> None:
@@ -51,11 +52,18 @@ class NewFile:
                 with self._mapped_errors():
                     self.size = os.fstat(self._descriptor).st_size
                     os.fsync(self._descriptor)
+                    self._close()  # Windows renames no open file.
                     self._publish()
         finally:
-            os.close(self._descriptor)
+            with contextlib.suppress(OSError):
+                self._close()
             with contextlib.suppress(OSError):
                 self._part.unlink()
+
+    def _close(self) -> None:
+        descriptor, self._descriptor = self._descriptor, -1
+        if descriptor >= 0:
+            os.close(descriptor)
 
     def _publish(self) -> None:
         """Give the file its name. Neither way replaces a file that is there."""
@@ -64,7 +72,7 @@ class NewFile:
         except OSError as error:
             if error.errno not in _NO_LINKS:
                 raise
-            os.close(_create(self._path))  # An empty file of ours takes the name first.
+            os.close(create_private(self._path))  # An empty file of ours takes the name first.
             try:
                 self._part.replace(self._path)
             except OSError:
@@ -79,6 +87,11 @@ class NewFile:
             raise ConfigError(f"{self._path}: can't be written: {error.strerror}") from error
 
 
-def _create(path: Path) -> int:
+def create_private(path: Path | str) -> int:
+    """Make a new file that only this user may open; return a descriptor for writing."""
+    if sys.platform == "win32":
+        from zlayer_native.system.windows.private_files import create
+
+        return create(path)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     return os.open(path, flags, 0o600)

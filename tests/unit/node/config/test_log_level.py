@@ -13,9 +13,7 @@ from zlayer_native.system.log_level import LogLevel
 
 def test_a_level_and_modules() -> None:
     level = LogLevel.parse("warning, zlayer_raft=debug,zlayer_native.enroll=off")
-    assert level == LogLevel(
-        "warning", {"zlayer_raft": "debug", "zlayer_native.enroll": "off"}
-    )
+    assert level == LogLevel("warning", {"zlayer_raft": "debug", "zlayer_native.enroll": "off"})
     assert level.core_filter() == (
         "warn,openraft=off,zlayer_=warn,zlayer_raft=debug,zlayer_native::enroll=off"
     )

@@ -67,7 +67,7 @@ def put(
 
 
 def _read_value(name: str, file: str) -> bytes:
-    from zlayer_native._bridge.limits import VALUE_BYTES_MAX  # Loads the core.
+    from zlayer_native.model.limits import VALUE_BYTES_MAX
 
     try:
         if file == "-" and sys.stdin is not None and sys.stdin.isatty():

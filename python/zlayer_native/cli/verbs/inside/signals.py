@@ -8,8 +8,12 @@ import signal
 import time
 from collections.abc import Iterator
 
+from zlayer_native.system.processes.stop_signals import STOP_SIGNALS
+
 #: Seconds in which another signal is an echo: `timeout` and wrappers send the same one twice.
 _ECHO_SECS = 0.5
+#: Its number on Linux and macOS. Windows has no such signal.
+_SIGPIPE = 13
 
 
 class Signalled(KeyboardInterrupt):
@@ -35,7 +39,7 @@ class Signals:
         """Handle the signals within the block. One that leaves it, or SIGPIPE, exits with 128+N."""
         before = {
             number: signal.signal(number, self._take)
-            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+            for number in STOP_SIGNALS
             if signal.getsignal(number) is not signal.SIG_IGN
         }
         try:
@@ -45,7 +49,7 @@ class Signals:
         except BrokenPipeError:
             for descriptor in (1, 2):  # What is still buffered has nowhere to go.
                 os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)
-            raise SystemExit(128 + signal.SIGPIPE) from None
+            raise SystemExit(128 + _SIGPIPE) from None
         finally:
             for number, handler in before.items():
                 signal.signal(number, handler)

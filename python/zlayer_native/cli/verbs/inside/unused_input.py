@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import stat
 import sys
-import termios
 from pathlib import Path
 
 _SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
@@ -23,13 +21,23 @@ def has_unused_input() -> bool:
         if stat.S_ISREG(found.st_mode):
             is_waiting = found.st_size > 0 and os.lseek(0, 0, os.SEEK_CUR) == 0
         elif stat.S_ISFIFO(found.st_mode) or stat.S_ISSOCK(found.st_mode):
-            count = fcntl.ioctl(0, termios.FIONREAD, bytes(4))
-            is_waiting = int.from_bytes(count, sys.byteorder) > 0
+            is_waiting = _waiting_bytes() > 0
         else:
             return False
     except OSError:
         return False
-    return is_waiting and not _is_script(found)
+    return is_waiting and not (sys.platform == "linux" and _is_script(found))
+
+
+def _waiting_bytes() -> int:
+    if sys.platform == "win32":
+        from zlayer_native.system.windows.console import waiting_input
+
+        return waiting_input()
+    import fcntl
+    import termios
+
+    return int.from_bytes(fcntl.ioctl(0, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
 def _is_script(own: os.stat_result) -> bool:

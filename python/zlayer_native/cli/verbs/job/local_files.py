@@ -25,6 +25,13 @@ def note_directives(words: Sequence[str]) -> None:
                 output.note(f"the #SBATCH lines of {name} are not read: give options to `run`")
 
 
+def note_backslashes(words: Sequence[str]) -> None:
+    """Say that a path as Windows writes it, such as PowerShell completes, names no file there."""
+    for name in _named(words):
+        if os.sep != "/" and os.sep in name:
+            output.note(f"the command runs on Linux, where {name} is no path: write it with /")
+
+
 def note_not_shipped(words: Sequence[str]) -> None:
     """Say that a task without an artifact lacked a file of the current folder."""
     for name in _named(words):

@@ -251,9 +251,12 @@ def run(
         "logs": {"files": _LOG_FILES} if count == 1 and not detach else {},
         **run_keys.keeping(keep_for, is_detached=detach),
     }
+    outputs = [one.replace(os.sep, "/") for one in fetch or ()]
     # Left out unless they are given: an older server does not know them.
     job |= {
-        key: value for key, value in {"outputs": fetch, "interactive": has_caller}.items() if value
+        key: value
+        for key, value in {"outputs": outputs, "interactive": has_caller}.items()
+        if value
     }
     if port:
         job["ports"] = dict(map(run_keys.port_of, port))
@@ -268,6 +271,7 @@ def run(
     chosen = name or f"run-{os.urandom(5).hex()}"
     has_input = passes_input(interactive, terminal)
     local_files.note_directives(command or ())
+    local_files.note_backslashes(command or ())
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
         run_keys.look_up(api, job, node, like)
         if artifact is not None:

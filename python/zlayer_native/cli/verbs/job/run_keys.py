@@ -114,7 +114,7 @@ def requirements_of(file: str, artifact: Path | None) -> str | list[str]:
     with contextlib.suppress(OSError, ValueError):
         if given.is_file() and (given.is_absolute() or not (artifact / given).exists()):
             return (given.parent.resolve().relative_to(artifact.resolve()) / given.name).as_posix()
-    return file
+    return file.replace(os.sep, "/")
 
 
 def _packages(file: str) -> str | list[str]:

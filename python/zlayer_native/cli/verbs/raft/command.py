@@ -17,6 +17,7 @@ from zlayer_native.cli.verbs.raft.feature_level import app as feature_level
 from zlayer_native.cli.verbs.raft.snapshot import app as snapshot
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.client.http.connection import Remote
+from zlayer_native.model import optional_core
 from zlayer_native.model.text import text
 
 RAFT = "/api/v1/raft"
@@ -231,6 +232,7 @@ def recover(
     Example:
         zlayerd raft recover --data-dir /var/lib/zlayerd --yes-i-lose-what-others-have
     """
+    optional_core.require("`zlayerd raft recover`")
     from zlayer_native.cli.verbs.raft.recovery import recover_server
 
     server = StoppedServer.find(config, data_dir, node_id)

@@ -7,20 +7,26 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.raft.restored_work import volumes_of
-from zlayer_native.errors import CoreError
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import VOLUMES
+from zlayer_native.errors import ApiError, CoreError
+from zlayer_native.model import backup_frame, optional_core
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.admin import BackupHeader
 
 
-def checked(file: Path) -> BackupHeader:
+def checked(file: Path, api: Api) -> BackupHeader:
     """Return the backup's header. One of a newer server is kept if it has arrived whole.
 
     Raises:
         CoreError: the file is damaged, or is no backup.
     """
-    from zlayer_native._bridge import backup  # Other `raft` verbs need no core.
-
+    header: BackupHeader
+    if (backup := optional_core.bridge("backup")) is None:
+        header = backup_frame.read_header(file)
+        _note_volumes(_volumes_now(api))
+        return header
     try:
         header = backup.inspect_backup(file)
     except CoreError as error:
@@ -30,9 +36,21 @@ def checked(file: Path) -> BackupHeader:
             " If the servers are newer, verify and restore it with their version"
         )
         return header
-    if volumes := backup.read_work(file)["volumes"]:
+    _note_volumes(backup.read_work(file)["volumes"])
+    return header
+
+
+def _volumes_now(api: Api) -> list[str]:
+    try:
+        return [one["name"] for one in api.everywhere().get(VOLUMES)["items"]]
+    except ApiError as error:
+        output.note(f"the backup contains no data of volumes, which could not be listed: {error}")
+        return []
+
+
+def _note_volumes(volumes: list[str]) -> None:
+    if volumes:
         output.note(
             f"the backup does not contain the data of {volumes_of(volumes)}. Save each with"
             " `zlayerd volume export NAME --stop --project PROJECT`"
         )
-    return header

@@ -21,6 +21,7 @@ from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.model import backup_frame, optional_core
 from zlayer_native.model.text import text
 from zlayer_native.system.files.limited_input import opened
 
@@ -31,8 +32,6 @@ app = options.new_app("Save, inspect and restore backups.", group=True)
 
 _BACKUP = "/api/v1/raft/snapshot"
 _STANDARD_OUTPUT = ("-", "/dev/stdout")
-#: First bytes of a backup.
-_MAGIC = b"ZLBACK\r"
 #: Bytes of a backup that are copied from a pipe: at a time, and in all.
 _PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30
 
@@ -81,7 +80,7 @@ def save(
         raise ConfigError(f"{file}: already exists; a backup never overwrites a file")
     with remote.connect() as api:
         size = _download(api, file, artifacts)
-    header = saved_backup.checked(file)
+        header = saved_backup.checked(file, api)
     summary = f"{file}: {text.size(size)}, {_summary(header)}"
     output.outcome(form, {"file": str(file), "bytes": size, **header}, file, summary)
 
@@ -112,7 +111,7 @@ def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
     ):
         copy = Path(folder) / "backup"
         size = _download(api, copy, artifacts)
-        summary = _summary(saved_backup.checked(copy))
+        summary = _summary(saved_backup.checked(copy, api))
         with (
             copy.open("rb") as content,
             contextlib.nullcontext(sys.stdout.buffer) if is_output else file.open("wb") as target,
@@ -137,10 +136,10 @@ def _plain_file(file: Path) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="zlayerd-") as folder:
         copy = Path(folder) / ("standard-input" if is_input else "pipe")
         with opened(file) as content, copy.open("wb") as target:
-            start = content.read(len(_MAGIC))
+            start = content.read(len(backup_frame.MAGIC))
             target.write(start)
             # What begins otherwise is refused by the core, and may be endless.
-            while start == _MAGIC and (piece := content.read(_PIECE_BYTES)):
+            while start == backup_frame.MAGIC and (piece := content.read(_PIECE_BYTES)):
                 if target.tell() + len(piece) > _STREAM_BYTES_MAX:
                     raise ConfigError(
                         f"{file}: at most {_STREAM_BYTES_MAX >> 30} GiB can be read from a pipe:"
@@ -158,7 +157,13 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
         zlayerd raft snapshot inspect backup.zlb
     """
     with _plain_file(file) as plain:
-        header, work = _inspect(plain), RestoredWork(plain, [])
+        if optional_core.has_core():
+            header, volumes = _inspect(plain), RestoredWork(plain, []).volumes
+        else:
+            header, volumes = backup_frame.read_header(plain), None
+            output.note(
+                "its checksum is right; only Linux can verify its contents, or list volumes"
+            )
     facts = [
         ("cluster", Cell(header["cluster_id"])),
         ("index", Cell(header["applied_index"])),
@@ -167,13 +172,13 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
         ("state hash", Cell(header["hash"])),
         ("artifacts", Cell("not in this file; see `save --artifacts`")),
     ]
-    if work.volumes:
-        facts.append(("volumes", Cell(f"without the data of {volumes_of(work.volumes)}")))
+    if volumes:
+        facts.append(("volumes", Cell(f"without the data of {volumes_of(volumes)}")))
     if "saved_hash" in header:
         facts.append(("hash when saved", Cell(header["saved_hash"])))
     output.show(
         form,
-        {**header, "volumes": work.volumes},
+        {**header, "volumes": volumes},
         [header["cluster_id"]],
         lambda _: output.facts(facts),
     )
@@ -255,6 +260,7 @@ def restore(
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd --same-cluster
     """
+    optional_core.require("`zlayerd raft snapshot restore`")
     if same_cluster and cluster_id is not None:
         raise ConfigError("--cluster-id is for a new cluster; --same-cluster keeps its id")
     if same_cluster and (keys is not None or without_secrets):

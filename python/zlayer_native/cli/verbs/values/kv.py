@@ -97,7 +97,7 @@ def put(
 
 
 def _read_value(file: Path) -> bytes:
-    from zlayer_native._bridge.limits import VALUE_BYTES_MAX  # Loads the core.
+    from zlayer_native.model.limits import VALUE_BYTES_MAX
 
     try:
         return read_limited(file, VALUE_BYTES_MAX)

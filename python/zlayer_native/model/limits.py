@@ -1,20 +1,18 @@
 """Limits that Python, the command line, HTTP and gRPC share. Twin of the core's `state::limits`."""
 
-from zlayer_native._native import limits
-
-_LIMITS = dict(limits())
+from zlayer_native.model.generated.constants import LIMITS
 
 #: Most bytes of a key, or of a lock's name.
-KEY_BYTES_MAX = _LIMITS["key_bytes_max"]
+KEY_BYTES_MAX = LIMITS["key_bytes_max"]
 
 #: Most bytes of a value.
-VALUE_BYTES_MAX = _LIMITS["value_bytes_max"]
+VALUE_BYTES_MAX = LIMITS["value_bytes_max"]
 
 #: Most bytes of a request that writes values.
-REQUEST_BYTES_MAX = _LIMITS["request_bytes_max"]
+REQUEST_BYTES_MAX = LIMITS["request_bytes_max"]
 
 #: Most bytes of a request that carries a transaction.
-TRANSACTION_BYTES_MAX = _LIMITS["transaction_bytes_max"]
+TRANSACTION_BYTES_MAX = LIMITS["transaction_bytes_max"]
 
 #: Most bytes of an answer of a server.
-ANSWER_BYTES_MAX = _LIMITS["answer_bytes_max"]
+ANSWER_BYTES_MAX = LIMITS["answer_bytes_max"]

@@ -1,0 +1,72 @@
+"""Checks a backup file without the core: its checksum, and its header.
+
+    "ZLBACK" CR version | u32 length | header, JSON | body | CRC-32C of all before it
+
+Every version keeps this frame (`rust/zlayer-raft/src/backup.rs`). A test compares the two readers.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+import struct
+from pathlib import Path
+from typing import BinaryIO, cast
+
+from zlayer_native.errors import CoreError
+from zlayer_native.model.generated.admin import BackupHeader
+
+MAGIC = b"ZLBACK\r"
+_START = struct.Struct("<7sBI")
+_HEADER_BYTES_MAX, _CRC_BYTES, _PIECE_BYTES = 64 << 10, 4, 1 << 20
+
+
+def read_header(path: Path) -> BackupHeader:
+    """Return the header of a backup of any version, after checking only its checksum.
+
+    Raises:
+        CoreError: it can't be read, is damaged, or is no backup; the message names the file.
+    """
+    try:
+        with path.open("rb") as file:
+            return _header(file)
+    except OSError as error:
+        raise CoreError(f"{path}: can't read: {error.strerror}") from None
+    except ValueError as error:
+        raise CoreError(f"{path}: {error}") from None
+
+
+def _header(file: BinaryIO) -> BackupHeader:
+    if file.read(len(MAGIC)) != MAGIC:
+        raise ValueError("it is not a backup of a control state")
+    left, crc = os.fstat(file.fileno()).st_size - _CRC_BYTES, 0
+    if left < _START.size:
+        raise ValueError("it is cut short")
+    file.seek(0)
+    while piece := file.read(min(left, _PIECE_BYTES)):
+        left, crc = left - len(piece), _crc32c(piece, crc)
+    if file.read() != crc.to_bytes(_CRC_BYTES, "little"):
+        raise ValueError("it is damaged or cut short: its checksum does not match")
+    file.seek(0)
+    _, _, length = _START.unpack(file.read(_START.size))
+    header = json.loads(file.read(min(length, _HEADER_BYTES_MAX)))
+    if not isinstance(header, dict) or not header.keys() >= BackupHeader.__required_keys__:
+        raise ValueError("its header is not complete")
+    return cast("BackupHeader", header)
+
+
+@functools.cache
+def _table() -> list[int]:
+    def step(crc: int, _: int) -> int:
+        return (crc >> 1) ^ (0x82F6_3B78 * (crc & 1))
+
+    return [functools.reduce(step, range(8), byte) for byte in range(256)]
+
+
+def _crc32c(data: bytes, crc: int) -> int:
+    # The libraries for this are compiled, and lack wheels for some of the client's platforms.
+    table, crc = _table(), crc ^ 0xFFFF_FFFF
+    for byte in data:
+        crc = table[(crc ^ byte) & 0xFF] ^ (crc >> 8)
+    return crc ^ 0xFFFF_FFFF

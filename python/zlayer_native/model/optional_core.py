@@ -1,0 +1,47 @@
+"""Whether this installation has the core. Those for macOS and Windows have the client alone.
+
+The client works without the core. Where it is installed, the client uses it for two checks that
+otherwise need a server: of selectors, and of the contents of a backup. This is the only way to it.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import sys
+from typing import Any
+
+from zlayer_native.errors import NotSupported
+
+
+@functools.cache
+def has_core() -> bool:
+    """Whether the extension is installed; this loads it."""
+    if sys.platform != "linux":
+        return False
+    try:
+        importlib.import_module("zlayer_native._bridge")
+    except ModuleNotFoundError as error:
+        if error.name != "zlayer_native._native":
+            raise
+        return False
+    return True
+
+
+def bridge(module: str) -> Any | None:
+    """Return a module of `_bridge`; None without the core."""
+    return importlib.import_module(f"zlayer_native._bridge.{module}") if has_core() else None
+
+
+def require(what: str) -> None:
+    """Raise `NotSupported` without the core."""
+    if not has_core():
+        raise NotSupported(needs_linux(what))
+
+
+def needs_linux(what: str) -> str:
+    """Return the sentence for something that only works with the core."""
+    return (
+        f"{what} needs Linux, with the compiled core: this installation has only the client, which"
+        " works with a cluster that runs elsewhere"
+    )

@@ -1,0 +1,78 @@
+"""The files of a folder on Windows, as a checkout on Linux would have them.
+
+Windows has no executable bit, and git there writes links as plain files, and line feeds as CRLF.
+git's index knows better. Paths here have `/` as their separator.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import subprocess
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
+
+from zlayer_native.model.packing.repository import git_lines, is_true
+
+
+class Tracked(NamedTuple):
+    """What git knows of a file."""
+
+    is_executable: bool
+    is_link: bool
+    #: It has line feeds in git, and has CRLF here only because of this system.
+    was_converted: bool
+
+
+class Checkout:
+    """Asks the repositories of the files in the folder `root`, each of them once."""
+
+    def __init__(self, root: str, warn: Callable[[str], None]) -> None:
+        self._root, self._warn = root.rstrip("/"), warn
+        self._index_of = functools.cache(self._find_index)
+
+    def tracked(self, path: str) -> Tracked | None:
+        """Return what git knows of a file; None if it does not track it."""
+        index = self._index_of(path.rpartition("/")[0])
+        return index.get(path) or index.get(path.lower())
+
+    def _find_index(self, folder: str) -> dict[str, Tracked]:
+        if os.path.lexists(f"{folder}/.git"):
+            try:
+                return self._read_index(f"{folder}/")
+            except (OSError, subprocess.SubprocessError):
+                self._warn(
+                    f"git did not list {folder}, so executable bits, links and line ends may"
+                    " differ from those of a checkout on Linux"
+                )
+                return {}
+        return self._index_of(folder.rpartition("/")[0]) if "/" in folder else {}
+
+    def _read_index(self, top: str) -> dict[str, Tracked]:
+        settings = dict(one.partition("\n")[::2] for one in git_lines(top, "config", "-z", "-l"))
+        autocrlf = settings.get("core.autocrlf", "false")
+        index: dict[str, Tracked] = {}
+        part = self._root[len(top) :] or "."
+        for line in git_lines(top, "ls-files", "-z", "--stage", "--eol", "--", part):
+            stage, line_ends, name = line.split("\t", 2)
+            in_index, here, *attributes = line_ends.replace("attr/", "").split()
+            is_text = bool(attributes) or is_true(autocrlf) or autocrlf == "input"
+            converts = is_text and not {"-text", "eol=crlf"}.intersection(attributes)
+            index[top + name] = Tracked(
+                is_executable=stage.startswith("100755"),
+                is_link=stage.startswith("120000"),
+                was_converted=converts and in_index == "i/lf" and here in ("w/crlf", "w/mixed"),
+            )
+        if is_true(settings.get("core.ignorecase", "false")):
+            return {path.lower(): one for path, one in index.items()} | index
+        return index
+
+
+def with_line_feeds(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Replace each CRLF by a line feed, also one that is split between two chunks."""
+    held = b""
+    for chunk in chunks:
+        text = (held + chunk).replace(b"\r\n", b"\n")
+        held = b"\r" * text.endswith(b"\r")
+        yield text.removesuffix(held)
+    yield held

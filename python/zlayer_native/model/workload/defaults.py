@@ -1,0 +1,20 @@
+"""The core's defaults and limits of a spec's fields."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from zlayer_native.model.generated.constants import SPEC_DEFAULTS, SPEC_LIMITS
+
+
+def default_of(field: str) -> Any:
+    """Return the default of a field of a spec, such as `logs.files`; None if it is left out."""
+    found: Any = SPEC_DEFAULTS
+    for part in field.split("."):
+        found = found.get(part)
+    return found
+
+
+def limits_of(key: str) -> tuple[int, int]:
+    """Return the least and the most value of a job's key that is a whole number."""
+    return SPEC_LIMITS[key]

@@ -1,0 +1,115 @@
+"""Folders of the caller's own machine, on any system."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from zlayer_native.system.files.folders import Entry, Folder, LinkRefused, parts_of
+from zlayer_native.system.windows.names import why_not_here
+
+
+def local_folder(path: str | Path) -> Folder:
+    """Open a folder whose path only this account can change, following its links."""
+    return Folder.own(path) if sys.platform == "linux" else PathFolder.own(path)
+
+
+class PathFolder(Folder):
+    """A `Folder` that goes by paths, since Windows has no descriptors of folders.
+
+    It refuses the links that it finds, but not one that is made between that check and the use. So
+    it is for a user's own files, never for a folder that a replica can change.
+    """
+
+    def __init__(self, path: str | Path) -> None:
+        self.path = Path(path).absolute()
+        if not stat.S_ISDIR(self.path.stat().st_mode):
+            raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR), str(self.path))
+
+    def close(self) -> None:
+        """Do nothing: nothing is open."""
+
+    def folder(self, name: str | Path) -> Folder:
+        """Open a folder below this one."""
+        return PathFolder(self._without_links(parts_of(str(name))))
+
+    def open(self, name: str | Path, flags: int, mode: int = 0o600) -> int:
+        """Return a new descriptor of a file, like `os.open`."""
+        path = self._without_links(parts_of(str(name)))
+        return os.open(path, flags | getattr(os, "O_BINARY", 0), mode)
+
+    @contextlib.contextmanager
+    def at(self, name: str | Path) -> Iterator[tuple[None, str]]:
+        """Yield no `dir_fd`, and the whole path of a name."""
+        *above, base = parts_of(str(name)) or [""]
+        yield None, str(self._without_links(above) / _checked(base))
+
+    def children(self, name: str | Path = "") -> dict[str, bool]:
+        """Return the names in a folder, each with whether it is a folder itself."""
+        with os.scandir(self._without_links(parts_of(str(name)))) as listed:
+            return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
+
+    def names(self, name: str | Path = "") -> list[str]:
+        """Return the sorted names in a folder."""
+        return sorted(self.children(name))
+
+    def walk(
+        self,
+        name: str | Path = "",
+        *,
+        folders_last: bool = False,
+        enters: Callable[[Entry], bool] = lambda _: True,
+        on_error: Callable[[str, OSError], object] | None = None,
+    ) -> Iterator[Entry]:
+        """Yield all that is below a folder, as `Folder.walk` does."""
+
+        def below(folder: str) -> list[str]:
+            return [f"{folder}/{base}".lstrip("/") for base in reversed(self.names(folder))]
+
+        left: list[str | Entry] = [*below("/".join(parts_of(str(name))))]
+        while left:
+            if isinstance(inner := left.pop(), Entry):
+                yield inner
+                continue
+            try:
+                path = self.path / _checked(inner)
+                entry = Entry(inner, path.lstat(), None, str(path))
+                is_entered = stat.S_ISDIR(entry.status.st_mode) and enters(entry)
+                if not (is_entered and folders_last):
+                    yield entry
+                if is_entered:
+                    left += [*[entry] * folders_last, *below(inner)]
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                if on_error is None:
+                    raise
+                on_error(inner, error)
+
+    def delete(self, name: str | Path) -> None:
+        """Delete a name, if it is there, with all below it."""
+        import shutil
+
+        with contextlib.suppress(FileNotFoundError), self.at(name) as (_, path):
+            if stat.S_ISDIR(os.lstat(path).st_mode):
+                shutil.rmtree(path)
+            else:
+                Path(path).unlink()
+
+    def _without_links(self, parts: list[str]) -> Path:
+        path = self.path
+        for part in parts:
+            if (path := path / _checked(part)).is_symlink():
+                raise LinkRefused(path)
+        return path
+
+
+def _checked(name: str) -> str:
+    if why := why_not_here(name):
+        raise OSError(errno.EINVAL, why, name)
+    return name

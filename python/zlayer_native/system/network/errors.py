@@ -1,0 +1,15 @@
+"""The system's words for an error of a socket."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+
+def reason_of(error: OSError) -> str:
+    """Return the text of the error's number; asyncio has replaced it with its own."""
+    if sys.platform == "win32":  # `strerror` knows no errors of sockets there.
+        import ctypes
+
+        return ctypes.FormatError(error.winerror or error.errno or 0).rstrip(".")
+    return os.strerror(error.errno or 0)

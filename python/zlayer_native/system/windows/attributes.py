@@ -1,0 +1,23 @@
+"""The modes and links' targets that files of Windows get on Linux."""
+
+from __future__ import annotations
+
+import stat
+from pathlib import PureWindowsPath
+
+#: How scripts and Linux programs begin.
+_PROGRAMS = (b"#!", b"\x7fELF")
+
+
+def linux_mode(path: str, mode: int) -> int:
+    """Return a mode by the file's kind and first bytes; raises `OSError`."""
+    if not stat.S_ISREG(mode):
+        return stat.S_IFMT(mode) | 0o755
+    with open(path, "rb") as file:  # noqa: PTH123
+        return stat.S_IFREG | (0o755 if file.read(4).startswith(_PROGRAMS) else 0o644)
+
+
+def linux_target(target: str) -> str:
+    """Return a link's target with slashes. One with a drive becomes absolute."""
+    path = PureWindowsPath(target)
+    return target and "/" * bool(path.drive) + path.as_posix()

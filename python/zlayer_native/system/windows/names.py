@@ -1,0 +1,29 @@
+"""File names that Linux has and Windows can't have."""
+
+from __future__ import annotations
+
+import re
+import sys
+
+#: A backslash or a colon would make the name mean another file, and so would a dot at its end.
+_CHARACTER = re.compile(r'[\\:*?"<>|\x00-\x1f]')
+_DEVICE = re.compile(r"(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[1-9¹²³]) *(\..*)?", re.I | re.S)
+
+
+def why_not_on_windows(name: str) -> str:
+    """Return why Windows can't have a name, whose parts are separated by `/`; empty if it can."""
+    if found := _CHARACTER.search(name):
+        return f"names on Windows can't contain {found[0]}"
+    if re.search("[\ud800-\udfff]", name):
+        return "its name is not UTF-8"
+    for part in name.split("/"):
+        if _DEVICE.fullmatch(part):
+            return f"{part} is the name of a device on Windows"
+        if part.endswith((".", " ")) and part not in (".", ".."):
+            return "names on Windows can't end with a dot or a space"
+    return ""
+
+
+def why_not_here(name: str) -> str:
+    """Return why this system can't have a name; empty if only its file system can tell."""
+    return why_not_on_windows(name) if sys.platform == "win32" else ""

@@ -1,0 +1,98 @@
+"""An installation for macOS or Windows: no extension, and none of the packages for Linux alone."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.harness import cluster
+from tests.installations import ONLY_ON_LINUX
+from tests.patience import PATIENCE
+from tests.ports import free_ports_for_replicas
+from zlayer_native import _native
+from zlayer_native._bridge import backup
+from zlayer_native.errors import CoreError
+from zlayer_native.model import backup_frame
+from zlayer_native.model.scalars import signals
+from zlayer_native.model.version import VERSION
+
+HIDING = """
+import sys
+class Absent:
+    def find_spec(self, name, path, target=None):
+        if name in {names!r}:
+            raise ModuleNotFoundError(f"No module named {{name!r}}", name=name)
+sys.meta_path.insert(0, Absent())
+"""
+#: Imports each verb that is not for Linux alone, and each module of the client.
+IMPORTS = """
+import importlib, pkgutil
+from zlayer_native import client, model
+from zlayer_native.cli.app import App
+from zlayer_native.cli.verb_table import LINUX_VERBS, VERBS
+for name, module, _ in VERBS:
+    if name not in LINUX_VERBS:
+        App.of_verb(module)
+for wing in (client, model):
+    for found in pkgutil.walk_packages(wing.__path__, wing.__name__ + "."):
+        importlib.import_module(found.name)
+"""
+
+
+@pytest.fixture
+def laptop(tmp_path: Path) -> dict[str, str]:
+    """The variables of a process that lacks these modules; its children lack them too."""
+    (hiding := tmp_path / "hiding").mkdir()
+    names = {"zlayer_native._native", *ONLY_ON_LINUX}
+    (hiding / "sitecustomize.py").write_text(HIDING.format(names=names))
+    return {**os.environ, "PYTHONPATH": str(hiding), "XDG_CONFIG_HOME": str(tmp_path / "config")}
+
+
+def test_all_of_the_client_can_be_imported(laptop: dict[str, str]):
+    subprocess.run([sys.executable, "-c", IMPORTS], env=laptop, check=True)
+
+
+@pytest.mark.cluster
+def test_the_everyday_commands_work(laptop: dict[str, str], tmp_path: Path):
+    for name in ("work", "cluster"):
+        (tmp_path / name).mkdir()
+    with cluster(tmp_path / "cluster") as running:
+        ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
+        running.start_worker("w1", running.token(), ports)
+        running.wait_placeable("w1", within=PATIENCE)
+        laptop["ZLAYER_ADDR"] = f"http://{running.http}"
+        laptop["ZLAYER_TOKEN_FILE"] = str(running.data / "admin.token")
+        program = [sys.executable, Path(__file__).with_name("everyday.py")]
+        subprocess.run(program, env=laptop, cwd=tmp_path / "work", check=True)
+    check_as_the_core(tmp_path / "work" / "backup.zlb")
+
+
+def outcome(read, path: Path) -> object:
+    try:
+        return read(path)
+    except CoreError as error:
+        return str(error)
+
+
+def check_as_the_core(path: Path) -> None:
+    """Both readers of a backup say the same of it, also when it is damaged."""
+    assert backup_frame.read_header(path) == backup.read_header(path)
+    whole = path.read_bytes()
+    flipped = whole[:40] + bytes([whole[40] ^ 1]) + whole[41:]
+    for damaged in (b"", b"text", whole[:-1], whole + b"\0", flipped):
+        path.write_bytes(damaged)
+        assert outcome(backup_frame.read_header, path) == outcome(backup.read_header, path)
+
+
+def test_the_table_of_signals_is_that_of_linux():
+    assert {name: int(one) for name, one in signal.Signals.__members__.items()} == signals.OF_LINUX
+    assert all(signals.name_of(one) == one.name for one in signal.Signals)
+
+
+def test_the_version_is_that_of_the_core():
+    assert _native.version() == VERSION
