@@ -262,7 +262,7 @@ class ServiceItem(TypedDict):
 
 
 class ReplicaItem(TypedDict):
-    """A replica of a service."""
+    """The state of a service's replica, as every answer and watch has it."""
 
     slot: int
     version: int
@@ -277,9 +277,9 @@ class ReplicaItem(TypedDict):
     """What its node says of it, for people."""
     ports: dict[str, int]
     """Number of each port, by name."""
-    address: str
+    address: NotRequired[str]
     """IP address of its node; empty if it is not known."""
-    is_endpoint: bool
+    is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
 
 
@@ -369,20 +369,25 @@ class ReplicaView(TypedDict):
 
     name: str
     """Service and slot, such as `web.3`."""
-    slot: int
     fence: int
+    slot: int
     version: int
+    """Version of the service that it runs."""
     node_id: int
     node_name: str
     state: ReplicaState
-    since_ms_ago: int | None
+    """Such as `healthy`."""
     restarts: int
+    """How often it was started again on its node."""
     detail: str
+    """What its node says of it, for people."""
     ports: dict[str, int]
+    """Number of each port, by name."""
     address: NotRequired[str]
     """IP address of its node; empty if it is not known."""
     is_endpoint: NotRequired[bool]
-    """Whether it is one of the service's endpoints."""
+    """Whether requests may be sent to it."""
+    since_ms_ago: int | None
 
 
 class Advice(TypedDict):

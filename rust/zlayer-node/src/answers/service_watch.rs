@@ -23,7 +23,7 @@ pub(crate) struct ServiceSummary {
     pub(crate) phase: String,
 }
 
-/// A replica of a service.
+/// The state of a service's replica, as every answer and watch has it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaItem"))]
 pub(crate) struct ReplicaSummary {
@@ -43,9 +43,11 @@ pub(crate) struct ReplicaSummary {
     pub(crate) ports: BTreeMap<String, u16>,
     /// IP address of its node; empty if it is not known.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) address: String,
     /// Whether requests may be sent to it.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) is_endpoint: bool,
 }
 

@@ -1,7 +1,5 @@
 //! Services and their replicas, as users see them.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 use zlayer_core::desired::Superseded;
 use zlayer_core::placement::ReasonKind;
@@ -9,6 +7,8 @@ use zlayer_core::record::NodeId;
 use zlayer_core::service::{Intent, Kind, Spec, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
+
+use super::service_watch::ReplicaSummary;
 
 /// Where a service's rollout is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -184,26 +184,14 @@ pub(crate) struct VersionView {
 
 /// A replica.
 #[derive(Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ReplicaView {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaView"))]
+pub(crate) struct ReplicaDetails {
     /// Service and slot, such as `web.3`.
     pub(crate) name: String,
-    pub(crate) slot: u32,
     pub(crate) fence: u64,
-    pub(crate) version: u64,
-    pub(crate) node_id: NodeId,
-    pub(crate) node_name: String,
-    pub(crate) state: ShownState,
+    #[serde(flatten)]
+    pub(crate) summary: ReplicaSummary,
     pub(crate) since_ms_ago: Option<u64>,
-    pub(crate) restarts: u32,
-    pub(crate) detail: String,
-    pub(crate) ports: BTreeMap<String, u16>,
-    /// IP address of its node; empty if it is not known.
-    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) address: String,
-    /// Whether it is one of the service's endpoints.
-    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) is_endpoint: bool,
 }
 
 /// A replica that has ended; its node keeps its output for a while.
@@ -238,7 +226,7 @@ pub(crate) struct ServiceDetails {
     #[serde(flatten)]
     pub(crate) summary: ServiceOverview,
     pub(crate) versions: Vec<VersionView>,
-    pub(crate) replicas: Vec<ReplicaView>,
+    pub(crate) replicas: Vec<ReplicaDetails>,
     /// The most recently ended replica of each slot, newest last.
     pub(crate) former: Vec<FormerView>,
     /// Everything that the service is waiting for, with deadlines.

@@ -16,7 +16,7 @@ use zlayer_core::verdict::Verdict;
 use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
 use crate::answers::services::{
-    FormerView, ReplicaView, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
+    FormerView, ReplicaDetails, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
     ShownPhase, ShownState, VersionView, WaitingView,
 };
 
@@ -199,19 +199,9 @@ pub(super) fn items(
     });
     let endpoints = fleet.reachability.endpoints(service, &fleet.view);
     let replicas = service.replicas().map(|(slot, record)| {
-        let status = fleet.statuses.get(&record.fence);
-        let replica = ReplicaSummary {
-            slot,
-            version: record.version,
-            node_id: record.grant.node,
-            node_name: nodes.get(&record.grant.node).cloned().unwrap_or_default(),
-            state: state_of(fleet, record).name().to_owned(),
-            restarts: status.map_or(0, |status| status.restarts),
-            detail: detail(fleet, record),
-            ports: ports(service, record),
-            address: fleet.reachability.address(record.grant.node).to_owned(),
-            is_endpoint: endpoints.contains(&record.fence),
-        };
+        let node_name = nodes.get(&record.grant.node).map_or("", String::as_str);
+        let is_endpoint = endpoints.contains(&record.fence);
+        let replica = replica(fleet, service, slot, record, node_name, is_endpoint);
         (record.fence, Item::Replica(replica))
     });
     replicas.chain([(0, summary)]).collect()
@@ -315,7 +305,13 @@ pub(super) fn service(
     let endpoints = fleet.reachability.endpoints(service, &fleet.view);
     let replicas = service.replicas().map(|(slot, record)| {
         let is_endpoint = endpoints.contains(&record.fence);
-        replica(fleet, service, slot, record, name_of(record.grant.node), is_endpoint, now)
+        let node_name = name_of(record.grant.node);
+        ReplicaDetails {
+            name: format!("{}.{slot}", service.name),
+            fence: record.fence,
+            summary: replica(fleet, service, slot, record, node_name, is_endpoint),
+            since_ms_ago: since(fleet, record).map(|since| now.since(since)),
+        }
     });
     let former = service.former.iter().map(|former| FormerView {
         name: format!("{}.{}", service.name, former.slot),
@@ -339,6 +335,14 @@ pub(super) fn service(
     Some(ServiceView { details, spec: spec.clone(), superseded: None })
 }
 
+/// When a replica entered its present stage.
+fn since(fleet: &FleetState, record: &ReplicaRecord) -> Option<MonoMs> {
+    fleet.view.replicas.get(&record.fence).map(|seen| match seen.stage {
+        Stage::Healthy { since } | Stage::Unhealthy { since } | Stage::Stopping { since } => since,
+        Stage::Starting | Stage::Failed => seen.placed,
+    })
+}
+
 fn replica(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -346,22 +350,14 @@ fn replica(
     record: &ReplicaRecord,
     node_name: &str,
     is_endpoint: bool,
-    now: MonoMs,
-) -> ReplicaView {
+) -> ReplicaSummary {
     let status = fleet.statuses.get(&record.fence);
-    let since = fleet.view.replicas.get(&record.fence).map(|seen| match seen.stage {
-        Stage::Healthy { since } | Stage::Unhealthy { since } | Stage::Stopping { since } => since,
-        Stage::Starting | Stage::Failed => seen.placed,
-    });
-    ReplicaView {
-        name: format!("{}.{slot}", service.name),
+    ReplicaSummary {
         slot,
-        fence: record.fence,
         version: record.version,
         node_id: record.grant.node,
         node_name: node_name.to_owned(),
-        state: state_of(fleet, record),
-        since_ms_ago: since.map(|since| now.since(since)),
+        state: state_of(fleet, record).name().to_owned(),
         restarts: status.map_or(0, |status| status.restarts),
         detail: detail(fleet, record),
         ports: ports(service, record),
