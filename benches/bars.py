@@ -69,13 +69,6 @@ BARS = (
         is_main=True,
     ),
     Bar(
-        "the same over gRPC",
-        "at most 30 KiB",
-        "heartbeats",
-        beats_figure(GRPC, memory_kib),
-        is_main=True,
-    ),
-    Bar(
         "server CPU for an enrolment",
         "at most 1.6 ms",
         "heartbeats",

@@ -22,10 +22,6 @@ use crate::load::Load;
 /// Longest options. Chosen: they hold a few certificates and addresses.
 const OPTIONS_BYTES_MAX: usize = 1 << 20;
 
-/// The allocator of the extension module, which drives our side of a comparison.
-#[global_allocator]
-static ALLOCATOR: zlayer_node::memory::ConnectionAlloc = zlayer_node::memory::ConnectionAlloc;
-
 fn main() -> ExitCode {
     let Err(error) = run() else { return ExitCode::SUCCESS };
     let _ = writeln!(io::stderr(), "{error}");

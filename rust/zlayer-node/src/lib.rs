@@ -16,7 +16,6 @@ mod client_verifier;
 pub mod clock;
 mod cluster_clock;
 pub mod error;
-pub mod memory;
 pub mod options;
 pub mod refusal;
 #[cfg(feature = "schema")]

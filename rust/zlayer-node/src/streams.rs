@@ -84,7 +84,6 @@ impl Carrier {
             // back to the kernel, here and in Python, and a stream spends more time on page faults than on its bytes.
             drop(std::hint::black_box(Vec::<u8>::with_capacity(REUSED_BYTES)));
             let mut builder = Builder::new_multi_thread();
-            builder.on_thread_start(crate::memory::avoid_slots);
             builder.worker_threads(1).thread_name("zlayer-streams").enable_all().build()
         };
         match self.0.get_or_init(start) {

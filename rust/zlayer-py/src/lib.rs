@@ -4,8 +4,7 @@
 //! *drain* empties a bounded queue after an eventfd woke the loop, and a long call goes through [`owner_process`]. Rust never
 //! calls a Python function.
 
-// PyO3's generated code and the buffer protocol are the `unsafe` of this crate; that of the others is in
-// `zlayer_node::memory`.
+// PyO3's generated code and the buffer protocol are the `unsafe` of this crate.
 #![allow(unsafe_code)]
 
 mod advice;
@@ -24,10 +23,6 @@ mod server;
 mod session;
 mod spec;
 mod values;
-
-/// Allocator of Rust's memory; Python's is separate.
-#[global_allocator]
-static ALLOCATOR: zlayer_node::memory::ConnectionAlloc = zlayer_node::memory::ConnectionAlloc;
 
 /// Module `zlayer_native._native`; its stub is `_native.pyi`.
 #[pyo3::pymodule(gil_used = false)]

@@ -1,5 +1,5 @@
 //! Class of the server's core. Twin of `_bridge/server.py`; the JSON that crosses has its types in
-//! `_bridge/generated/`.
+//! `model/generated/`.
 
 use std::os::fd::IntoRawFd;
 

@@ -1,4 +1,4 @@
-//! Writes and values as tuples, with their contents as `bytes`. Twin of `_bridge/values.py`.
+//! Writes and values as tuples, with their contents as `bytes`. Twin of `model/values.py`.
 
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyTypeError;

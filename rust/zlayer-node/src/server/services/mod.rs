@@ -9,6 +9,7 @@
 pub(super) mod change_queue;
 mod document;
 pub(super) mod feed;
+mod heap;
 mod job_document;
 pub(super) mod job_queries;
 pub(super) mod news;

@@ -118,7 +118,7 @@ fn trim_after_removals(services: &Services, Peaks(most, highest): &mut Peaks) {
             if is_scattered {
                 state.repack_events();
             }
-            crate::memory::trim_heap();
+            super::heap::trim();
         });
     }
 }

@@ -9,7 +9,7 @@
 //! * `told`: a service with a slot that waits for its data is not well, and its reason names a volume.
 //! * `progress`: once the faults end, the operator's verbs get every slot running.
 //!
-//! `machine` follows `zlayer_native/replicas/volumes.py`, and `transfer` follows `operations/volume_transfers.py`.
+//! `machine` follows `zlayer_native/replicas/storage/volumes.py`, and `transfer` follows `api/operations/volume_transfers.py`.
 
 mod bug;
 mod cluster;

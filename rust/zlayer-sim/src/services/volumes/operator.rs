@@ -124,7 +124,7 @@ fn restore(cluster: &mut Cluster, backup: State) {
     }
 }
 
-/// As `operations/volume_adoption.py`: only a copy about which the leader's view leaves no doubt.
+/// As `api/operations/volume_adoption.py`: only a copy about which the leader's view leaves no doubt.
 fn adopt_all(cluster: &mut Cluster) -> Checked {
     cluster.step()?;
     for slot in 0..SLOTS {
