@@ -119,6 +119,7 @@ def test_the_units_of_the_manual_are_taken_over_with_their_volumes(host: Machine
     host.run(DATABASE)
     node = host.run("zlayerd node ls -o name")
     before = host.settings()
+    assert failures(host)["server data-folder"].startswith("zlayerd setup worker")
     assert "can't share a folder" in host.run("zlayerd setup server --yes", 1)
     asked = host.run("zlayerd setup worker", 2)
     assert "-LoadCredential=" in asked
@@ -158,6 +159,19 @@ def test_a_further_server_joins_and_an_interrupted_setup_goes_on(host: Machine):
     assert [(one["voter"], one["api_addr"]) for one in peers][1] == (True, "10.0.0.2:3669")
     assert host.run(join).startswith("nothing to change\n")
     assert not failures(host)
+
+
+@pytest.mark.slow
+def test_the_doctor_names_what_a_worker_without_root_lacks(host: Machine):
+    host.run(f"{SERVER}; {WORKER} --user zlayer-apps --token-file /etc/zlayer/join.token")
+    assert host.run("zlayerd run --sandbox -- id -un").splitlines()[-1] == "zlayer-apps"
+    assert not failures(host)
+    host.run("systemctl stop zlayerd; echo 'title: a' >> /etc/zlayer/server.yaml")
+    host.run("chown -R nobody /var/lib/zlayerd-worker")
+    fixes = failures(host)
+    assert {"server unit", "server configuration", "worker data-folder"} <= set(fixes)
+    host.run(fixes["worker data-folder"])
+    assert set(failures(host)) == {"server unit", "server configuration", "worker servers"}
 
 
 @pytest.mark.slow

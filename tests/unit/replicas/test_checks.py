@@ -92,6 +92,7 @@ def test_gpus_need_the_extra_and_a_cdi_file(tmp_path, monkeypatch):
 def test_a_package_that_is_newer_than_the_daemon_needs_a_restart(tmp_path, monkeypatch):
     subject = replace(WORKER, pid=os.getpid(), runs_replicas=False)
     monkeypatch.setattr(sys, "path", [str(tmp_path)])
+    monkeypatch.setattr(installation, "_PACKAGE", tmp_path)
     (record := tmp_path / "zlayer_native-9.dist-info/RECORD").parent.mkdir()
     record.touch()
     assert installation.check_restart(subject)["fix"] == RESTART

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import pwd
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from pathlib import Path
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.daemon import Daemon, account, installed
+from zlayer_native.node.setup.folders import data_dir_of, is_shared
 from zlayer_native.node.setup.unit_text import UNIT_NAMES
 from zlayer_native.node.setup.units import program
 from zlayer_native.replicas.checks.installation import check_installation, check_restart
@@ -50,10 +52,24 @@ def examine(config: Path | None = None) -> dict[str, list[Check]]:
 def examine_unit(role: str) -> list[Check]:
     """Return the checks of the daemon that has this role; none if it has no unit."""
     try:
-        daemon = installed(role)
+        if (daemon := installed(role)) is None:
+            return []
     except ConfigError as error:
         return [failed("unit", str(error))]
-    return list(_of_unit(daemon)) if daemon else []
+    checks = list(_of_unit(daemon))
+    if not (shared := _shared_folder(daemon)):
+        return checks
+    # A change of owner would take the files from the other daemon.
+    return [*(one for one in checks if one["name"] != shared["name"]), shared]
+
+
+def _shared_folder(daemon: Daemon) -> Check | None:
+    other = "worker" if daemon.role == "server" else "server"
+    with contextlib.suppress(ConfigError, OSError):  # Other checks report these.
+        if installed(other) and is_shared(folder := data_dir_of(daemon), other):
+            detail = f"the {other} uses {folder} too, and a unit's start takes all files in it"
+            return failed("data-folder", detail, "zlayerd setup worker && zlayerd setup server")
+    return None
 
 
 def _role_of(options: list[tuple[str, str]]) -> str:

@@ -31,6 +31,7 @@ from zlayer_native.system.files import private_files as files
 
 #: Milliseconds from the cluster's time at which a server's clock is wrong, as for `zlayerd clock`.
 _SKEW_MS = 5000
+_WORKER_RENEWS = "a start renews it for seven days, and later the machine must enrol again"
 _SET_CLOCK = "timedatectl set-ntp true"
 
 
@@ -130,7 +131,8 @@ def _of_dates(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterato
         if end > now:
             yield passed("certificate", f"it is valid until {end:%F %T} UTC")
         else:
-            yield failed("certificate", f"{file} expired at {end:%F %T} UTC: renew it", fix)
+            way_out = _WORKER_RENEWS if file.name == "cert.pem" and fix else "replace it"
+            yield failed("certificate", f"{file} expired at {end:%F %T} UTC: {way_out}", fix)
     if skews:
         yield failed("clock", f"it says {now:%F %T} UTC, but {skews[0]}", _SET_CLOCK)
     elif ends:

@@ -63,11 +63,11 @@ def choose_folders(
     else:  # Root's default, where a daemon that was started by hand has its files.
         old = asked or (SERVER_DIR if role == "server" or _has(SERVER_DIR, role) else WORKER_DIR)
     new = asked or old
-    if role == "worker" and "data_dir" not in changes and _is_shared(new, "server"):
+    if role == "worker" and "data_dir" not in changes and is_shared(new, "server"):
         new = WORKER_DIR
-    if role == "worker" and _is_shared(new, "server"):
+    if role == "worker" and is_shared(new, "server"):
         raise ConfigError(f"{new} is this machine's server's: give the worker another --data-dir")
-    if role == "server" and _is_shared(new, "worker"):
+    if role == "server" and is_shared(new, "worker"):
         raise ConfigError(
             f"{new} is this machine's worker's, and the two can't share a folder: move the"
             f" worker's files first, with `zlayerd setup worker --data-dir {WORKER_DIR}`"
@@ -86,7 +86,8 @@ def _has(folder: Path, role: str) -> bool:
     return is_there(folder / "cluster") or (folder / "control").exists()
 
 
-def _is_shared(folder: Path, other_role: str) -> bool:
+def is_shared(folder: Path, other_role: str) -> bool:
+    """Whether this machine's daemon of the other role has files in a folder, or will have."""
     if _has(folder, other_role):
         return True
     with contextlib.suppress(ConfigError):  # Such a daemon does not start.

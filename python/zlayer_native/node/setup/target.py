@@ -113,6 +113,8 @@ def decide(request: Request) -> Target:
     if is_new and user == "root" and runs_replicas(found.config):
         changes["services.user"] = found.config.services.user or REPLICA_USER
     found = base.resolve(changes)
+    if not state.is_member:
+        _check_new(before, found.config, user, is_joining=role == "worker" or bool(joins_at))
     options = [pair for pair in base.options if not _is_for_joining(role, pair[0])]
     text = None
     if not (base.config_file and former and _is_same(former, found)):
@@ -173,6 +175,22 @@ def _check_same_mode(former: Config, wanted: Config) -> None:
             f"{former.data_dir} holds a cluster of mode {former.cluster.mode}, and a set-up does"
             f' not change that to {wanted.cluster.mode}: see "The other modes" in the manual'
         )
+
+
+def _check_new(before: Daemon | None, config: Config, user: str, *, is_joining: bool) -> None:
+    """Check a daemon that has no keys yet."""
+    if before and not is_joining and not config.data_dir.exists():
+        raise ConfigError(
+            f"{before.unit} is installed, but its folder {config.data_dir} is missing: mount or"
+            " restore that. To begin a new cluster, run `zlayerd setup server --remove` first"
+        )
+    if config.cluster.is_worker_tier_worker() and runs_replicas(config):
+        server = installed("server")
+        if server and server.user == (config.services.user or user):
+            raise ConfigError(
+                f"replicas would run as {server.user}, and could read the keys of this machine's"
+                " server: name another account, such as --user zlayer-apps"
+            )
 
 
 def _user(request: Request, before: Daemon | None, state: State, config: Config) -> str:

@@ -84,9 +84,9 @@ def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
             return bool(now - age + _SLACK_SECS < getattr(Path(path).stat(), kind) <= now)
         return False
 
-    # Installers write this file anew, also where they link the others from a cache.
+    # Installers write their record anew, also where they link the other files from a cache.
     records = (one for at in sys.path for one in Path(at).glob("zlayer_native-*.dist-info/RECORD"))
-    if any(map(is_newer, records)):
+    if any(map(is_newer, (_PACKAGE / "__init__.py", *records))):
         yield "the package zlayer-native", True
     yield from ((file, False) for file in subject.files if is_newer(file))
     for program in ("crun", "podman") if subject.runs_replicas else ():

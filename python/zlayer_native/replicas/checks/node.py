@@ -63,14 +63,16 @@ def _data_folder(subject: Subject) -> Check:
 
 
 def _mend_folder(subject: Subject, folder: Path) -> str:
-    """Return the commands that give the daemon its own files back, but not those of replicas."""
+    """Return the commands that give the daemon its files back, and close them to others."""
     try:
         owner = folder.stat().st_uid
     except OSError:
         return ""
     user, survey = os.geteuid(), modes.survey(folder)
     commands = []
-    if owner != user or survey.foreign:
+    if (owner != user or survey.foreign) and user != 0:
+        commands.append(command("chown", "-hR", user, folder))
+    elif owner != user or survey.foreign:  # The files of replicas belong to their own accounts.
         skipped = ("-path", subject.guard_folder / "*", "-prune", "-o")
         commands.append(command("find", folder, *skipped, "-exec", "chown", "-h", user, "{}", "+"))
     if survey.exposed:

@@ -134,6 +134,20 @@ def test_a_server_never_leaves_its_cluster_behind(root: Path):
         decide(Request(role="server", user="another"))
 
 
+def test_a_server_whose_disk_is_missing_does_not_begin_a_new_cluster(root: Path):
+    start = f"ExecStart=/bin/zlayerd server --data-dir {root}/disk/zlayerd --raft 10.0.0.1:3671"
+    put(root / "units/zlayerd.service", f"[Service]\n{start}\n")
+    with pytest.raises(ConfigError, match="mount or restore"):
+        decide(Request(role="server"))
+
+
+def test_replicas_do_not_get_the_account_of_a_server(root: Path):
+    start = f"ExecStart=/bin/zlayerd server --data-dir {root}/zlayerd"
+    put(root / "units/zlayerd.service", f"[Service]\n{start}\nUser=zlayer\n")
+    with pytest.raises(ConfigError, match="could read the keys"):
+        decide(Request(role="worker", user="zlayer", servers=["a:3670"], changes=SERVERS))
+
+
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
