@@ -37,7 +37,7 @@ printf '#!/bin/sh\\ntail -n 8 /run/systemd/system/log\\n' > /run/bin/journalctl
 chmod 755 /run/bin/*
 {openings}
 echo up
-exec sleep infinity
+exec cat  # Until the test closes the pipe, also by its death.
 """
 
 
@@ -113,7 +113,11 @@ def machine(folder: Path) -> Iterator[Machine]:
     script = _BOOT.format(openings="\n".join(_openings()), **quoted)
     unshare = ["unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc"]
     with subprocess.Popen(
-        [*unshare, "sh", "-c", script], stdout=subprocess.PIPE, text=True, umask=0o022
+        [*unshare, "sh", "-c", script],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        umask=0o022,
     ) as outer:
         inner: list[psutil.Process] = []
         try:
