@@ -71,6 +71,13 @@ target/engines/.installed: requirements/engines.lock | $(VENV)/.run-installed
 	$(BIN)/uv pip install --quiet --python $(@D)/bin/python --no-deps --require-hashes -r $<
 	touch $@
 
+# Only tests/machines needs these.
+.PHONY: test-machines-setup
+test-machines-setup: test-programs-setup $(VENV)/.run-installed ## Get QEMU, and build Debian 12 and 13 into target/machines; needs root and 5 GiB
+	@tools/system_packages.sh machines
+	tools/guest_tree.sh bookworm
+	tools/guest_tree.sh trixie
+
 # The virtual environment, with what building and running the package needs.
 $(VENV)/.run-installed: requirements/run.lock
 	@tools/system_packages.sh build $(PYTHON)
@@ -267,6 +274,10 @@ release-check: ## All that `check` leaves out, or only PARTS; PARTS=--list names
 .PHONY: test-slow
 test-slow: ## The parts of release-check that are slow tests and long simulations
 	@$(RELEASE_CHECK) 'slow-*' 'sim-*'
+
+.PHONY: test-machines
+test-machines: test-machines-setup $(if $(WHEEL)$(filter dev,$(PROFILE)),test-setup,build-release) ## Boot Debian 12 and 13 with this build, or with WHEEL; TEST selects by name
+	MACHINES_WHEEL="$(WHEEL)" $(PYTEST) -m slow tests/machines $(if $(TEST),-k "$(TEST)")
 
 .PHONY: bench
 bench: build-release ## pytest-benchmark and criterion suites

@@ -35,7 +35,7 @@ def _below(folder: str, *names: str) -> tuple[str, ...]:
     return tuple(f"tests/{folder}/{name}" for name in names)
 
 
-_APPLICATION = "test-application-setup"
+_APPLICATION, _MACHINES = "test-application-setup", "test-machines-setup"
 SLOW_TESTS = {
     "slow-releases": SlowTests(("tests/compat", "tests/cluster/projects/test_mixed_releases.py")),
     "slow-tutorial": SlowTests(_below("programs", "test_application.py"), _APPLICATION),
@@ -60,6 +60,8 @@ SLOW_TESTS = {
         ),
         needs_speed=True,
     ),
+    "slow-machines": SlowTests(("tests/machines",), _MACHINES, needs_speed=True),
+    "slow-reboots": SlowTests(_below("machines", "test_survival.py"), _MACHINES, needs_speed=True),
     "slow-hour": SlowTests(_below("cluster", "services/test_services.py")),
 }
 

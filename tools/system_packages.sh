@@ -6,12 +6,13 @@
 #   tools/system_packages.sh programs         what tests/programs needs: libraries, clients and the account `postgres`.
 #                                             Only Podman has systemd units; unpack_program.sh gets the servers.
 #   tools/system_packages.sh application      what the test of the application tutorial needs besides
+#   tools/system_packages.sh machines         what tests/machines needs besides: QEMU, and the tools that build its disks
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
 set -euo pipefail
 
-purpose=${1:?usage: system_packages.sh build|tests|programs|application [PYTHON]}
+purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines [PYTHON]}
 python=${2:-python3}
 
 missing=()
@@ -84,8 +85,17 @@ application)
   command_needs npm npm
   need python3 test -x /usr/bin/python3
   ;;
+machines)
+  command_needs mkfs.ext4 e2fsprogs
+  command_needs mmdebstrap mmdebstrap
+  command_needs qemu-img qemu-utils
+  command_needs qemu-system-x86_64 qemu-system-x86
+  command_needs ssh openssh-client
+  command_needs strip binutils
+  need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg
+  ;;
 *)
-  echo "system_packages.sh: expected build, tests, programs or application, not $purpose" >&2
+  echo "system_packages.sh: expected build, tests, programs, application or machines, not $purpose" >&2
   exit 2
   ;;
 esac

@@ -54,6 +54,8 @@ jobs:
           - slow-other
           - slow-failover
           - slow-fleets
+          - slow-machines
+          - slow-reboots
           - slow-hour
           - sim-fleets
           - sim-services

@@ -1,0 +1,16 @@
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from tests.requirements import require
+
+
+@pytest.fixture(scope="package", autouse=True)
+def _host() -> None:
+    if os.geteuid() != 0:
+        pytest.skip("making a machine's disk needs root")
+    commands = {"qemu-system-x86_64": "qemu-system-x86", "qemu-img": "qemu-utils"}
+    commands |= {"ssh": "openssh-client", "psql": "postgresql-client", "strip": "binutils"}
+    require(by="test-machines-setup", **commands)

@@ -1,0 +1,108 @@
+"""Wheels, and the disks of machines that have one installed. Both are kept in `target/machines`."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from tests.builds import ROOT, TODAY, Build, last_release, release
+
+FOLDER = ROOT / "target" / "machines"
+#: The release of Debian behind each name that the tests use.
+SYSTEMS = {"debian-12": "bookworm", "debian-13": "trixie"}
+#: Names a wheel to test instead of this checkout's build.
+WHEEL_VARIABLE = "MACHINES_WHEEL"
+
+_DESCRIBE = """
+import importlib.metadata, json, zlayer_native as package
+read = importlib.metadata.distribution("zlayer-native").read_text
+files = {name: read(name) for name in ("METADATA", "WHEEL", "entry_points.txt")}
+print(json.dumps([package.__path__[0], package.__version__, files]))
+"""
+_PROGRAMS = ("_native.abi3.so", "zlayer-guard")
+
+
+@functools.cache
+def new_wheel() -> Path:
+    """Returns the wheel under test."""
+    given = os.environ.get(WHEEL_VARIABLE)
+    return Path(given).absolute() if given else _pack(TODAY, FOLDER / "wheels" / "new")
+
+
+@functools.cache
+def old_wheel() -> Path:
+    """Returns a wheel of the last release."""
+    return _pack(release(last_release()), FOLDER / "wheels" / "old")
+
+
+def _pack(build: Build, folder: Path) -> Path:
+    """Makes a wheel of an installed build, without compiling; equal builds give equal bytes."""
+    described = subprocess.check_output([*build.python, "-c", _DESCRIBE])
+    package, version, about = json.loads(described)
+    about["METADATA"] = re.sub("(?m)^Version: .*", f"Version: {version}", about["METADATA"])
+    info = f"zlayer_native-{version}.dist-info"
+    files = {f"{info}/{name}": text.encode() for name, text in about.items()}
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    for path in sorted(Path(package).rglob("*")):
+        name = f"zlayer_native/{path.relative_to(package)}"
+        if path.name in _PROGRAMS:
+            subprocess.run(["strip", "-o", folder / path.name, path], check=True)
+            files[name] = (folder / path.name).read_bytes()
+            (folder / path.name).unlink()
+        elif path.is_file() and "__pycache__" not in path.parts:
+            files[name] = path.read_bytes()
+    record = [f"{name},sha256={_digest(one)},{len(one)}\n" for name, one in files.items()]
+    files[f"{info}/RECORD"] = "".join([*record, f"{info}/RECORD,,\n"]).encode()
+    wheel = folder / f"zlayer_native-{version}-cp311-abi3-linux_x86_64.whl"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        for name, content in files.items():
+            entry = zipfile.ZipInfo(name)
+            entry.external_attr = (0o100755 if name.endswith(_PROGRAMS) else 0o100644) << 16
+            archive.writestr(entry, content)
+    return wheel
+
+
+def _digest(content: bytes) -> str:
+    return base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
+
+
+def disk(system: str, wheel: Path) -> Path:
+    """Returns the disk of a fresh machine, with the wheel installed as the manual says.
+
+    pip runs in a chroot, because it takes minutes under emulation.
+    """
+    folder = FOLDER / SYSTEMS[system]
+    if not (folder / "stamp").exists():
+        pytest.fail(f"there is no {system}; `make test-machines-setup` builds it", pytrace=False)
+    version = wheel.name.split("-")[1]
+    image = folder / f"{version}-{hashlib.sha256(wheel.read_bytes()).hexdigest()[:12]}.img"
+    if image.exists():
+        return image
+    for stale in folder.glob(f"{version}-*.img"):
+        stale.unlink()
+    with tempfile.TemporaryDirectory(dir=folder) as work:
+        tree, made = Path(work, "tree"), Path(work, "disk")
+        subprocess.run(["cp", "--archive", "--link", folder / "tree", tree], check=True)
+        shutil.copy(wheel, tree / "root")
+        install = (
+            f"/opt/zlayer/bin/pip install --quiet --no-index /root/{wheel.name}"
+            " && ln -s /opt/zlayer/bin/zlayerd /usr/local/bin/"
+        )
+        env = {"PATH": "/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
+        subprocess.run(["chroot", tree, "sh", "-c", install], env=env, check=True)
+        options = ["-q", "-m", "0", "-E", "lazy_itable_init=0", "-d", tree]
+        subprocess.run(["mkfs.ext4", *options, made, "8G"], stdout=subprocess.DEVNULL, check=True)
+        made.rename(image)
+    return image

@@ -1,0 +1,106 @@
+"""An operator who sets guests up, and then uses their cluster from the host, where that is fast."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import httpx
+
+from tests.harness import NO_CAS, ZLAYERD
+from tests.machines.guest import PATIENCE, Guest
+
+T = TypeVar("T")
+
+#: A guest on a busy host can stall for longer than the default lease.
+LONG_LEASES = "--set cluster.heartbeat_grace=300"
+JOIN_TOKEN = "/etc/zlayer/join.token"
+
+
+def set_up_server(guest: Guest) -> Operator:
+    guest.sh(f"zlayerd setup server --advertise {guest.address} {LONG_LEASES}")
+    return Operator(guest)
+
+
+def set_up_worker(guest: Guest, server: Guest, options: str = "") -> None:
+    token = server.sh(f"cat {JOIN_TOKEN}").encode()
+    guest.sh(f"zlayerd setup worker --server {server.address}:3670 --token-file - {options}", token)
+
+
+def until(check: Callable[[], T], what: Callable[[], object]) -> T:
+    """Polls until `check` is true. It does so rarely, because a request costs a guest much."""
+    deadline = time.monotonic() + PATIENCE
+    while not (value := check()):
+        assert time.monotonic() < deadline, f"not within {PATIENCE} s: {what()}"
+        time.sleep(3)
+    return value
+
+
+class Operator:
+    """Has the admin token of a guest's server, and reaches its API through a forwarded port."""
+
+    def __init__(self, server: Guest) -> None:
+        self.url = f"http://127.0.0.1:{server.ports[3669]}"
+        self._token = server.sh("cat /var/lib/zlayerd/admin.token").strip()
+        self._token_file = server.folder / "admin.token"
+        self._token_file.touch(0o600)
+        self._token_file.write_text(self._token)
+
+    def client(self) -> httpx.Client:
+        headers = {"Authorization": f"Bearer {self._token}"}
+        base = f"{self.url}/api/v1"
+        return httpx.Client(base_url=base, headers=headers, verify=NO_CAS, timeout=PATIENCE)
+
+    def get(self, path: str, **params: Any) -> Any:
+        """Returns a document, and waits for it while the server is down or has no leader."""
+        troubles: list[object] = []
+
+        def ask() -> httpx.Response | None:
+            try:
+                with self.client() as client:
+                    answer = client.get(path, params=params)
+            except httpx.TransportError as error:
+                troubles.append(error)
+                return None
+            troubles.append(answer.text)
+            return None if answer.status_code == 503 else answer
+
+        return until(ask, lambda: troubles[-1]).raise_for_status().json()
+
+    def put(self, path: str, document: dict[str, Any]) -> None:
+        with self.client() as client:
+            answer = client.put(path, json=document)
+        assert answer.is_success, answer.text
+
+    def cli(self, *words: str) -> subprocess.CompletedProcess[str]:
+        env = {"ZLAYER_ADDR": self.url, "ZLAYER_TOKEN_FILE": str(self._token_file), "NO_COLOR": "1"}
+        return subprocess.run(
+            [*ZLAYERD, *words],
+            env=os.environ | env,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=PATIENCE,
+        )
+
+    def shown(self, *words: str) -> str:
+        """Returns the output of a command that succeeds."""
+        done = self.cli(*words)
+        assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
+        return done.stdout
+
+    def nodes(self) -> dict[str, Any]:
+        return {node["name"]: node for node in self.get("/cluster/nodes")["items"]}
+
+    def wait_ready(self, *names: str) -> None:
+        """Waits until these workers are connected and can be given work."""
+
+        def are_ready() -> bool:
+            nodes = [node for name, node in self.nodes().items() if name in names]
+            ready = [one for one in nodes if one["state"] == "Ready" and one["connected"]]
+            return len(ready) == len(names) and all(one["inventory"] for one in ready)
+
+        until(are_ready, self.nodes)

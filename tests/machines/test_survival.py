@@ -1,0 +1,126 @@
+"""Restarts, reboots, an upgrade and power cuts lose nothing, and all comes back by itself."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.machines.disks import SYSTEMS, new_wheel, old_wheel
+from tests.machines.guest import Guest, guests
+from tests.machines.operating import (
+    LONG_LEASES,
+    Operator,
+    set_up_server,
+    set_up_worker,
+)
+from tests.machines.workload import Workload
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(4 * 3600)]
+
+POWER_CUTS = int(os.environ.get("POWER_CUTS") or 10)
+#: Seconds between the writes of a step that takes minutes, which would otherwise starve.
+GENTLY = 0.5
+RESTART = "systemctl restart zlayerd zlayerd-worker"
+
+#: The guide of 0.2.0, with a data folder of its own for the worker.
+OLD_GUIDE = f"""
+useradd --system --shell /usr/sbin/nologin zlayer
+useradd --system --shell /usr/sbin/nologin zlayer-apps
+cd /etc/systemd/system
+zlayerd systemd print server -c /etc/zlayer/server.yaml {LONG_LEASES} > zlayerd.service
+zlayerd systemd print worker --server 10.0.0.1:3670 --token-file /etc/zlayer/token \\
+  --data-dir /var/lib/zlayerd-worker --set services.user=zlayer-apps > zlayerd-worker.service
+systemctl daemon-reload
+systemctl enable --now zlayerd
+"""
+OLD_SERVER = """
+data_dir: /var/lib/zlayerd
+cluster:
+  mode: worker-tier
+  role: server
+  node_id: 1
+  peers: [{id: 1, raft_addr: 10.0.0.1:3671, api_addr: 10.0.0.1:3669}]
+  worker_grpc_addr: 0.0.0.0:3670
+  worker_advertise: 10.0.0.1:3670
+"""
+
+
+@pytest.fixture(scope="module", params=SYSTEMS)
+def machine(request, tmp_path_factory) -> Iterator[tuple[Guest, Workload]]:
+    """A guest that is server and worker, and runs the workload."""
+    with guests(tmp_path_factory.mktemp("survival"), new_wheel(), request.param) as (guest,):
+        workload = Workload(guest, set_up_server(guest))
+        set_up_worker(guest, guest)
+        workload.start()
+        guest.sh("sync")
+        yield guest, workload
+
+
+def check_reboot(guest: Guest, workload: Workload) -> None:
+    before = len(workload.task_log())
+    with workload.writing(GENTLY):
+        guest.reboot()
+    workload.check_nothing_is_lost()
+    saved, began = (line.split() for line in workload.task_log()[before:])
+    assert (saved[0], began[0]) == ("saved", "began")
+    assert int(began[1]) == int(saved[1]) + 1
+
+
+def test_a_restart_of_the_daemons_leaves_the_programs_running(machine: tuple[Guest, Workload]):
+    guest, workload = machine
+    before = workload.database_start(), workload.task_log()
+    with workload.writing(GENTLY):
+        guest.sh(RESTART)
+        workload.wait_running()
+    workload.check_nothing_is_lost()
+    assert (workload.database_start(), workload.task_log()) == before
+
+
+def test_a_reboot_lets_the_task_save_and_go_on(machine: tuple[Guest, Workload]):
+    check_reboot(*machine)
+
+
+def test_power_cuts_lose_no_acknowledged_write(machine: tuple[Guest, Workload]):
+    guest, workload = machine
+    for _ in range(POWER_CUTS):
+        with workload.writing():
+            guest.cut_power()
+        guest.power_on()
+        guest.wait_up()
+        workload.check_nothing_is_lost()
+
+
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_an_upgrade_from_the_last_release_leaves_the_programs_running(system: str, tmp_path: Path):
+    with guests(tmp_path, old_wheel(), system) as (guest,):
+        guest.write("/etc/zlayer/server.yaml", OLD_SERVER)
+        guest.sh(OLD_GUIDE)
+        operator = Operator(guest)
+        operator.get("/cluster/nodes")  # It waits for a leader.
+        guest.write("/etc/zlayer/token", operator.shown("token", "create", "-q"))
+        guest.sh("chmod 600 /etc/zlayer/token; systemctl enable --now zlayerd-worker")
+        workload = Workload(guest, operator)
+        workload.start()
+        node = operator.nodes()[system]
+        before = workload.database_start(), workload.task_log()
+
+        wheel = new_wheel()
+        guest.write(f"/root/{wheel.name}", wheel.read_bytes())
+        with workload.writing(GENTLY):
+            guest.sh(f"/opt/zlayer/bin/pip install --quiet --no-index -U /root/{wheel.name}")
+            guest.sh(RESTART)
+            workload.wait_running()
+        workload.check_nothing_is_lost()
+        assert (workload.database_start(), workload.task_log()) == before
+        upgraded = operator.nodes()[system]
+        assert upgraded["id"] == node["id"]
+        assert upgraded["incarnation"] != node["incarnation"]
+
+        # `setup` takes the guide's units over.
+        guest.sh("zlayerd setup server --yes; zlayerd setup worker --yes")
+        workload.wait_running()
+        assert (workload.database_start(), workload.task_log()) == before
+        check_reboot(guest, workload)
