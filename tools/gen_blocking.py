@@ -19,6 +19,20 @@ CLASSES = {
     "ClusterSecrets": ("library/secrets", "secrets"),
     "ClusterVolumes": ("library/volumes", "volumes"),
 }
+#: The same for the classes that only `connect` has.
+OF_CONNECT = {
+    "ClusterProjects": ("remote/projects", "projects"),
+    "ClusterApiTokens": ("remote/api_tokens", "api_tokens"),
+    "ClusterTokens": ("remote/tokens", "tokens"),
+    "ClusterClients": ("remote/clients", "clients"),
+    "ClusterRaft": ("remote/raft", "raft"),
+    "ClusterCa": ("remote/ca", "ca"),
+}
+#: The classes that have the others as attributes: their modules, and those others.
+HOLDERS = {
+    "Connection": ("library/connection", CLASSES),
+    "Administration": ("remote/administration", OF_CONNECT),
+}
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
 
 from __future__ import annotations
@@ -26,7 +40,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from zlayer_native._public import public_blocking
+from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native._public import public_blocking, undocumented
 from zlayer_native.blocking.loop import EventLoopThread
 """
 
@@ -35,6 +50,7 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     own = node.args
     given = [one.arg for one in own.args[1:]] + [f"*{one.arg}" for one in [own.vararg] if one]
     given += [f"{one.arg}={one.arg}" for one in own.kwonlyargs]
+    given += [f"**{one.arg}" for one in [own.kwarg] if one]
     call = f"self._inner.{node.name}({', '.join(given)})"
     returns = ast.unparse(node.returns or ast.Constant(None))
     body = f"{'return ' * (returns != 'None')}self._loop.run({call})"
@@ -44,7 +60,8 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
         body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
     summary = (ast.get_docstring(node) or "").partition("\n")[0]
     signature = f"{node.name}({ast.unparse(own)}) -> {returns.replace('AsyncIterator', 'Iterator')}"
-    return f'\n    def {signature}:\n        """{summary}"""\n        {body}\n'
+    marks = "".join(f"\n    @{ast.unparse(one)}" for one in node.decorator_list)
+    return f'{marks}\n    def {signature}:\n        """{summary}"""\n        {body}\n'
 
 
 def _module(name: str, source: str, attribute: str | None) -> str:
@@ -53,12 +70,18 @@ def _module(name: str, source: str, attribute: str | None) -> str:
     imports = [
         ast.unparse(one) for one in tree.body if isinstance(one, ast.Import | ast.ImportFrom)
     ]
-    imports = [one for one in imports if "__future__" not in one and one.split()[-1] not in CLASSES]
+    twins = {"annotations", "Connection", *CLASSES, *OF_CONNECT}
+    imports = [one for one in imports if one.split()[-1] not in twins]
     home = f"zlayer_native.client.{source.replace('/', '.')}"
     imports += [f"from {home} import {one}" for one in classes if one != name]
     imports.append(f"import {home} as original")
-    parts = ""
-    for part, (_, held_as) in () if attribute else CLASSES.items():
+    parts, mark, base = "", "@public_blocking", "ProcessBound"
+    summary = f"The same as `zlayer_native.{name}`, without asyncio; usable from any thread."
+    if name == "Administration":
+        imports.append("from zlayer_native.blocking.generated.connection import Connection")
+        parts, mark, base = "        super().__init__(cluster, loop)\n", "", "Connection"
+        summary = "The calls of `RemoteConnection`."
+    for part, (_, held_as) in () if attribute else HOLDERS[name][1].items():
         imports.append(f"from zlayer_native.blocking.generated.{held_as} import {part}")
         parts += f"        self.{held_as} = {part}(cluster, loop)\n"
     methods = (
@@ -71,9 +94,9 @@ def _module(name: str, source: str, attribute: str | None) -> str:
         + "\n".join(imports)
         + f"""
 
-@public_blocking
-class {name}(ProcessBound):
-    \"\"\"The same as `zlayer_native.{name}`, without asyncio; usable from any thread.\"\"\"
+{mark}
+class {name}({base}):
+    \"\"\"{summary}\"\"\"
 
     def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
         self._inner: original.{name} = cluster{f".{attribute}" if attribute else ""}
@@ -85,7 +108,8 @@ class {name}(ProcessBound):
     )
 
 
-def _tidied(text: str, path: Path) -> str:
+def tidied(text: str, path: Path) -> str:
+    """Return a module formatted, and without the imports that it does not use."""
     for command in (["check", "--fix-only", "--select", "I,F401,F811"], ["format"]):
         ruff = [sys.executable, "-m", "ruff", *command, "--quiet", "--stdin-filename", str(path)]
         text = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
@@ -94,12 +118,10 @@ def _tidied(text: str, path: Path) -> str:
 
 def main() -> int:
     """Write the modules; with `--check`, fail if one of them differs."""
-    for name, (source, attribute) in {
-        **CLASSES,
-        "Connection": ("library/connection", None),
-    }.items():
-        path = PACKAGE / f"blocking/generated/{attribute or 'connection'}.py"
-        text = _tidied(_module(name, source, attribute), path)
+    holders = {name: (source, None) for name, (source, _) in HOLDERS.items()}
+    for name, (source, attribute) in {**CLASSES, **OF_CONNECT, **holders}.items():
+        path = PACKAGE / f"blocking/generated/{attribute or name.lower()}.py"
+        text = tidied(_module(name, source, attribute), path)
         if "--check" not in sys.argv:
             path.write_text(text)
         elif not path.exists() or path.read_text() != text:

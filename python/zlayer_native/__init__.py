@@ -22,7 +22,26 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
     from zlayer_native.advice import Advice as Advice
     from zlayer_native.client.inside.ports import PortForward as PortForward
+    from zlayer_native.client.remote.administration import ServerClock as ServerClock
+    from zlayer_native.client.remote.api_tokens import ApiToken as ApiToken
+    from zlayer_native.client.remote.api_tokens import ClusterApiTokens as ClusterApiTokens
+    from zlayer_native.client.remote.api_tokens import NewApiToken as NewApiToken
+    from zlayer_native.client.remote.ca import CaStatus as CaStatus
+    from zlayer_native.client.remote.ca import Certificate as Certificate
+    from zlayer_native.client.remote.ca import ClusterCa as ClusterCa
+    from zlayer_native.client.remote.clients import ClientInfo as ClientInfo
+    from zlayer_native.client.remote.clients import ClusterClients as ClusterClients
+    from zlayer_native.client.remote.connection import RemoteConnection as RemoteConnection
     from zlayer_native.client.remote.connection import connect as connect
+    from zlayer_native.client.remote.projects import ClusterProjects as ClusterProjects
+    from zlayer_native.client.remote.projects import Project as Project
+    from zlayer_native.client.remote.raft import Backup as Backup
+    from zlayer_native.client.remote.raft import ClusterRaft as ClusterRaft
+    from zlayer_native.client.remote.raft import FeatureLevel as FeatureLevel
+    from zlayer_native.client.remote.raft import ServerInfo as ServerInfo
+    from zlayer_native.client.remote.tokens import ClusterTokens as ClusterTokens
+    from zlayer_native.client.remote.tokens import JoinToken as JoinToken
+    from zlayer_native.client.remote.tokens import NewJoinToken as NewJoinToken
     from zlayer_native.errors import ApiError as ApiError
     from zlayer_native.errors import ArtifactError as ArtifactError
     from zlayer_native.errors import BindingEnded as BindingEnded

@@ -24,8 +24,10 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
 (WORKER,) = python_blocks(README)
-# `test_embedded_signals.py` runs the two that handle SIGTERM.
-CLIENT, _, _, EMBEDDED, SERVICES, LEASES = python_blocks(ROOT / "docs" / "guides" / "python.md")
+# `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
+_, _, CLIENT, _, _, EMBEDDED, SERVICES, LEASES = python_blocks(
+    ROOT / "docs" / "guides" / "python.md"
+)
 
 
 class Printed(list[tuple[Any, ...]]):

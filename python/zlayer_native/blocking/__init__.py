@@ -14,13 +14,20 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.access import ClusterAccess as ClusterAccess
     from zlayer_native.blocking.cluster import Cluster as Cluster
     from zlayer_native.blocking.compat import Values as Values
+    from zlayer_native.blocking.generated.api_tokens import ClusterApiTokens as ClusterApiTokens
+    from zlayer_native.blocking.generated.ca import ClusterCa as ClusterCa
+    from zlayer_native.blocking.generated.clients import ClusterClients as ClusterClients
     from zlayer_native.blocking.generated.connection import Connection as Connection
     from zlayer_native.blocking.generated.jobs import ClusterJobs as ClusterJobs
+    from zlayer_native.blocking.generated.projects import ClusterProjects as ClusterProjects
+    from zlayer_native.blocking.generated.raft import ClusterRaft as ClusterRaft
     from zlayer_native.blocking.generated.secrets import ClusterSecrets as ClusterSecrets
     from zlayer_native.blocking.generated.services import ClusterServices as ClusterServices
+    from zlayer_native.blocking.generated.tokens import ClusterTokens as ClusterTokens
     from zlayer_native.blocking.generated.values import KV as KV
     from zlayer_native.blocking.generated.volumes import ClusterVolumes as ClusterVolumes
     from zlayer_native.blocking.locks import Lock as Lock
+    from zlayer_native.blocking.remote import RemoteConnection as RemoteConnection
     from zlayer_native.blocking.remote import connect as connect
 
 LazyExports(globals())

@@ -5,14 +5,16 @@ from __future__ import annotations
 import os
 from typing import Self
 
-from zlayer_native.blocking.generated.connection import Connection
+from zlayer_native._public import public_blocking
+from zlayer_native.blocking.generated.administration import Administration
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS
 from zlayer_native.client.remote import connection
 
 
-class RemoteConnection(Connection):
-    """A `Connection` over HTTP."""
+@public_blocking
+class RemoteConnection(Administration):
+    """The same as `zlayer_native.RemoteConnection`, without asyncio; usable from any thread."""
 
     def __init__(self, cluster: connection.RemoteConnection) -> None:
         super().__init__(cluster, EventLoopThread("call `connect` there"))

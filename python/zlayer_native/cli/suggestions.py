@@ -61,7 +61,7 @@ def nodes_and_clients(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def tokens(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the ids of tokens."""
-    from zlayer_native.cli.token_lookup import TOKENS
+    from zlayer_native.client.admin.join_tokens import TOKENS
 
     items = _items(ctx, TOKENS, {"limit": _WORDS_MAX})
     return [(item["jti"], item["name"]) for item in items]

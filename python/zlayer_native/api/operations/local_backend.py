@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shutil
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
@@ -26,7 +27,7 @@ from zlayer_native.client.coordination.lock import owner
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.client.inside.usage import measure
 from zlayer_native.client.library.events import EventsPart
-from zlayer_native.errors import ArtifactError, NodeNotFound
+from zlayer_native.errors import ArtifactError, NodeNotFound, Refused
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of
 from zlayer_native.model.services import declaration_of
@@ -81,6 +82,12 @@ class LocalBackend:
     def everywhere(self) -> LocalBackend:
         return self  # Nobody has chosen its scope: it is the whole cluster, or a token's limit.
 
+    def locate(self, *names: str) -> tuple[LocalBackend, Sequence[str]]:
+        return self, names
+
+    def advising(self) -> contextlib.nullcontext[None]:
+        return contextlib.nullcontext()
+
     async def apply(
         self,
         declared: Any,
@@ -98,7 +105,7 @@ class LocalBackend:
         if kind == "jobs":
             body.pop("force", None)  # The project `default` needs none.
             return await getattr(JobOperations(self._core, owner(), name), verb)(**body)
-        service = ServiceOperations(self._core, owner(), name)
+        service = ServiceOperations(self._core, owner(), name, body.pop("dry_run", False))
         if not body:
             return await service.change(cast("Any", verb))
         return await getattr(service, verb.replace("rollback", "roll_back"))(**body)
@@ -179,6 +186,18 @@ class LocalBackend:
         if not stale:
             await observe(self._core, page["items"])
         return dict(page)
+
+    async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
+        found: list[int] = []
+        after = 0
+        while page := (await self.nodes("", after, 1000, stale=False))["items"]:
+            found += (one["id"] for one in page if wanted in (str(one["id"]), one["name"]))
+            after = page[-1]["id"]
+        if not found:
+            raise NodeNotFound(f"there is no node {wanted}", code="node_not_found")
+        if found[1:]:
+            raise Refused(f"{len(found)} nodes are named {wanted}: give the id", code="ambiguous")
+        return found[0]
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         node = NodeOperations(self._core, owner())

@@ -174,6 +174,11 @@ class VolumeOperations:
                 )
         raise VolumeNotFound(why, code="volume_not_found")
 
+    async def show(self, name: str) -> VolumeSummary:
+        """Return one recorded volume, with its path and size if its worker answers."""
+        await self.measure([found := await self.find(name)])
+        return found
+
     async def measure(self, volumes: Sequence[VolumeSummary | FoundVolume]) -> None:
         """Fill in the paths and sizes, as far as their workers answer."""
         by_node: dict[int, list[VolumeSummary | FoundVolume]] = {}

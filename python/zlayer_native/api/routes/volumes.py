@@ -93,10 +93,7 @@ class Volumes(Handlers):
 
     async def show(self, request: Request) -> Json[VolumeSummary]:
         """Get a volume, named `SERVICE.SLOT.VOLUME`, with its path and size."""
-        operations = self._operations(request)
-        found = await operations.find(request.path_params["volume"])
-        await operations.measure([found])
-        return Json(found)
+        return Json(await self._operations(request).show(request.path_params["volume"]))
 
     async def remove(self, request: Request, query: VolumeRemoval) -> Json[VolumeRemoved]:
         """Delete a volume and its data. Fails with `volume_in_use` while a replica has it."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import zlayer_native.client.library.connection as original
-from zlayer_native._public import public_blocking
+from zlayer_native._public import public_blocking, undocumented
 from zlayer_native.blocking.generated.jobs import ClusterJobs
 from zlayer_native.blocking.generated.secrets import ClusterSecrets
 from zlayer_native.blocking.generated.services import ClusterServices
@@ -68,6 +68,10 @@ class Connection(ProcessBound):
         """Return the nodes, sorted by id."""
         return self._loop.run(self._inner.nodes(selector, stale=stale))
 
+    def node(self, node_id: int | str) -> Node:
+        """Return one node."""
+        return self._loop.run(self._inner.node(node_id))
+
     def watch_nodes(
         self, selector: str = ""
     ) -> tuple[list[Node], Iterator[NodeEvent | EventsCompacted]]:
@@ -85,17 +89,17 @@ class Connection(ProcessBound):
         """Return the cluster's health, and what needs attention, as `zlayerd status` shows it."""
         return self._loop.run(self._inner.health(all_projects=all_projects))
 
-    def cordon(self, node_id: int) -> None:
+    def cordon(self, node_id: int | str) -> None:
         """Stop placing new replicas on a node; its current replicas keep running."""
         self._loop.run(self._inner.cordon(node_id))
 
-    def uncordon(self, node_id: int) -> None:
+    def uncordon(self, node_id: int | str) -> None:
         """Allow new replicas on a node again. Raises as `cordon`."""
         self._loop.run(self._inner.uncordon(node_id))
 
     def drain(
         self,
-        node_id: int,
+        node_id: int | str,
         *,
         force: bool = False,
         reason: str = "",
@@ -115,17 +119,21 @@ class Connection(ProcessBound):
             )
         )
 
-    def undrain(self, node_id: int) -> None:
+    def undrain(self, node_id: int | str) -> None:
         """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""
         self._loop.run(self._inner.undrain(node_id))
 
     def label(
-        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
+        self,
+        node_id: int | str,
+        labels: Mapping[str, str] | None = None,
+        *,
+        unset: Iterable[str] = (),
     ) -> None:
         """Set labels on a node, and remove the labels whose keys are in `unset`."""
         self._loop.run(self._inner.label(node_id, labels, unset=unset))
 
-    def rename(self, node_id: int, name: str) -> None:
+    def rename(self, node_id: int | str, name: str) -> None:
         """Change the name of a worker or a client. Names need not be unique."""
         self._loop.run(self._inner.rename(node_id, name))
 
@@ -163,12 +171,24 @@ class Connection(ProcessBound):
             self._inner.queue(owner=owner, waiting=waiting, all_projects=all_projects)
         )
 
-    def accounting(
+    def usage_report(
         self, since: float = 7 * 86400, *, all_projects: bool = False
     ) -> list[OwnerUsage]:
         """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does."""
+        return self._loop.run(self._inner.usage_report(since, all_projects=all_projects))
+
+    def top(self, *names: str, all_projects: bool = False) -> list[Usage]:
+        """Return what replicas and tasks use now, as `zlayerd top` does."""
+        return self._loop.run(self._inner.top(*names, all_projects=all_projects))
+
+    @undocumented
+    def accounting(
+        self, since: float = 7 * 86400, *, all_projects: bool = False
+    ) -> list[OwnerUsage]:
+        """The earlier name of `usage_report`."""
         return self._loop.run(self._inner.accounting(since, all_projects=all_projects))
 
+    @undocumented
     def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
-        """Return what the replicas and tasks of these services and jobs, or of all, use now."""
+        """The earlier name of `top`."""
         return self._loop.run(self._inner.usage(*names, all_projects=all_projects))

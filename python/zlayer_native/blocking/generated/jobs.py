@@ -13,6 +13,7 @@ from zlayer_native.client.library.service_output import OutputLine
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
+from zlayer_native.model.views.services import PlacementReason
 from zlayer_native.system.process_bound import ProcessBound
 
 
@@ -63,6 +64,10 @@ class ClusterJobs(ProcessBound):
     def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""
         return self._loop.run(self._inner.get(name, run))
+
+    def explain(self, name: str, run: int | None = None) -> Sequence[PlacementReason]:
+        """Return, for each node, why no further task of a run is placed there."""
+        return self._loop.run(self._inner.explain(name, run))
 
     def wait(
         self, job: str | JobChange | Applied, timeout: float | None = None, *, check: bool = True

@@ -45,6 +45,10 @@ class ClusterServices(ProcessBound):
         """Create a service, or roll out changes to it. Use `wait` to wait for the rollout."""
         return self._loop.run(self._inner.apply(service, dry_run=dry_run, if_revision=if_revision))
 
+    def diff(self, service: Service | Mapping[str, Any] | str | os.PathLike[str]) -> str:
+        """Return a unified diff of the cluster's service and this one; empty if none."""
+        return self._loop.run(self._inner.diff(service))
+
     def scale(
         self, name: str, replicas: int | None = None, *, by: int | None = None
     ) -> ServiceChange:
@@ -75,9 +79,9 @@ class ClusterServices(ProcessBound):
         """Roll back to version `to`, or by default to the previous version."""
         return self._loop.run(self._inner.rollback(name, to))
 
-    def rebalance(self, name: str, max_moves: int = 10) -> ServiceChange:
+    def rebalance(self, name: str, max_moves: int = 10, *, dry_run: bool = False) -> ServiceChange:
         """Move replicas to other nodes where that spreads the service more evenly."""
-        return self._loop.run(self._inner.rebalance(name, max_moves))
+        return self._loop.run(self._inner.rebalance(name, max_moves, dry_run=dry_run))
 
     def remove(self, name: str) -> ServiceChange:
         """Stop all replicas of a service, then delete it and its versions."""

@@ -24,9 +24,13 @@ class ClusterVolumes(ProcessBound):
     def _describe(self) -> str:
         return self._inner._describe()
 
-    def list(self, *, sizes: bool = False) -> list[Volume]:
+    def list(self, *, sizes: bool = False, all_projects: bool = False) -> list[Volume]:
         """Return the volumes, and then the data that was found; `sizes` asks their workers."""
-        return self._loop.run(self._inner.list(sizes=sizes))
+        return self._loop.run(self._inner.list(sizes=sizes, all_projects=all_projects))
+
+    def get(self, name: str) -> Volume:
+        """Return a volume, with its folder on its node and its size."""
+        return self._loop.run(self._inner.get(name))
 
     def export(
         self,

@@ -10,7 +10,7 @@ from http import HTTPStatus
 from typing import Any
 
 from zlayer_native.cli import output
-from zlayer_native.cli.verbs.clock import wrong_clocks
+from zlayer_native.client.admin.clocks import wrong_clocks
 from zlayer_native.client.following.backend import is_passing
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer

@@ -19,10 +19,10 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.cli.token_lookup import list_tokens
 from zlayer_native.cli.verbs.events import EventFilter, newest
 from zlayer_native.cli.verbs.service.lookup import list_services, path_of
 from zlayer_native.cli.verbs.version import versions
+from zlayer_native.client.admin.join_tokens import list_tokens
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import list_clients, list_nodes

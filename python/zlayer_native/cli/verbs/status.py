@@ -10,7 +10,8 @@ import typer
 from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import advice_cell, verdict_cell
-from zlayer_native.cli.verbs.clock import lacks_measurements, signed_span, wrong_clocks
+from zlayer_native.cli.verbs.clock import signed_span
+from zlayer_native.client.admin.clocks import lacks_measurements, wrong_clocks
 from zlayer_native.client.following.backend import is_passing
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer

@@ -10,6 +10,7 @@ import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
+from zlayer_native.client.admin.sign_in import dashboard_link
 from zlayer_native.client.http.connection import Remote
 
 app = options.new_app()
@@ -40,15 +41,11 @@ def ui(
     Example:
         zlayerd ui --no-open --read-only --ttl 7d
     """
-    wanted = {
-        "scope": "read" if read_only else "operate",
-        "ttl_secs": options.seconds(ttl, "--ttl"),
-    }
+    ttl_secs = options.seconds(ttl, "--ttl")
     with remote.connect() as api:
-        made = api.post("/api/v1/sign-in/codes", wanted)
-        query = "".join(f"?{key}={name}" for key, name in api.project_query.items())
-        link = f"{api.url}/ui/{query}#code={made['code']}"
-    output.outcome(form, {"url": link, "expires_ms": made["expires_ms"]}, link, link)
+        made = dashboard_link(api, ttl_secs, read_only=read_only)
+    link = made["url"]
+    output.outcome(form, made, link, link)
     if not no_open and not _open(link):
         print("no browser was started: open the link within five minutes", file=sys.stderr)
 

@@ -20,6 +20,9 @@ class VolumeBackend(Protocol):
     async def listing(self, *, sizes: bool) -> Any:
         """Return the recorded volumes as `items`, and the others as `found`."""
 
+    async def show(self, name: str) -> Any:
+        """Return a recorded volume, with its path and size."""
+
     async def on_node(self, node_id: int) -> Any:
         """Return the volumes of one node, of all projects that the caller may see."""
 

@@ -18,7 +18,7 @@ from zlayer_native.system.time_limits import TimeLimit, time_limit
 
 #: Longest wait of one request for a job. Why a run waits may change without a new revision.
 _JOB_MS = 2000
-#: Seconds between two looks at a drain. Chosen: a replica takes longer to move.
+#: Seconds between two checks of a drain. A replica takes longer than that to move.
 DRAIN_SECS = 0.2
 
 _T = TypeVar("_T")
@@ -37,7 +37,7 @@ class Late(TimeoutError):
         self.found, self.trouble = found, trouble or "no server has answered"
 
 
-async def _looks(
+async def polled(
     backend: Backend,
     timeout: float | None,
     look: Callable[[_T | None], Awaitable[_T]],
@@ -96,7 +96,7 @@ async def service_states(
                 await changed.wait()
 
     try:
-        async for found in _looks(backend, timeout, look, pause):
+        async for found in polled(backend, timeout, look, pause):
             yield found
     finally:
         for task in watching:
@@ -125,7 +125,7 @@ def job_states(
             asked |= {"after_revision": seen, "wait_ms": _JOB_MS}
         return await backend.show("jobs", name, **asked)
 
-    return _looks(backend, timeout, look, lambda job: asyncio.sleep(runs.pause(job["run"])))
+    return polled(backend, timeout, look, lambda job: asyncio.sleep(runs.pause(job["run"])))
 
 
 def busy_nodes(
@@ -137,7 +137,7 @@ def busy_nodes(
         nodes = [await backend.node(node_id) for node_id in node_ids]
         return [node for node in nodes if node["replicas"]]
 
-    return _looks(backend, timeout, look, lambda _: asyncio.sleep(DRAIN_SECS))
+    return polled(backend, timeout, look, lambda _: asyncio.sleep(DRAIN_SECS))
 
 
 async def first(items: AsyncGenerator[_T], is_wanted: Callable[[_T], object]) -> _T:

@@ -100,6 +100,12 @@ class Api:
         whole.project_query = {}
         return whole
 
+    def in_project(self, project: str) -> Api:
+        """Return a client on the same connections whose requests name this project."""
+        other = copy.copy(self)
+        other.project, other.project_query = project, {"project": project}
+        return other
+
     def shown(self, qualified: str) -> str:
         """Return a name from an answer about all projects as people read it, and may type it."""
         # With another project chosen, a bare name would lead there.

@@ -25,6 +25,9 @@ class HttpVolumes:
     async def listing(self, *, sizes: bool) -> Any:
         return await self._backend.call(self._backend.api.get, VOLUMES, query_of({"sizes": sizes}))
 
+    async def show(self, name: str) -> Any:
+        return await self._backend.call(self._backend.api.get, volume_path(name))
+
     async def on_node(self, node_id: int) -> Any:
         return (await self._backend.get(VOLUMES, node=node_id))["items"]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zlayer_native.client.apply.backend import ApplyBackend
@@ -29,6 +30,15 @@ class ClusterBackend(ApplyBackend, Protocol):
 
     def everywhere(self) -> ClusterBackend:
         """Return a backend for one call that ignores a chosen project."""
+
+    def locate(self, *names: str) -> tuple[ClusterBackend, Sequence[str]]:
+        """Return the backend for names such as `vision/web`, and the names as it takes them."""
+
+    def advising(self) -> AbstractContextManager[None]:
+        """Return a context that adds the project to the commands that an error suggests."""
+
+    async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
+        """Return the id of the node with this id or unique name."""
 
     async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
         """Return the secrets, without their values."""

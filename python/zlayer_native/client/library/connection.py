@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from zlayer_native._public import public
+from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
 from zlayer_native.client.apply.parts import How, of_application
 from zlayer_native.client.coordination.kv import KV
@@ -52,7 +52,9 @@ _OUTPUT_BYTES_MAX = 256 << 20
 
 @public
 class Connection(ProcessBound):
-    """A cluster, as `connect` returns it. Belongs to one event loop.
+    """What `Cluster` and `connect` share. Belongs to one event loop.
+
+    A node is given by its id, or by its name if no other node has that.
 
     Attributes:
         values: the replicated key-value store.
@@ -111,7 +113,8 @@ class Connection(ProcessBound):
             get_logger("zlayer_native.cluster.services").warning(warning)
         parts = await in_thread(lambda: of_application(sources, message))
         how = How(dry_run=dry_run, force=force, converges=True)
-        done = [one.applied async for one in apply_all(self._backend, parts, how)]
+        with self._backend.advising():
+            done = [one.applied async for one in apply_all(self._backend, parts, how)]
         for one in done if wait else ():
             if one.kind == "service":
                 await self.services.wait(one, timeout)
@@ -132,6 +135,22 @@ class Connection(ProcessBound):
             NoLeader: there is no leader, and `stale` is not set.
         """
         return (await NodeSelector(self._backend, selector).read(stale=stale))[0]
+
+    async def node(self, node_id: int | str) -> Node:
+        """Return one node.
+
+        Raises:
+            NodeNotFound: there is no such node.
+            Refused: several nodes have that name.
+        """
+        return Node.of(await self._backend.node(await self._id_of(node_id)))
+
+    async def _id_of(self, wanted: int | str, or_client: bool = False) -> int:
+        if not isinstance(wanted, str):
+            return wanted
+        if wanted.isascii() and wanted.isdigit():
+            return int(wanted)
+        return await self._backend.find_node(wanted, or_client=or_client)
 
     async def watch_nodes(
         self, selector: str = ""
@@ -174,7 +193,7 @@ class Connection(ProcessBound):
         """
         return ClusterHealth.of(await self._across(all_projects).health())
 
-    async def cordon(self, node_id: int) -> None:
+    async def cordon(self, node_id: int | str) -> None:
         """Stop placing new replicas on a node; its current replicas keep running.
 
         Raises:
@@ -182,15 +201,15 @@ class Connection(ProcessBound):
             NoLeader: there is no leader.
             OutcomeUnknown: the change may have been made.
         """
-        await self._backend.change_node(node_id, "cordon", cordoned=True)
+        await self._backend.change_node(await self._id_of(node_id), "cordon", cordoned=True)
 
-    async def uncordon(self, node_id: int) -> None:
+    async def uncordon(self, node_id: int | str) -> None:
         """Allow new replicas on a node again. Raises as `cordon`."""
-        await self._backend.change_node(node_id, "cordon", cordoned=False)
+        await self._backend.change_node(await self._id_of(node_id), "cordon", cordoned=False)
 
     async def drain(
         self,
-        node_id: int,
+        node_id: int | str,
         *,
         force: bool = False,
         reason: str = "",
@@ -205,7 +224,7 @@ class Connection(ProcessBound):
         `cordon`.
 
         Args:
-            node_id: id of the node.
+            node_id: id or name of the node.
             force: stop all replicas at once, without waiting for replacements.
             reason: a note for operators, stored with the node.
             detach: do not wait.
@@ -216,6 +235,7 @@ class Connection(ProcessBound):
         Raises:
             DrainTimeout: replicas were left after `timeout`; the drain continues.
         """
+        node_id = await self._id_of(node_id)
         await self._backend.change_node(node_id, "drain", draining=True, force=force, reason=reason)
         if move_volumes:
             moves = move_off(self._backend.volumes, node_id, lambda _: logged())
@@ -233,27 +253,33 @@ class Connection(ProcessBound):
             told = f"node {name} was not drained within {timeout:g} s; the drain continues: {why}"
             raise DrainTimeout(told, replicas=left) from None
 
-    async def undrain(self, node_id: int) -> None:
+    async def undrain(self, node_id: int | str) -> None:
         """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""
-        await self._backend.change_node(node_id, "drain", draining=False)
+        await self._backend.change_node(await self._id_of(node_id), "drain", draining=False)
 
     async def label(
-        self, node_id: int, labels: Mapping[str, str] | None = None, *, unset: Iterable[str] = ()
+        self,
+        node_id: int | str,
+        labels: Mapping[str, str] | None = None,
+        *,
+        unset: Iterable[str] = (),
     ) -> None:
         """Set labels on a node, and remove the labels whose keys are in `unset`.
 
         Running replicas stay, except those of `per_node` services that no longer match. Raises as
         `cordon`, and `InvalidRequest` for an invalid label.
         """
-        await self._backend.change_node(node_id, "labels", set=dict(labels or {}), unset=[*unset])
+        await self._backend.change_node(
+            await self._id_of(node_id), "labels", set=dict(labels or {}), unset=[*unset]
+        )
 
-    async def rename(self, node_id: int, name: str) -> None:
+    async def rename(self, node_id: int | str, name: str) -> None:
         """Change the name of a worker or a client. Names need not be unique.
 
         The node of a server is named in its configuration. Raises as `cordon`, and `InvalidRequest`
         for an invalid name.
         """
-        await self._backend.change_node(node_id, "name", name=name)
+        await self._backend.change_node(await self._id_of(node_id, True), "name", name=name)
 
     async def exec(
         self,
@@ -284,10 +310,12 @@ class Connection(ProcessBound):
             raise TypeError(f'command: expected a list such as ["ls", "-l"], got {command!r}')
         given = input.encode() if isinstance(input, str) else input
         written = {1: bytearray(), 2: bytearray()}
+        backend, (own,) = self._backend.locate(target)
         try:
             async with time_limit(timeout), contextlib.AsyncExitStack() as stack:
-                found = await targets.find(self._backend, target)
-                stream = stack.enter_context(await found.open(self._backend, "exec"))
+                stack.enter_context(backend.advising())
+                found = await targets.find(backend, own)
+                stream = stack.enter_context(await found.open(backend, "exec"))
                 run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))
                 async for fd, data in await stack.enter_async_context(
                     contextlib.aclosing(run.output())
@@ -322,7 +350,9 @@ class Connection(ProcessBound):
         """
         from zlayer_native.client.inside.copying import copy
 
-        await copy(self._backend, _as_end(source), _as_end(destination), exclude=exclude, run=run)
+        ends = _as_end(source), _as_end(destination)
+        with self._backend.advising():
+            await copy(self._backend, *ends, exclude=exclude, run=run)
 
     async def port_forward(self, target: str, port: str | int, local: int = 0) -> PortForward:
         """Make a port of a replica reachable on 127.0.0.1. Raises as `exec`.
@@ -332,7 +362,9 @@ class Connection(ProcessBound):
             port: name or number of a port that the replica declares.
             local: the local port; by default a free one.
         """
-        return await forward(self._backend, target, str(port), local)
+        backend, (own,) = self._backend.locate(target)
+        with backend.advising():
+            return await forward(backend, own, str(port), local)
 
     async def queue(
         self, *, owner: str | None = None, waiting: bool = False, all_projects: bool = False
@@ -353,7 +385,7 @@ class Connection(ProcessBound):
             pages.append(page)
         return [*map(QueueEntry.of, joined(pages)["items"])]
 
-    async def accounting(
+    async def usage_report(
         self, since: float = 7 * 86_400, *, all_projects: bool = False
     ) -> list[OwnerUsage]:
         """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does.
@@ -372,15 +404,29 @@ class Connection(ProcessBound):
         report = await self._across(all_projects).accounting(since_ms)
         return [OwnerUsage(**of_view(OwnerUsage, report | one)) for one in report["items"]]
 
-    async def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
-        """Return what the replicas and tasks of these services and jobs, or of all, use now.
+    async def top(self, *names: str, all_projects: bool = False) -> list[Usage]:
+        """Return what replicas and tasks use now, as `zlayerd top` does.
 
+        It covers those of the named services and jobs, or without names all of the project.
         `all_projects`, in place of names, covers all projects that the caller may see.
         """
         if names and all_projects:
-            raise TypeError("usage takes either names or all_projects")
-        found = await self._backend.usage(names, all_projects=all_projects)
+            raise TypeError("expected either names or all_projects")
+        backend, own = self._backend.locate(*names)
+        found = await backend.usage(own, all_projects=all_projects)
         return [Usage(**of_view(Usage, one)) for one in found]
+
+    @undocumented
+    async def accounting(
+        self, since: float = 7 * 86_400, *, all_projects: bool = False
+    ) -> list[OwnerUsage]:
+        """The earlier name of `usage_report`."""
+        return await self.usage_report(since, all_projects=all_projects)
+
+    @undocumented
+    async def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
+        """The earlier name of `top`."""
+        return await self.top(*names, all_projects=all_projects)
 
 
 def _as_end(path: str | os.PathLike[str]) -> str:

@@ -18,6 +18,7 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
+from zlayer_native.model.views.services import PlacementReason
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -31,6 +32,9 @@ class ClusterJobs(ProcessBound):
     Every method raises `NoLeader` while there is no leader. A method that takes a job name can
     raise `JobNotFound`, or `InvalidRequest` for a run that is not retained. A change raises
     `OutcomeUnknown` when it may have been made.
+
+    With `connect`, a name may be that of another project, such as `vision/train`. A result then
+    has the same `name`, so that it can be passed on.
     """
 
     def __init__(self, core: ClusterBackend) -> None:
@@ -78,24 +82,22 @@ class ClusterJobs(ProcessBound):
 
     async def trigger(self, name: str) -> JobChange:
         """Start another run of a job."""
-        return JobChange.of(await self._backend.change("jobs", name, "trigger"))
+        return await self._change(name, "trigger")
 
     async def cancel(self, name: str, run: int | None = None, *, force: bool = False) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks.
 
         Outside the project `default`, another owner's run raises `NotOwner` unless `force` is set.
         """
-        return JobChange.of(
-            await self._backend.change("jobs", name, "cancel", run=run, force=force)
-        )
+        return await self._change(name, "cancel", run=run, force=force)
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""
-        return JobChange.of(await self._backend.change("jobs", name, "retry", run=run))
+        return await self._change(name, "retry", run=run)
 
     async def remove(self, name: str, *, force: bool = False) -> JobChange:
         """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
-        return JobChange.of(await self._backend.change("jobs", name, "remove", force=force))
+        return await self._change(name, "remove", force=force)
 
     async def list(self, *, all_projects: bool = False) -> Sequence[JobSummary]:
         """Return the project's jobs, sorted by name.
@@ -108,7 +110,16 @@ class ClusterJobs(ProcessBound):
 
     async def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""
-        return JobView.of(await self._backend.show("jobs", name, run=run, max_lanes=0))
+        backend, (own,) = self._backend.locate(name)
+        return JobView.of({**await backend.show("jobs", own, run=run, max_lanes=0), "name": name})
+
+    async def explain(self, name: str, run: int | None = None) -> Sequence[PlacementReason]:
+        """Return, for each node, why no further task of a run is placed there."""
+        backend, (own,) = self._backend.locate(name)
+        found = await backend.show("jobs", own, run=run, max_lanes=0, why=True)
+        return [
+            PlacementReason(one["reason"], one["text"], one["node_id"], 1) for one in found["nodes"]
+        ]
 
     async def wait(
         self, job: str | JobChange | Applied, timeout: float | None = None, *, check: bool = True
@@ -128,19 +139,26 @@ class ClusterJobs(ProcessBound):
         name, run = _run_of(job, None)
         # The run of a new job has not ended yet. With a timeout, its state is needed for the error.
         seen = job.revision if isinstance(job, JobChange) and job.is_new and run else None
-        states = job_states(self._backend, name, run, timeout, seen if timeout is None else None)
-        try:
-            found = await first(states, lambda one: not one["run"] or runs.has_ended(one["run"]))
-        except Late as late:
-            awaited = runs.progress(late.found["run"]) if late.found else late.trouble
-            told = f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
-            raise JobTimeout(told) from None
-        if (ended := found["run"]) is None:
-            raise InvalidRequest(f"{name} has not run yet", code="invalid")
-        if check and ended["state"] != "succeeded":
-            lines = [f"{name}: {runs.progress(ended)}", *map(runs.failure_text, found["failures"])]
-            raise JobFailed("\n".join(lines), run=ended["run"], state=ended["state"])
-        return JobView.of(found)
+        backend, (own,) = self._backend.locate(name)
+        states = job_states(backend, own, run, timeout, seen if timeout is None else None)
+        with backend.advising():
+            try:
+                found = await first(
+                    states, lambda one: not one["run"] or runs.has_ended(one["run"])
+                )
+            except Late as late:
+                awaited = runs.progress(late.found["run"]) if late.found else late.trouble
+                why = f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
+                raise JobTimeout(why) from None
+            if (ended := found["run"]) is None:
+                raise InvalidRequest(f"{name} has not run yet", code="invalid")
+            if check and ended["state"] != "succeeded":
+                lines = [
+                    f"{name}: {runs.progress(ended)}",
+                    *map(runs.failure_text, found["failures"]),
+                ]
+                raise JobFailed("\n".join(lines), run=ended["run"], state=ended["state"])
+        return JobView.of({**found, "name": name})
 
     def logs(
         self,
@@ -165,7 +183,8 @@ class ClusterJobs(ProcessBound):
         """
         name, run = _run_of(name, run)
         reader = RunOutputReader(follow=follow, run=run, task=task, tail=tail)
-        return read_task_lines(self._backend, name, reader, follow=follow)
+        backend, (own,) = self._backend.locate(name)
+        return read_task_lines(backend, own, reader, follow=follow)
 
     async def fetch(
         self,
@@ -192,12 +211,18 @@ class ClusterJobs(ProcessBound):
         from zlayer_native.client.inside.outputs import fetch
 
         name, run = _run_of(name, run)
-        fetched = await fetch(self._backend, name, Path(to), task, run)
+        backend, (own,) = self._backend.locate(name)
+        with backend.advising():
+            fetched = await fetch(backend, own, Path(to), task, run)
         for warning in fetched.warnings:
             _log.warning(warning)
         if why := fetched.lack_of_success:
             _log.warning(f"{name}: the outputs may be partial: {why}")
         return fetched.tasks
+
+    async def _change(self, name: str, verb: str, **body: Any) -> JobChange:
+        backend, (own,) = self._backend.locate(name)
+        return JobChange.of({**await backend.change("jobs", own, verb, **body), "name": name})
 
 
 def _run_of(job: str | JobChange | Applied, run: int | None) -> tuple[str, int | None]:

@@ -82,7 +82,8 @@ class ClusterSecrets(ProcessBound):
         if not isinstance(value, str | bytes | bytearray | memoryview):
             raise TypeError(f"value: expected bytes or str, got {type(value).__name__}")
         content = value.encode(errors="surrogateescape") if isinstance(value, str) else bytes(value)
-        done = await self._backend.put_secret(name, content)
+        backend, (own,) = self._backend.locate(name)
+        done = await backend.put_secret(own, content)
         restarted, outdated = tuple(done["restarted"]), tuple(done.get("outdated", ()))
         return SecretChange(name, done["version"], done["changed"], restarted, outdated)
 
@@ -93,7 +94,8 @@ class ClusterSecrets(ProcessBound):
             SecretNotFound: there is no such secret.
             SecretInUse: a service uses it.
         """
-        await self._backend.put_secret(name, None)
+        backend, (own,) = self._backend.locate(name)
+        await backend.put_secret(own, None)
 
     async def list(self, *, all_projects: bool = False) -> list[Secret]:
         """Return the project's secrets, sorted by name.

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from zlayer_native._public import public
+from zlayer_native.client.apply.diff import differences
+from zlayer_native.client.apply.parts import of_one
 from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.following.waits import Late, first, service_states
 from zlayer_native.client.library.backend import ClusterBackend
@@ -24,6 +26,7 @@ from zlayer_native.model.views.services import (
     ServiceView,
 )
 from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.system.threads import in_thread
 
 
 @public
@@ -33,6 +36,9 @@ class ClusterServices(ProcessBound):
     Every method raises `NoLeader` while there is no leader. A change raises `ServiceNotFound`,
     `InvalidRequest`, `ServiceBusy` when concurrent changes keep conflicting, and `OutcomeUnknown`
     when it may have been made.
+
+    With `connect`, a name may be that of another project, such as `vision/web`. A result then has
+    the same `name`, so that it can be passed on.
     """
 
     def __init__(self, core: ClusterBackend) -> None:
@@ -68,6 +74,15 @@ class ClusterServices(ProcessBound):
         return ServiceChange.of(
             await applied(self._backend, Service, service, dry_run, if_revision)
         )
+
+    async def diff(self, service: Service | Mapping[str, Any] | str | os.PathLike[str]) -> str:
+        """Return a unified diff of the cluster's service and this one; empty if none.
+
+        It takes what `apply` takes. Both sides have every default, and nothing is uploaded.
+        """
+        part = await in_thread(lambda: of_one(service, Service))
+        ((_, lines),) = [found async for found in differences(self._backend, [part])]
+        return "".join(f"{line}\n" for line in lines)
 
     async def scale(
         self, name: str, replicas: int | None = None, *, by: int | None = None
@@ -111,9 +126,11 @@ class ClusterServices(ProcessBound):
         """
         return await self._change(name, "rollback", to=to)
 
-    async def rebalance(self, name: str, max_moves: int = 10) -> ServiceChange:
+    async def rebalance(
+        self, name: str, max_moves: int = 10, *, dry_run: bool = False
+    ) -> ServiceChange:
         """Move replicas to other nodes where that spreads the service more evenly."""
-        return await self._change(name, "rebalance", max_moves=max_moves)
+        return await self._change(name, "rebalance", max_moves=max_moves, dry_run=dry_run)
 
     async def remove(self, name: str) -> ServiceChange:
         """Stop all replicas of a service, then delete it and its versions."""
@@ -134,7 +151,8 @@ class ClusterServices(ProcessBound):
         Raises:
             ServiceNotFound: the service does not exist.
         """
-        return ServiceView.of(await self._backend.show("services", name))
+        backend, (own,) = self._backend.locate(name)
+        return ServiceView.of({**await backend.show("services", own), "name": name})
 
     async def explain(self, name: str) -> Sequence[PlacementReason]:
         """Return, for each node, why no further replica of a service is placed there.
@@ -142,7 +160,8 @@ class ClusterServices(ProcessBound):
         Raises:
             ServiceNotFound: the service does not exist.
         """
-        found = await self._backend.show("services", name, why=True)
+        backend, (own,) = self._backend.locate(name)
+        found = await backend.show("services", own, why=True)
         return [
             PlacementReason(one["reason"], one["text"], one["node_id"], 1) for one in found["nodes"]
         ]
@@ -175,14 +194,15 @@ class ClusterServices(ProcessBound):
                 raise RolloutFailed(failed, phase=found["phase"])
             return rollout.is_done(found, version)
 
-        try:
-            return ServiceView.of(
-                await first(service_states(self._backend, name, timeout), is_over)
-            )
-        except Late as late:
-            awaited = rollout.awaited(late.found) if late.found else late.trouble
-            told = f"timed out after {timeout:g} s waiting for {name}; its rollout continues"
-            raise RolloutTimeout(f"{told}: {awaited}") from None
+        backend, (own,) = self._backend.locate(name)
+        with backend.advising():
+            try:
+                done = await first(service_states(backend, own, timeout), is_over)
+            except Late as late:
+                awaited = rollout.awaited(late.found) if late.found else late.trouble
+                why = f"timed out after {timeout:g} s waiting for {name}; its rollout continues"
+                raise RolloutTimeout(f"{why}: {awaited}") from None
+        return ServiceView.of({**done, "name": name})
 
     def watch(self, *names: str) -> AsyncIterator[ServiceState]:
         """Yield the current state of each service and its replicas, then every change.
@@ -193,7 +213,8 @@ class ClusterServices(ProcessBound):
             names: names of the services; none for all. A service that does not exist yet is
                 reported once it is created.
         """
-        return follow_services(self._backend.service_news(names))
+        backend, own = self._backend.locate(*names)
+        return follow_services(backend.service_news(own))
 
     async def endpoints(self, name: str, port: str | None = None) -> tuple[Endpoint, ...]:
         """Return the current endpoints of a service; `str()` of each is `host:port`.
@@ -207,7 +228,9 @@ class ClusterServices(ProcessBound):
             InvalidRequest: it has no such port, or has several and none was named.
             NoLeader: there has been no leader for 15 s.
         """
-        return await read_endpoints(self._backend.service_news([name]), name, port)
+        backend, (own,) = self._backend.locate(name)
+        with backend.advising():
+            return await read_endpoints(backend.service_news([own]), own, port)
 
     def watch_endpoints(
         self, name: str, port: str | None = None
@@ -220,7 +243,8 @@ class ClusterServices(ProcessBound):
         Raises:
             InvalidRequest: as `endpoints`.
         """
-        return follow_endpoints(self._backend.service_news([name]), port)
+        backend, (own,) = self._backend.locate(name)
+        return follow_endpoints(backend.service_news([own]), port)
 
     def logs(
         self,
@@ -249,7 +273,11 @@ class ClusterServices(ProcessBound):
         which: dict[str, Any] = {"slot": slot, "previous": previous}
         if since is not None:
             which["since_ms"] = max(0, int((self._backend.now() - seconds(since, "since")) * 1000))
-        return read_lines(self._backend, name, which, follow=follow, tail=tail)
+        backend, (own,) = self._backend.locate(name)
+        return read_lines(backend, own, which, follow=follow, tail=tail)
 
     async def _change(self, name: str, verb: str, **body: Any) -> ServiceChange:
-        return ServiceChange.of(await self._backend.change("services", name, verb, **body))
+        backend, (own,) = self._backend.locate(name)
+        return ServiceChange.of(
+            {**await backend.change("services", own, verb, **body), "name": name}
+        )

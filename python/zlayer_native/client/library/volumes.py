@@ -13,6 +13,7 @@ from typing import Any, BinaryIO
 from zlayer_native._public import public
 from zlayer_native.client.following.volumes import logged, read_chunks, size_of
 from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.model.views.replica import of_view
 from zlayer_native.system.files.whole_file import whole_file
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -79,6 +80,11 @@ class VolumeAdoption:
     why: str
 
 
+def _volume(item: Mapping[str, Any]) -> Volume:
+    state = "missing" if item.get("is_missing") else item["state"]
+    return Volume(**of_view(Volume, {**item, "state": state}))
+
+
 def _copy(done: Mapping[str, Any]) -> VolumeCopy:
     return VolumeCopy(tuple(done["names"]), done["node_id"], done["node"], done["bytes"])
 
@@ -100,22 +106,19 @@ class ClusterVolumes(ProcessBound):
     def _describe(self) -> str:
         return self._backend.state
 
-    async def list(self, *, sizes: bool = False) -> list[Volume]:
-        """Return the volumes, and then the data that was found; `sizes` asks their workers."""
-        answer = await self._backend.volumes.listing(sizes=sizes)
-        return [
-            Volume(
-                name=one["name"],
-                project=one["project"],
-                node_id=one["node_id"],
-                node=one["node"],
-                state="missing" if one.get("is_missing") else one["state"],
-                path=one["path"],
-                size_bytes=one["size_bytes"],
-                detail=one["detail"],
-            )
-            for one in (*answer["items"], *answer.get("found", ()))
-        ]
+    async def list(self, *, sizes: bool = False, all_projects: bool = False) -> list[Volume]:
+        """Return the volumes, and then the data that was found; `sizes` asks their workers.
+
+        Without a project, or with `all_projects`, it covers all that the caller may see.
+        """
+        backend = self._backend.everywhere() if all_projects else self._backend
+        answer = await backend.volumes.listing(sizes=sizes)
+        return [*map(_volume, (*answer["items"], *answer.get("found", ())))]
+
+    async def get(self, name: str) -> Volume:
+        """Return a volume, with its folder on its node and its size."""
+        backend, (own,) = self._backend.locate(name)
+        return _volume(await backend.volumes.show(own))
 
     async def export(
         self,
@@ -129,6 +132,7 @@ class ClusterVolumes(ProcessBound):
 
         The copy of a volume in use may be inconsistent; `stop` stops its replica meanwhile.
         """
+        backend, (own,) = self._backend.locate(name)
         is_path = isinstance(to, str | os.PathLike)
         with whole_file(Path(to)) if is_path else contextlib.nullcontext(to) as file:  # type: ignore[arg-type]
 
@@ -136,7 +140,7 @@ class ClusterVolumes(ProcessBound):
                 await asyncio.to_thread(file.write, chunk)  # type: ignore[union-attr]
 
             tell = logged(on_progress)
-            return _copy(await self._backend.volumes.export(name, write, tell, stop=stop))
+            return _copy(await backend.volumes.export(own, write, tell, stop=stop))
 
     async def import_(
         self,
@@ -154,12 +158,13 @@ class ClusterVolumes(ProcessBound):
             InvalidRequest: the archive is cut or can't be used; nothing was changed.
             LimitReached: the node has no room for it; nothing was changed.
         """
+        backend, (own,) = self._backend.locate(name)
         with contextlib.ExitStack() as stack:
             if isinstance(source, str | os.PathLike):
                 source = stack.enter_context(await asyncio.to_thread(Path(source).open, "rb"))
             chunks, tell = read_chunks(source.read), logged(on_progress)
-            volumes = self._backend.volumes
-            return _copy(await volumes.import_(name, chunks, tell, node=node, size=size_of(source)))
+            volumes = backend.volumes
+            return _copy(await volumes.import_(own, chunks, tell, node=node, size=size_of(source)))
 
     async def move(
         self,
@@ -173,7 +178,8 @@ class ClusterVolumes(ProcessBound):
         Raises:
             Refused: the replica could not run there, or the node has no room; nothing was changed.
         """
-        return _copy(await self._backend.volumes.move(name, logged(on_progress), to=to))
+        backend, (own,) = self._backend.locate(name)
+        return _copy(await backend.volumes.move(own, logged(on_progress), to=to))
 
     async def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
         """Make data that was found on a node the volume's own. It needs the scope `admin`.
@@ -181,7 +187,8 @@ class ClusterVolumes(ProcessBound):
         Raises:
             Refused: several nodes have such data, or the volume has its own.
         """
-        done = await self._backend.volumes.adopt(name, node)
+        backend, (own,) = self._backend.locate(name)
+        done = await backend.volumes.adopt(own, node)
         return VolumeAdoption(done["name"], done["project"], done["node"], "")
 
     async def adopt_all(self) -> tuple[VolumeAdoption, ...]:
@@ -202,4 +209,5 @@ class ClusterVolumes(ProcessBound):
         Raises:
             VolumeInUse: a replica has it, or waits for it.
         """
-        await self._backend.volumes.remove(name, force=force, node=node)
+        backend, (own,) = self._backend.locate(name)
+        await backend.volumes.remove(own, force=force, node=node)

@@ -6,11 +6,13 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import copy
 import os
+import threading
 import time
 import weakref
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from zlayer_native import errors
 from zlayer_native.client.following.backend import Document, Kind
@@ -18,9 +20,12 @@ from zlayer_native.client.http import artifacts
 from zlayer_native.client.http.backend import HttpBackend, query_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import EVENTS
+from zlayer_native.client.http.node_lookup import Directory
 from zlayer_native.client.http.paths import NODES, SECRETS, secret_path, workload_path
 from zlayer_native.client.http.volumes import HttpVolumes
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.scalars.projects import typed
+from zlayer_native.model.text.suggestion import with_project
 from zlayer_native.system.process_bound import check_process
 
 if TYPE_CHECKING:
@@ -47,12 +52,26 @@ def _translated(error: errors.ApiError) -> errors.ZLayerError:
         return errors.RevisionMismatch(str(error), revision=error.revision)
     if code.startswith("artifact_"):
         return errors.ArtifactError(str(error), reason=code.removeprefix("artifact_"))
+    if code in errors.MEMBERSHIP_CODES and code not in errors.REFUSALS:
+        return errors.MembershipChangeRefused(str(error), code=code)
     if code in errors.REFUSALS or error.status == 409:
         refusal = errors.REFUSALS.get(code, errors.Refused)(str(error), code=code)
         if error.advice:
             refusal.advice = error.advice
         return refusal
     return _ERRORS[code](str(error)) if code in _ERRORS else error
+
+
+def _name_project(error: errors.ZLayerError, project: str) -> None:
+    """Add `--project` to the commands that an error suggests, unless they name one."""
+    if error.args and isinstance(message := error.args[0], str):
+        error.args = (with_project(message, project), *error.args[1:])
+    if hasattr(error, "__notes__"):
+        error.__notes__ = [with_project(note, project) for note in error.__notes__]
+    if isinstance(error, errors.ApiError):
+        error.hint = with_project(error.hint, project)
+    if isinstance(error, errors.ConfigError):
+        error.problems = tuple(with_project(line, project) for line in error.problems)
 
 
 class RemoteBackend(HttpBackend):
@@ -70,13 +89,18 @@ class RemoteBackend(HttpBackend):
     ) -> None:
         super().__init__(api, note)
         self._translates = translates
-        self.state = "open"
+        #: Shared with the copies for other projects.
+        self._is_closed = threading.Event()
         self._process = os.getpid()
         self._sockets: weakref.WeakSet[Socket] = weakref.WeakSet()
 
+    @property
+    def state(self) -> str:
+        return "closed" if self._is_closed.is_set() else "open"
+
     def close(self) -> None:
         """Close the connections. Calls raise `Closed`, also those that wait on a WebSocket."""
-        self.state = "closed"
+        self._is_closed.set()
         if self._process == os.getpid():  # A forked child shares them with its parent.
             while self._sockets:
                 self._sockets.pop().end(errors.Closed(is_meanwhile=True))
@@ -90,17 +114,41 @@ class RemoteBackend(HttpBackend):
     @contextlib.contextmanager
     def errors(self) -> Iterator[None]:
         self.check()
+        if not self._translates:
+            yield
+            return
+        with self.advising():
+            try:
+                yield
+            except errors.ApiError as error:
+                self._check_meanwhile()
+                if (translated := _translated(error)) is not error:
+                    raise translated from None
+                if error.hint and not hasattr(error, "__notes__"):
+                    error.add_note(f"hint: {error.hint}")
+                raise
+
+    @contextlib.contextmanager
+    def advising(self) -> Iterator[None]:
         try:
             yield
-        except errors.ApiError as error:
-            if not self._translates:
-                raise
-            self._check_meanwhile()
-            if (translated := _translated(error)) is not error:
-                raise translated from None
-            if error.hint and not hasattr(error, "__notes__"):
-                error.add_note(f"hint: {error.hint}")
+        except errors.ZLayerError as error:
+            if project := self.api.project_query.get("project"):
+                _name_project(error, project)
             raise
+
+    def locate(self, *names: str) -> tuple[Self, Sequence[str]]:
+        split = [typed(name) if isinstance(name, str) else (None, name) for name in names]
+        projects = {project for project, _ in split}
+        if projects <= {None}:
+            return self, names
+        chosen = {project or self.api.project or "a name without a project" for project in projects}
+        if len(chosen) > 1:
+            why = f"a call acts in one project, but this one names {' and '.join(sorted(chosen))}"
+            raise errors.InvalidRequest(why, code="invalid")
+        other = copy.copy(self)
+        other.api = self.api.in_project(chosen.pop())
+        return other, [name for _, name in split]
 
     def _check_meanwhile(self) -> None:
         if self.state != "open":
@@ -146,7 +194,7 @@ class RemoteBackend(HttpBackend):
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         with self.errors():
-            query = query_of({"force": body.pop("force", False)})
+            query = query_of({key: body.pop(key, False) for key in ("force", "dry_run")})
             if verb == "remove":
                 return await self.call(self.api.delete, workload_path(kind, name), query)
             given = {key: value for key, value in body.items() if value is not None}
@@ -190,6 +238,11 @@ class RemoteBackend(HttpBackend):
         return await self.everywhere().get(
             NODES, selector=selector, after=after, limit=limit, **fresh
         )
+
+    async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
+        directory = Directory(self.api.everywhere())
+        found = await self.call(directory.identity if or_client else directory.node, wanted)
+        return int(found["id"])
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         await self.call(self.api.put, f"{NODES}/{int(node_id)}/{what}", body)

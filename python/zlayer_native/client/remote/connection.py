@@ -7,21 +7,24 @@ from collections.abc import Generator
 from pathlib import Path
 from typing import Any, Self
 
-from zlayer_native.client.coordination.kv import KV
-from zlayer_native.client.http.client import Api
+from zlayer_native._public import public
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.http.target import checked_secret
-from zlayer_native.client.library.connection import Connection
-from zlayer_native.client.remote.backend import RemoteBackend
-from zlayer_native.client.remote.values import RemoteValues
+from zlayer_native.client.remote.administration import Administration
 
 
-class RemoteConnection(Connection):
-    """A `Connection` over HTTP."""
+@public
+class RemoteConnection(Administration):
+    """A cluster as `connect` returns it: a `Connection` over HTTP that can also administer it.
 
-    def __init__(self, api: Api) -> None:
-        self._remote = RemoteBackend(api)
-        self._use(self._remote, KV(values := RemoteValues(self._remote), values))
+    Attributes:
+        projects: the projects.
+        api_tokens: the tokens of the HTTP API.
+        tokens: the join tokens.
+        clients: the programs that have enrolled as clients.
+        raft: the servers, and backups.
+        ca: the CA, and certificates.
+    """
 
     def _describe(self) -> str:
         return f"{self._remote.api.url} {self._remote.state}"
@@ -58,7 +61,7 @@ def connect(
     ca: str | os.PathLike[str] | None = None,
     timeout: float = SERVICE_CHANGE_SECS,
 ) -> RemoteConnection:
-    """Connect to a cluster's HTTP API, and return a `Connection`.
+    """Connect to a cluster's HTTP API, and return a `RemoteConnection`.
 
     `async with zl.connect() as cluster: …`, or `cluster = await zl.connect()` and at the end
     `await cluster.close()`. What is left out is found as `zlayerd` finds it: in `ZLAYER_ADDR`,

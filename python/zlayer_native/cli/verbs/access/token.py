@@ -10,11 +10,13 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from zlayer_native.cli import options, output, suggestions, token_lookup
+from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
-from zlayer_native.cli.token_lookup import TOKENS, find_token, read_line, read_offline
+from zlayer_native.cli.token_lookup import read_line, read_offline
+from zlayer_native.client.admin import join_tokens
+from zlayer_native.client.admin.join_tokens import TOKENS, find_token
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import TokenInvalid
 from zlayer_native.model.scalars.grants import GRANT_FORMS
@@ -212,7 +214,7 @@ def list_tokens(
         zlayerd token ls -o wide
     """
     with remote.connect() as api:
-        fetch = partial(token_lookup.list_tokens, api)
+        fetch = partial(join_tokens.list_tokens, api)
         watching.show(api, watch, form, fetch, partial(_TOKENS.show, form))
 
 
@@ -294,7 +296,7 @@ def inspect(
     with remote.connect() as api:
         item = api.get(f"{TOKENS}/{find_token(api, what)}")
         shown = None if output.is_document(form) else _NODES_SHOWN
-        nodes = token_lookup.list_admitted(api, item["jti"], shown)
+        nodes = join_tokens.list_admitted(api, item["jti"], shown)
     more = item["use_count"] - len(nodes) if len(nodes) == shown else 0
     output.show(
         form, {**item, "nodes": nodes}, [item["jti"]], lambda _: _print_record(item, nodes, more)

@@ -20,10 +20,10 @@ from zlayer_native.cli.verbs.node.choice import (
     id_and_name,
     named,
 )
+from zlayer_native.client.admin import pruning
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.node_lookup import FRESH, State, cluster_time_ms
-from zlayer_native.client.http.paths import NODES, VOLUMES
+from zlayer_native.client.http.paths import NODES
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
@@ -40,9 +40,6 @@ _Force = Annotated[
         " volumes, whose slots then wait for their data.",
     ),
 ]
-
-#: States of nodes that are not there.
-_GONE = (State.LEFT.value, State.UNREACHABLE.value)
 
 
 def remove(
@@ -74,7 +71,7 @@ def remove(
     with remote.connect() as api:
         found = choice.find(api)
         found.check()
-        for node, volumes in _with_volumes(api, found.nodes):
+        for node, volumes in pruning.with_volumes(api, found.nodes):
             output.note(
                 f"warning: {named([node])} has the volumes {volumes}; without it, their slots"
                 " wait until the volumes are adopted, imported or removed"
@@ -106,32 +103,24 @@ def prune(
         zlayerd node prune --older-than 30d --dry-run
         zlayerd node prune --older-than 1h --state Unreachable --selector pool=spot --yes
     """
-    age_ms = options.seconds(older_than, "--older-than") * 1000
-    choice = NodeChoice(None, selector, state or _GONE)
+    age_secs = options.seconds(older_than, "--older-than")
+    choice = NodeChoice(None, selector, state or pruning.GONE)
     for one in choice.states:
-        if one not in _GONE:
+        if one not in pruning.GONE:
             raise typer.BadParameter(
                 f"{one} nodes are still live and can't be pruned; use `node remove`"
             )
     check_can_ask(yes or dry_run)
     with remote.connect() as api:
         found = choice.find(api)
-        before_ms = cluster_time_ms(api) - age_ms
-        found.nodes = [
-            node
-            for node in found.nodes
-            # The node of a server ends with the server: it would not come back with it.
-            if node["role"] == "worker" and node["since_ms"] <= before_ms
-        ]
-        if awaited := [node for node in found.nodes if _is_lost_with_replicas(node)]:
+        found.nodes, awaited, with_volumes = pruning.prunable(api, found.nodes, age_secs)
+        if awaited:
             output.note(
                 f"kept {named(awaited)}: replicas may still run there; once the machine is off, use"
                 " `zlayerd node remove NODE`"
             )
-            found.nodes = [node for node in found.nodes if not _is_lost_with_replicas(node)]
-        for node, volumes in _with_volumes(api, found.nodes):
+        for node, volumes in with_volumes:
             output.note(f"kept {named([node])}: it has the volumes {volumes}")
-            found.nodes.remove(node)
         _remove(api, choice, found, yes, dry_run, form)
 
 
@@ -157,11 +146,9 @@ def _remove(
     def change(node: Node) -> tuple[Any, str]:
         path = f"{NODES}/{int(node['id'])}"
         try:
-            if choice.states:
-                now = api.get(path, FRESH)
-                if (now["state"], now["since_ms"]) != (node["state"], node["since_ms"]):
-                    kept = f"kept {id_and_name(node)}: it has become {now['state']}"
-                    return {"id": node["id"], "removed": False}, kept
+            if choice.states and (state := pruning.state_if_changed(api, node)):
+                kept = f"kept {id_and_name(node)}: it has become {state}"
+                return {"id": node["id"], "removed": False}, kept
             answer = api.delete(path, {"force": "true"} if force else None)
             return answer, f"removed {id_and_name(node)}"
         except ApiError as error:
@@ -173,27 +160,11 @@ def _remove(
     change_each(found, form, change, verb="remove", as_list=True).check()
 
 
-def _with_volumes(api: Api, nodes: list[Node]) -> list[tuple[Node, str]]:
-    """Return the nodes that have named volumes, of any project, each with a list of them."""
-    names: dict[int, list[str]] = {}
-    try:
-        listed = api.everywhere().get(VOLUMES)
-        for one in (*listed["items"], *listed.get("found", ())):
-            project = "" if one["project"] == "default" else f"{one['project']}/"
-            names.setdefault(one["node_id"], []).append(project + one["name"])
-    except ApiError as error:
-        if error.code != "not_found":  # An earlier release has no volumes.
-            raise
-    return [(node, ", ".join(names[node["id"]])) for node in nodes if node["id"] in names]
-
-
-def _is_lost_with_replicas(node: Node) -> bool:
-    return node["state"] == State.UNREACHABLE.value and bool(node.get("replicas"))
-
-
 def _warn_of_replicas(nodes: list[Node], *, force: bool) -> None:
     """Say which nodes lose replicas that nobody has seen end."""
-    unseen = [one for one in nodes if _is_lost_with_replicas(one) or (force and one["replicas"])]
+    unseen = [
+        one for one in nodes if pruning.is_lost_with_replicas(one) or (force and one["replicas"])
+    ]
     if unseen:
         output.note(
             f"replicas may still run on {named(unseen, _with_state)}. A removal starts them"

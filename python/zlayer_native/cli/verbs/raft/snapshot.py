@@ -18,9 +18,9 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.verbs.raft import backup_artifacts, saved_backup
 from zlayer_native.cli.verbs.raft.restored_work import RestoredWork, volumes_of
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
-from zlayer_native.client.http.client import Api
+from zlayer_native.client.admin import backups
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.errors import ConfigError
 from zlayer_native.model import backup_frame, optional_core
 from zlayer_native.model.text import text
 from zlayer_native.system.files.limited_input import opened
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
 app = options.new_app("Save, inspect and restore backups.", group=True)
 
-_BACKUP = "/api/v1/raft/snapshot"
 _STANDARD_OUTPUT = ("-", "/dev/stdout")
 #: Bytes of a backup that are copied from a pipe: at a time, and in all.
 _PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30
@@ -76,28 +75,12 @@ def save(
     if str(file) in _STANDARD_OUTPUT or _is_stream(file):
         _save_to_stream(file, remote, artifacts)
         return
-    if file.exists():
-        raise ConfigError(f"{file}: already exists; a backup never overwrites a file")
+    backups.check_new(file)
     with remote.connect() as api:
-        size = _download(api, file, artifacts)
+        size = backups.download(api, file, artifacts, output.note)
         header = saved_backup.checked(file, api)
     summary = f"{file}: {text.size(size)}, {_summary(header)}"
     output.outcome(form, {"file": str(file), "bytes": size, **header}, file, summary)
-
-
-def _download(api: Api, file: Path, artifacts: Path | None) -> int:
-    """Download a backup and its artifacts; return the backup's size."""
-    # Listed before and after, since a service may change while the backup is made.
-    used = backup_artifacts.in_use(api) if artifacts else {}
-    size = api.download(_BACKUP, file)
-    try:
-        backup_artifacts.save(api, used | backup_artifacts.in_use(api), artifacts)
-    except ZLayerError as error:
-        if artifacts:
-            file.unlink()  # So that the same command can be run again.
-            raise
-        output.note(f"the backup contains no artifacts, and they could not be listed: {error}")
-    return size
 
 
 def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
@@ -110,7 +93,7 @@ def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
         tempfile.TemporaryDirectory(prefix="zlayerd-") as folder,
     ):
         copy = Path(folder) / "backup"
-        size = _download(api, copy, artifacts)
+        size = backups.download(api, copy, artifacts, output.note)
         summary = _summary(saved_backup.checked(copy, api))
         with (
             copy.open("rb") as content,

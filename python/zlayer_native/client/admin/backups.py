@@ -1,0 +1,82 @@
+"""Downloads a backup, and its artifacts: a folder of files that are named by their SHA-256."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import ARTIFACTS
+from zlayer_native.errors import ApiError, ConfigError, ZLayerError
+from zlayer_native.model.text import text
+
+_BACKUP = "/api/v1/raft/snapshot"
+
+
+def check_new(file: Path) -> None:
+    """Raise `ConfigError` if a backup would overwrite this file."""
+    if file.exists():
+        raise ConfigError(f"{file}: already exists; a backup never overwrites a file")
+
+
+def download(api: Api, file: Path, artifacts: Path | None, note: Callable[[str], None]) -> int:
+    """Download a backup, and its artifacts if they get a folder; return the backup's size."""
+    # Listed before and after, since a service may change while the backup is made.
+    used = _in_use(api) if artifacts else {}
+    size = api.download(_BACKUP, file)
+    try:
+        _save_artifacts(api, used | _in_use(api), artifacts, note)
+    except ZLayerError as error:
+        if artifacts:
+            file.unlink()  # So that the same command can be run again.
+            raise
+        note(f"the backup contains no artifacts, and they could not be listed: {error}")
+    return size
+
+
+def verify_artifact(file: Path) -> None:
+    """Raise `ConfigError` unless a file has the hash that is its name."""
+    try:
+        with file.open("rb") as content:
+            found = hashlib.file_digest(content, "sha256").hexdigest()
+    except OSError as error:
+        raise ConfigError(f"{file}: can't be read: {error.strerror}") from None
+    if found != file.name:
+        raise ConfigError(f"{file} is damaged (its SHA-256 is {found}); remove it and try again")
+
+
+def _in_use(api: Api) -> dict[str, int]:
+    """Return the size of each artifact that a kept version uses, by hash."""
+    try:
+        return {item["sha256"]: item["size"] for item in api.get(ARTIFACTS)["items"]}
+    except ApiError as error:
+        if is_passing(error):
+            raise
+        return {}  # A server from before artifacts; any other refusal meets the backup, too.
+
+
+def _save_artifacts(
+    api: Api, artifacts: Mapping[str, int], folder: Path | None, note: Callable[[str], None]
+) -> None:
+    """Download the artifacts that `folder` lacks; without a folder, say that they are left out."""
+    amount = f"{len(artifacts)} artifact{'s' * (len(artifacts) != 1)}"
+    amount += f" ({text.size(sum(artifacts.values()))})"
+    if folder is None:
+        if artifacts:
+            note(
+                f"the backup does not contain the {amount} that services use: save them with"
+                " --artifacts DIR, or apply those services again after a restore"
+            )
+        return
+    try:
+        folder.mkdir(0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise ConfigError(f"--artifacts {folder}: can't be created: {error.strerror}") from None
+    for sha256 in artifacts:
+        file = folder / sha256
+        if not file.exists():
+            api.download(f"{ARTIFACTS}/{sha256}", file)
+        verify_artifact(file)
+    note(f"{folder} has the backup's {amount}")

@@ -1,0 +1,137 @@
+"""What a connection over HTTP can do beyond a `Cluster`: the verbs of an administrator."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from zlayer_native._public import public
+from zlayer_native.client.admin import pruning
+from zlayer_native.client.admin.clocks import read_clocks
+from zlayer_native.client.admin.sign_in import dashboard_link
+from zlayer_native.client.coordination.kv import KV
+from zlayer_native.client.coordination.lock import Duration, seconds
+from zlayer_native.client.http.backend import query_of
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import list_nodes
+from zlayer_native.client.http.paths import NODES
+from zlayer_native.client.library.connection import Connection
+from zlayer_native.client.remote.api_tokens import ClusterApiTokens
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.remote.ca import ClusterCa
+from zlayer_native.client.remote.clients import ClusterClients
+from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.client.remote.projects import ClusterProjects
+from zlayer_native.client.remote.raft import ClusterRaft
+from zlayer_native.client.remote.tokens import ClusterTokens
+from zlayer_native.client.remote.values import RemoteValues
+from zlayer_native.errors import NodeNotFound
+from zlayer_native.model.views.nodes import Node
+from zlayer_native.system.log import get_logger
+
+_log = get_logger("zlayer_native.cluster.nodes")
+
+
+@public
+@dataclass(frozen=True)
+class ServerClock:
+    """A server's wall clock, beside the time on which a majority of the servers agree.
+
+    Attributes:
+        id: id of the server.
+        state: `right`, `wrong` if it is off by more than 5 seconds, or `unknown`.
+        skew_ms: how far it is ahead; None if it has not been measured.
+        wall_ms: its time, in Unix milliseconds; None likewise.
+    """
+
+    id: int
+    state: str
+    skew_ms: int | None
+    wall_ms: int | None
+
+
+class Administration(Connection):
+    """The part of `RemoteConnection` that `blocking` passes calls on to."""
+
+    def __init__(self, api: Api) -> None:
+        self._remote = remote = RemoteBackend(api)
+        self._use(remote, KV(values := RemoteValues(remote), values))
+        self._ask = Group(remote)._ask
+        self.projects, self.api_tokens = ClusterProjects(remote), ClusterApiTokens(remote)
+        self.tokens, self.clients = ClusterTokens(remote), ClusterClients(remote)
+        self.raft, self.ca = ClusterRaft(remote), ClusterCa(remote)
+
+    async def remove_node(self, node_id: int | str, *, force: bool = False) -> None:
+        """Remove a node permanently. Its machine can join again only as a new node.
+
+        Its replicas start elsewhere at once, so make sure that an unreachable machine is off.
+
+        Args:
+            node_id: id or unique name of the node.
+            force: also remove a connected node that runs a singleton, or one with named volumes,
+                whose slots then wait for their data.
+
+        Raises:
+            NodeNotFound: there is no such node.
+            Refused: it needs `force`.
+        """
+        # By id too: a client is removed at the same path.
+        found = await self._remote.find_node(str(node_id))
+        await self._ask(Api.delete, f"{NODES}/{found}", query_of({"force": force}))
+
+    async def prune_nodes(
+        self, older_than: Duration, selector: str = "", *, dry_run: bool = False
+    ) -> list[Node]:
+        """Remove the workers that have been `Left` or `Unreachable` for long; return them.
+
+        Workers with named volumes, and unreachable ones that still have replicas, are kept. A
+        warning is logged for each.
+
+        Args:
+            older_than: seconds, or text such as `30d`.
+            selector: only nodes with these labels.
+            dry_run: remove nothing.
+        """
+        age_secs = seconds(older_than, "older_than")
+        gone = await self._ask(list_nodes, selector=selector, states=pruning.GONE, fresh=True)
+        found = await self._ask(pruning.prunable, gone["items"], age_secs)
+        for node in found.with_replicas:
+            _log.warning("a node was not pruned: replicas may still run there", node=node["id"])
+        for node, volumes in found.with_volumes:
+            _log.warning("a node was not pruned: it has volumes", node=node["id"], volumes=volumes)
+        if dry_run:
+            return [*map(Node.of, found.removable)]
+        removed = []
+        for node in found.removable:
+            with contextlib.suppress(NodeNotFound):
+                if not await self._ask(pruning.state_if_changed, node):
+                    await self._ask(Api.delete, f"{NODES}/{int(node['id'])}")
+                    removed.append(Node.of(node))
+        return removed
+
+    async def grant(self, node_id: int | str, *grants: str) -> None:
+        """Give a worker or a client further permissions, such as `lock:jobs/`."""
+        await self._remote.change_node(await self._id_of(node_id, True), "grants", add=grants)
+
+    async def ungrant(self, node_id: int | str, *grants: str) -> None:
+        """Take permissions from a worker or a client, and end the access that they allowed."""
+        await self._remote.change_node(await self._id_of(node_id, True), "grants", remove=grants)
+
+    async def clock(self) -> Sequence[ServerClock]:
+        """Return each server's wall clock, and its offset from the cluster's time."""
+        return [made_of(ServerClock, one) for one in (await self._ask(read_clocks))["servers"]]
+
+    async def set_log_level(self, level: str) -> None:
+        """Change the log level of the server that answers, such as to `info,zlayer_raft=debug`."""
+        await self._ask(Api.put, "/api/v1/log-level", {"level": level})
+
+    async def ui_link(self, *, read_only: bool = False, ttl: Duration = "12h") -> str:
+        """Return a link that signs a browser in to the dashboard, once and within five minutes.
+
+        Args:
+            read_only: without the right to change anything.
+            ttl: how long the browser stays signed in; at most 30 days.
+        """
+        api, secs = self._remote.api, whole_seconds(ttl, "ttl")
+        return str((await self._remote.call(dashboard_link, api, secs, read_only=read_only))["url"])

@@ -1,0 +1,123 @@
+"""The tokens of the HTTP API."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from zlayer_native._public import public
+from zlayer_native.client.coordination.lock import Duration
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import API_TOKENS, api_token_path
+from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.scalars.projects import shown
+
+
+@public
+@dataclass(frozen=True)
+class ApiToken:
+    """An API token, without its secret. Times are Unix milliseconds.
+
+    Attributes:
+        name: its name, as the audit log shows it.
+        scope: `none`, `monitor`, `read`, `operate` or `admin`.
+        grants: its permissions beside the scope.
+        created_ms: when it was created.
+        expires_ms: when its secret expires; None for never.
+        previous_expires_ms: when the secret from before a rotation expires; None if there is none.
+        server_id: for the admin secret in a server's data directory, the id of that server.
+        project: the project that it is limited to; None for the whole cluster.
+    """
+
+    name: str
+    scope: str
+    grants: tuple[str, ...]
+    created_ms: int
+    expires_ms: int | None
+    previous_expires_ms: int | None
+    server_id: int | None
+    project: str | None = None
+
+
+@public
+@dataclass(frozen=True)
+class NewApiToken:
+    """An API token with its secret, which can't be read again.
+
+    Attributes:
+        name: its name.
+        secret: what `connect(token=…)` takes. `repr` leaves it out.
+        expires_ms: when the secret expires, in Unix milliseconds; None for never.
+    """
+
+    name: str
+    secret: str = field(repr=False)
+    expires_ms: int | None
+
+
+@public
+class ClusterApiTokens(Group):
+    """The tokens of the HTTP API, as in `zlayerd api-token`. A change needs the scope `admin`."""
+
+    async def create(
+        self,
+        name: str,
+        *,
+        scope: Literal["none", "monitor", "read", "operate", "admin"] = "none",
+        allow: Sequence[str] = (),
+        project: str | None = None,
+        ttl: Duration | None = None,
+    ) -> NewApiToken:
+        """Create a token, and return its secret.
+
+        Args:
+            name: its name.
+            scope: what it may do; each scope includes those before it.
+            allow: grants beside the scope, such as `kv:rw:app/`.
+            project: limit it to this project; by default to that of the connection, if any.
+            ttl: how long the secret is valid: seconds, or text such as `90d`. None is for ever.
+
+        Raises:
+            InvalidRequest: it has neither a scope nor a grant, or an argument can't be used.
+            TokenExists: another token has this name.
+        """
+        if scope == "none" and not allow:
+            raise InvalidRequest("a token needs a `scope` or `allow`", code="invalid")
+        wanted = {"name": name, "scope": scope, "grants": allow, **_ttl(ttl)}
+        # An empty name is refused: it must not stand for the whole cluster.
+        if (
+            limit := (self._backend.api.project or None) if project is None else project
+        ) is not None:
+            wanted["project"] = limit
+        return made_of(NewApiToken, await self._ask(Api.post, API_TOKENS, wanted))
+
+    async def list(self) -> Sequence[ApiToken]:
+        """Return the tokens of all projects, and the servers' own admin secrets."""
+        return [made_of(ApiToken, one) for one in (await self._ask(Api.get, API_TOKENS))["items"]]
+
+    async def rotate(
+        self, name: str, *, keep: Duration = 0, ttl: Duration | None = None
+    ) -> NewApiToken:
+        """Replace a token's secret. The old one stays valid for `keep`, at most 30 days.
+
+        Raises:
+            TokenNotFound: there is no such token.
+        """
+        wanted = {"keep_secs": whole_seconds(keep, "keep"), **_ttl(ttl)}
+        made = await self._ask(Api.post, f"{api_token_path(name)}/rotate", wanted)
+        return made_of(NewApiToken, made)
+
+    async def revoke(self, name: str) -> Sequence[str]:
+        """Revoke a token; return the first of its services and jobs, which go on running.
+
+        Raises:
+            TokenNotFound: there is no such token.
+        """
+        work = (await self._ask(Api.delete, api_token_path(name))).get("work") or {"items": ()}
+        return [shown(one["name"], "") for one in work["items"]]
+
+
+def _ttl(ttl: Duration | None) -> dict[str, int]:
+    return {} if ttl is None else {"ttl_secs": whole_seconds(ttl, "ttl")}

@@ -1,0 +1,129 @@
+"""The CA of a cluster, and the certificates that it has signed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from zlayer_native._public import public
+from zlayer_native.client.coordination.lock import Duration
+from zlayer_native.client.following.waits import Late, first, polled
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import FRESH
+from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.errors import ApiError, Refused
+
+_CA = "/api/v1/cluster/ca"
+#: Seconds between two reads of a rotation. The servers check it as often.
+_POLL_SECS = 1.0
+
+
+@public
+@dataclass(frozen=True)
+class CaStatus:
+    """The CAs that a cluster trusts, and what a rotation is waiting for.
+
+    Attributes:
+        signing: SHA-256 fingerprint of the CA that signs certificates.
+        trusted: fingerprints of all trusted CAs; two during a rotation.
+        stage: `trust` or `sign` during a rotation; otherwise None.
+        waiting_servers: ids of the servers that the rotation waits for.
+        waiting_nodes: number of the nodes that it waits for.
+        waiting_tokens: ids of the join tokens that it waits for.
+    """
+
+    signing: str
+    trusted: tuple[str, ...]
+    stage: str | None = None
+    waiting_servers: tuple[int, ...] = ()
+    waiting_nodes: int = 0
+    waiting_tokens: tuple[str, ...] = ()
+
+
+@public
+@dataclass(frozen=True)
+class Certificate:
+    """A certificate of the cluster. Times are Unix milliseconds.
+
+    Attributes:
+        kind: `ca`, `server`, `join`, `http`, `node` or `client`.
+        id: id of its server, node or client; None for a CA.
+        name: the name of its holder, or the fingerprint of a CA.
+        not_after_ms: when it expires; None if its server did not answer.
+        renewed_by: `itself`, `ca_rotate` or `operator`.
+        renewed_ms: when it renews itself; None if it does not.
+        error: why its server did not answer; otherwise empty.
+    """
+
+    kind: str
+    id: int | None
+    name: str
+    not_after_ms: int | None
+    renewed_by: str
+    renewed_ms: int | None
+    error: str
+
+
+@public
+class ClusterCa(Group):
+    """The CA of a cluster, as in `zlayerd ca` and `cert`. A change needs the scope `admin`."""
+
+    async def status(self) -> CaStatus:
+        """Return the trusted CAs, and what a rotation is waiting for."""
+        # To a server that lags, a rotation that has just begun looks like one that has ended.
+        return _status(await self._ask(Api.get, _CA, FRESH))
+
+    async def rotate(self, *, spread: Duration = "10m") -> CaStatus:
+        """Start replacing the CA. In each stage, workers renew at a random time within `spread`."""
+        wanted = {"spread_secs": whole_seconds(spread, "spread")}
+        return _status(await self._ask(Api.post, f"{_CA}/rotate", wanted))
+
+    async def wait(self, timeout: float | None = None) -> CaStatus:
+        """Wait until no rotation is under way. If one was cancelled, `signing` is the old CA.
+
+        Raises:
+            ApiError: with the code `timeout`, the rotation continues.
+        """
+        states = polled(self._backend, timeout, lambda _: self.status(), _pause)
+        try:
+            return await first(states, lambda one: not (one.stage or one.trusted[1:]))
+        except Late:
+            why = f"the CA was not replaced within {timeout:g} s; the rotation continues"
+            raise ApiError(why, code="timeout") from None
+
+    async def advance(self) -> CaStatus:
+        """Continue a rotation without the nodes and join tokens that it is waiting for.
+
+        Those nodes must enrol again, and those tokens stop working.
+
+        Raises:
+            Refused: no rotation is under way.
+        """
+        if (stage := (await self.status()).stage) is None:
+            raise Refused("no rotation of the CA is under way", code="no_rotation")
+        return _status(await self._ask(Api.post, f"{_CA}/advance", {"stage": stage}))
+
+    async def cancel(self) -> CaStatus:
+        """Cancel a rotation. That is possible only until the new CA has signed a certificate."""
+        return _status(await self._ask(Api.delete, f"{_CA}/rotation"))
+
+    async def certificates(self, limit: int = 20) -> Sequence[Certificate]:
+        """Return those of the CA and the servers, and the `limit` others that expire first."""
+        page = await self._ask(Api.get, "/api/v1/cluster/certificates", {"limit": limit})
+        return [made_of(Certificate, one) for one in page["items"]]
+
+
+async def _pause(_: object) -> None:
+    await asyncio.sleep(_POLL_SECS)
+
+
+def _status(answer: Mapping[str, Any]) -> CaStatus:
+    trusted = tuple(one["fingerprint"] for one in answer["certificates"])
+    signing = next(one["fingerprint"] for one in answer["certificates"] if one["signs"])
+    if (rotation := answer["rotation"]) is None:
+        return CaStatus(signing, trusted)
+    missing = rotation["missing"]
+    servers, tokens = tuple(missing["servers"]), tuple(missing["tokens"])
+    return CaStatus(signing, trusted, rotation["stage"], servers, missing["node_count"], tokens)

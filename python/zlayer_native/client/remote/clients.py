@@ -1,0 +1,50 @@
+"""The clients of a cluster: programs that have enrolled, but are not nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from zlayer_native._public import public
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import Directory, list_clients
+from zlayer_native.client.http.paths import NODES
+from zlayer_native.client.remote.group import Group, made_of
+
+
+@public
+@dataclass(frozen=True)
+class ClientInfo:
+    """A program that has enrolled as a `Client`. Times are Unix milliseconds.
+
+    Attributes:
+        id: its id.
+        name: its name.
+        enrolled_ms: when it enrolled.
+        grants: its permissions.
+        certificate_not_after_ms: when its certificate expires; None if that is not known.
+    """
+
+    id: int
+    name: str
+    enrolled_ms: int
+    grants: tuple[str, ...]
+    certificate_not_after_ms: int | None
+
+
+@public
+class ClusterClients(Group):
+    """The clients of a cluster, as in `zlayerd client`."""
+
+    async def list(self) -> Sequence[ClientInfo]:
+        """Return the clients, sorted by id."""
+        return [made_of(ClientInfo, one) for one in (await self._ask(list_clients))["items"]]
+
+    async def remove(self, client: int | str) -> None:
+        """Remove a client, given by its id or its unique name. Its certificate stops working.
+
+        Raises:
+            NodeNotFound: there is no such client.
+        """
+        found = await self._ask(lambda api: Directory(api).client(str(client)))
+        await self._ask(Api.delete, f"{NODES}/{int(found['id'])}")

@@ -1,0 +1,51 @@
+"""What the administrative classes of a connection share."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import MISSING, fields
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from zlayer_native.client.coordination.lock import Duration, seconds
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.system.process_bound import ProcessBound
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+class Group(ProcessBound):
+    """The methods for one verb of `zlayerd` that concerns the whole cluster."""
+
+    def __init__(self, backend: RemoteBackend) -> None:
+        self._backend = backend
+
+    def _describe(self) -> str:
+        return self._backend.state
+
+    async def _ask(
+        self, request: Callable[Concatenate[Api, _P], _T], *given: _P.args, **named: _P.kwargs
+    ) -> _T:
+        """Make requests that name no project."""
+        return await self._backend.call(request, self._backend.api.everywhere(), *given, **named)
+
+
+def made_of(cls: type[_T], document: Mapping[str, Any]) -> _T:
+    """Fill a dataclass from an answer, with tuples for lists. An older server omits defaults."""
+    kind: Any = cls
+    names = (
+        one.name
+        for one in fields(kind)
+        if one.name in document or (one.default is MISSING and one.default_factory is MISSING)
+    )
+    values = {name: document[name] for name in names}
+    return cls(
+        **{name: tuple(one) if isinstance(one, list) else one for name, one in values.items()}
+    )
+
+
+def whole_seconds(value: Duration, what: str) -> int:
+    """Return a duration in seconds, rounded up; raise `ValueError` if it is none."""
+    return math.ceil(seconds(value, what))

@@ -1,0 +1,99 @@
+"""The projects that share a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TypedDict, Unpack
+
+from zlayer_native._public import public
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paths import PROJECTS, project_path
+from zlayer_native.client.remote.group import Group, made_of
+
+
+class ProjectSettings(TypedDict, total=False):
+    """The keywords of `create` and `update`; `Project` describes them."""
+
+    user: str | None
+    quota: Mapping[str, float | str | None]
+    weight: int
+    max_priority: int | None
+    allow_paths: Sequence[str]
+    select: str
+    sandbox: bool
+
+
+@public
+@dataclass(frozen=True)
+class Project:
+    """A project's settings, and what is in it.
+
+    Attributes:
+        name: its name.
+        user: the account that its programs run as; None for the worker's own.
+        quota: the most that it may reserve at a time: `cpu` in cores, `memory` in bytes, and
+            devices by kind.
+        weight: its share of a busy cluster.
+        max_priority: the highest priority of its jobs; None for no limit.
+        allow_paths: the host folders that it may use as a workdir or volume.
+        select: the selector of the nodes that it may use; empty for all.
+        sandbox: whether its programs need a sandbox or an image.
+        services: number of its services.
+        jobs: number of its jobs.
+        tokens: names of its API tokens.
+        notes: remarks for people, such as that its programs are not kept apart from others.
+    """
+
+    name: str
+    user: str | None
+    quota: Mapping[str, float] = field(hash=False)
+    weight: int
+    max_priority: int | None
+    allow_paths: tuple[str, ...]
+    select: str
+    sandbox: bool
+    services: int
+    jobs: int
+    tokens: tuple[str, ...]
+    notes: tuple[str, ...]
+
+
+@public
+class ClusterProjects(Group):
+    """The projects of a cluster, as in `zlayerd project`. A change needs the scope `admin`.
+
+    A method that takes a name raises `ProjectNotFound` if there is no such project.
+    """
+
+    async def create(self, name: str, **settings: Unpack[ProjectSettings]) -> Project:
+        """Create a project, with settings such as `quota={"gpu": 4, "memory": "1TiB"}`.
+
+        Raises:
+            InvalidRequest: the name or a setting can't be used.
+        """
+        return made_of(Project, await self._ask(Api.post, PROJECTS, {"name": name, **settings}))
+
+    async def update(self, name: str, **settings: Unpack[ProjectSettings]) -> Project:
+        """Change some settings. None removes a setting, or one limit of the quota.
+
+        Nothing that runs is stopped: it keeps its account, paths and nodes until it is applied
+        again.
+        """
+        return made_of(Project, await self._ask(Api.put, project_path(name), settings))
+
+    async def list(self) -> Sequence[Project]:
+        """Return the projects. A project's token sees only its own."""
+        return [made_of(Project, one) for one in (await self._ask(Api.get, PROJECTS))["items"]]
+
+    async def get(self, name: str) -> Project:
+        """Return a project's settings, and what is in it."""
+        return made_of(Project, await self._ask(Api.get, project_path(name)))
+
+    async def remove(self, name: str) -> None:
+        """Remove a project; the values below `NAME/` are kept.
+
+        Raises:
+            ProjectInUse: it is not empty.
+        """
+        await self._ask(Api.delete, project_path(name))

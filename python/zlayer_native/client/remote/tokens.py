@@ -1,0 +1,126 @@
+"""The tokens with which workers, servers and clients join."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+from zlayer_native._public import public
+from zlayer_native.client.admin.join_tokens import TOKENS, find_token, list_admitted, list_tokens
+from zlayer_native.client.coordination.lock import Duration
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.errors import InvalidRequest
+
+
+@public
+@dataclass(frozen=True)
+class JoinToken:
+    """A join token, without its secret. Times are Unix milliseconds.
+
+    Attributes:
+        id: its id.
+        name: its descriptive name; may be empty.
+        role: `worker`, `server` or `client`.
+        created_ms: when it was created.
+        expires_ms: when it expires.
+        uses_max: number of machines that can join with it.
+        use_count: number of machines that have joined with it.
+        revoked: whether it was revoked.
+        labels: the labels of every worker that joins with it.
+        labels_allowed: the keys of the labels that workers may set themselves.
+        grants: the permissions of those that join with it.
+    """
+
+    id: str
+    name: str
+    role: str
+    created_ms: int
+    expires_ms: int
+    uses_max: int
+    use_count: int
+    revoked: bool
+    labels: Mapping[str, str] = field(hash=False)
+    labels_allowed: tuple[str, ...]
+    grants: tuple[str, ...]
+
+
+@public
+@dataclass(frozen=True)
+class NewJoinToken:
+    """A new join token, which can't be read again.
+
+    Attributes:
+        id: its id.
+        token: the line that a machine joins with. It is a secret, and `repr` leaves it out.
+        expires_ms: when it expires, in Unix milliseconds.
+        join_addresses: the servers' addresses for a machine that joins.
+    """
+
+    id: str
+    token: str = field(repr=False)
+    expires_ms: int
+    join_addresses: tuple[str, ...]
+
+
+@public
+class ClusterTokens(Group):
+    """The join tokens of a cluster, as in `zlayerd token`. A change needs the scope `admin`.
+
+    A token is given by its id, or by a prefix of that. An unknown one raises `TokenNotFound`.
+    """
+
+    async def create(
+        self,
+        *,
+        role: Literal["worker", "server", "client"] = "worker",
+        ttl: Duration = "1h",
+        uses: int = 1,
+        name: str = "",
+        labels: Mapping[str, str] | None = None,
+        allow_labels: Sequence[str] = (),
+        allow: Sequence[str] = (),
+    ) -> NewJoinToken:
+        """Create a join token. Anyone who has it can join the cluster.
+
+        Args:
+            role: of the machines that join. Whoever has a server's token can get the CA's key.
+            ttl: how long it is valid: seconds, or text such as `10m`. 0 is the longest time that
+                the servers allow.
+            uses: number of machines that can join with it.
+            name: a descriptive name.
+            labels: for every worker that joins with it.
+            allow_labels: keys of the labels that workers may set themselves.
+            allow: grants of the workers or clients, such as `kv:rw:app/`.
+
+        Raises:
+            InvalidRequest: an argument can't be used, or a client would have no grant.
+        """
+        if role == "client" and not allow:
+            raise InvalidRequest("allow: a client without a grant can do nothing", code="invalid")
+        wanted: dict[str, Any] = {"role": role, "uses": uses, "name": name}
+        wanted |= {"labels": dict(labels or {}), "labels_allowed": allow_labels}
+        wanted |= {"ttl_secs": secs} if (secs := whole_seconds(ttl, "ttl")) else {"longest": True}
+        made = await self._ask(Api.post, TOKENS, wanted | ({"grants": allow} if allow else {}))
+        return made_of(NewJoinToken, {**made, "id": made["jti"]})
+
+    async def list(self) -> Sequence[JoinToken]:
+        """Return the join tokens, including those that are no longer valid."""
+        return [*map(_token, (await self._ask(list_tokens))["items"])]
+
+    async def get(self, token_id: str) -> JoinToken:
+        """Return what a token allows, and how often it was used."""
+        return _token(await self._ask(Api.get, f"{TOKENS}/{await self._ask(find_token, token_id)}"))
+
+    async def admitted(self, token_id: str) -> Sequence[int]:
+        """Return the ids of the nodes, servers or clients that have joined with a token."""
+        return await self._ask(list_admitted, await self._ask(find_token, token_id))
+
+    async def revoke(self, token_id: str) -> None:
+        """Revoke a token. Machines that have joined with it stay in the cluster."""
+        await self._ask(Api.delete, f"{TOKENS}/{await self._ask(find_token, token_id)}")
+
+
+def _token(item: Mapping[str, Any]) -> JoinToken:
+    return made_of(JoinToken, {**item, "id": item["jti"]})
