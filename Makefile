@@ -199,6 +199,7 @@ lint-sources: $(VENV)/.dev-installed
 lint-built: build $(VENV)/.dev-installed
 	@$(EACH) \
 	  '$(BIN)/python tools/gen_blocking.py --check' \
+	  '$(BIN)/python tools/gen_keys.py --check' \
 	  '$(BIN)/python tools/gen_protos.py --check' \
 	  '$(BIN)/python tools/gen_bridge.py --check' \
 	  '$(BIN)/python tools/gen_openapi.py --check' \
@@ -218,9 +219,10 @@ protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
 .PHONY: bridge
-bridge: build $(VENV)/.dev-installed ## Regenerate Python's types of the bridge from the Rust types, and the blocking classes
+bridge: build $(VENV)/.dev-installed ## Regenerate Python's types of the bridge from the Rust types, the blocking classes, and the keywords of Service and Job
 	$(BIN)/python tools/gen_bridge.py
 	$(BIN)/python tools/gen_blocking.py
+	$(BIN)/python tools/gen_keys.py
 
 .PHONY: openapi
 openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API, and the manual's tables of keys and limits

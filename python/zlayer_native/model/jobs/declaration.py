@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
 from pydantic import BeforeValidator, model_validator
 
@@ -18,6 +18,9 @@ from zlayer_native.model.workload.defaults import limits_of
 from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, decimal
 from zlayer_native.model.workload.inputs import check_inputs
 from zlayer_native.model.workload.workload import Errors, Workload, as_list
+
+if TYPE_CHECKING:
+    from zlayer_native.model.workload.keywords import JobKeywords
 
 COUNT_MAX, _PARALLEL_MAX = limits_of("count")[1], limits_of("parallel")[1]
 
@@ -143,6 +146,10 @@ class Job(Workload):
     outputs: Annotated[tuple[Line, ...], BeforeValidator(as_list)] = ()
     interactive: Switch = False
     wait_for_reader: Switch = False
+
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[JobKeywords]) -> None: ...
 
     @model_validator(mode="before")
     @classmethod

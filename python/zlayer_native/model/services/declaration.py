@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
 from pydantic import model_validator
 
@@ -16,6 +16,9 @@ from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
 from zlayer_native.model.workload.workload import Errors, Workload
+
+if TYPE_CHECKING:
+    from zlayer_native.model.workload.keywords import ServiceKeywords
 
 #: Keys that say how a worker runs and watches processes.
 _OF_PROCESSES = (
@@ -68,6 +71,10 @@ class Service(Workload):
     route: Route | None = None
     restart: Restart = Restart()
     update: Update = Update()
+
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[ServiceKeywords]) -> None: ...
 
     @property
     def health_port(self) -> str | None:

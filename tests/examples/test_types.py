@@ -1,0 +1,90 @@
+"""The Python code of the manual passes mypy and pyright, and mistakes in such code do not."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import re
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from tests.examples.cells import python_blocks
+from tests.requirements import require
+
+pytestmark = pytest.mark.timeout(900)
+
+ROOT = Path(__file__).parents[2]
+#: The code may use names that the text around it explains, and need not have annotations.
+HEAD = """\
+# mypy: allow-untyped-defs, allow-untyped-calls, allow-untyped-decorators
+# mypy: disable-error-code="name-defined"
+# pyright: reportUndefinedVariable=false
+import zlayer_native as zl
+"""
+#: What a checker says of code with these depends on them, and takes long.
+OTHER_LIBRARIES = re.compile(r"^(import|from) (dask|distributed|joblib|ray|sklearn|torch)\b", re.M)
+#: The forms that the pages on files allow, as keywords. Each line with `# wrong` must be reported.
+DECLARATIONS = """\
+from pathlib import Path
+
+zl.Job(name="a", exec=["a"], each=[1, 2], timeout=60, artifact=Path(), schedule="@daily")
+zl.Job(name="a", exec=("a",), needs="b", resources={"cpu": "500m"}, env={"A": 1}, parallel=None)
+web = zl.Service(name="a", image="redis:7", ports={"http": "auto"}, restart="always", replicas=2)
+zl.Service(name="b", exec=web.exec, health=web.health, volumes={"data": {}})
+zl.Job(name="a", command=["a"])  # wrong
+zl.Job(name="a", count="many")  # wrong
+zl.Service(exec=["a"])  # wrong
+zl.blocking.connect().projects.create("a", share=2)  # wrong
+zl.blocking.connect().api_tokens.create("a", scope="root")  # wrong
+"""
+
+
+@pytest.fixture(scope="module")
+def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """One module, with a function for each block of the manual."""
+    pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+    blocks = [
+        (page.relative_to(ROOT), block)
+        for page in pages
+        for block in python_blocks(page)
+        if not OTHER_LIBRARIES.search(block)
+    ]
+    assert len(blocks) > 12
+    functions = (
+        f"async def block_{at}() -> None:  # {page}\n{textwrap.indent(block, '    ')}"
+        for at, (page, block) in enumerate([*blocks, ("declarations", DECLARATIONS)])
+    )
+    file = tmp_path_factory.mktemp("types") / "manual.py"
+    file.write_text("\n".join([HEAD, *functions]))
+    return file
+
+
+def check_reported(program: Path, numbers: set[int], output: str) -> None:
+    lines = program.read_text().splitlines()
+    wrong = [line for line in lines if line.endswith("# wrong")]
+    assert [lines[number - 1] for number in sorted(numbers)] == wrong, output
+
+
+def test_mypy(program: Path):
+    # In the repository, so that it has the strict settings and the cache of `make lint`.
+    command = [sys.executable, "-m", "mypy", str(program)]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    numbers = {*map(int, re.findall(r"manual\.py:(\d+): error", done.stdout))}
+    check_reported(program, numbers, done.stdout + done.stderr)
+
+
+def test_pyright(program: Path):
+    require(node="nodejs")
+    package = importlib.util.find_spec("pyright")
+    assert package is not None, "`make test-setup` installs it"
+    # Not through its Python wrapper, which may download another version.
+    script = Path(str(package.origin)).parent / "dist/index.js"
+    command = ["node", script, "--outputjson", "--pythonpath", sys.executable, program]
+    done = subprocess.run(command, cwd=program.parent, capture_output=True, text=True, check=False)
+    found = json.loads(done.stdout)["generalDiagnostics"]
+    numbers = {one["range"]["start"]["line"] + 1 for one in found if one["severity"] == "error"}
+    check_reported(program, numbers, done.stdout + done.stderr)
