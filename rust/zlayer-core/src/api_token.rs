@@ -47,6 +47,9 @@ pub struct ApiTokenRecord {
     /// The project that it is limited to; none for the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
+    /// The account that its work runs as, in place of its project's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// When it was made.
     pub created_ms: UnixMs,
     /// The secret.

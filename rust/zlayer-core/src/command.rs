@@ -383,6 +383,9 @@ pub enum Command {
         /// The project that it is limited to. Of feature level 5.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
+        /// The account that its work runs as, in place of its project's. Of feature level 6.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        user: Option<String>,
         /// Hash and end of its secret.
         secret: ApiSecret,
     },

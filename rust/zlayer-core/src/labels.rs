@@ -7,6 +7,9 @@ pub const LABELS_MAX: usize = 32;
 /// Prefix of the labels that only zlayer itself sets.
 pub const RESERVED_PREFIX: &str = "zlayer.io/";
 
+/// Key of the label that has the model of a node's GPUs. It follows from the node's inventory, and is not stored.
+pub const GPU_MODEL: &str = "zlayer.io/gpu-model";
+
 /// What a name may be, as messages say it.
 pub const NAME_RULE: &str =
     "1 to 63 of A-Z, a-z, 0-9, '-', '_', '.', with a letter or digit at both ends and no '..'";

@@ -1,6 +1,7 @@
 //! Records of the control state. Serialised into the log, into snapshots and, as JSON, to Python; fields are only ever
 //! added, with a default.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
 use base64::Engine as _;
@@ -115,6 +116,9 @@ pub struct Inventory {
     /// Which containers it can run; omitted for `no_crun`. From feature level 5.
     #[serde(default, skip_serializing_if = "ContainerSupport::is_default")]
     pub containers: ContainerSupport,
+    /// Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if unknown. From feature level 6.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub gpu_model: String,
 }
 
 /// A device of a machine, such as a GPU.
@@ -229,6 +233,17 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
+    /// Return the labels that selectors see: the stored ones, and those that follow from its inventory.
+    pub fn all_labels(&self) -> Cow<'_, Labels> {
+        let mut labels = Cow::Borrowed(&self.labels);
+        if let Some(inventory) = self.inventory.as_ref().filter(|one| !one.gpu_model.is_empty()) {
+            labels
+                .to_mut()
+                .insert(crate::labels::GPU_MODEL.to_owned(), inventory.gpu_model.clone());
+        }
+        labels
+    }
+
     /// Return the IP address at which others reach its replicas; none for a node that runs none, and below feature level 4.
     pub fn address(&self) -> Option<&str> {
         let address = self.inventory.as_ref().map(|inventory| inventory.address.as_str());

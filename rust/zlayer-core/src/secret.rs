@@ -16,6 +16,10 @@ pub struct SealedSecret {
     pub key_id: String,
     /// Whether an environment variable can hold the value.
     pub is_text: bool,
+    /// It holds the variables of one job: only its author may name it, nobody can change it, and it is removed with the job.
+    /// Of feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_job: bool,
     /// Nonce, ciphertext and tag.
     pub sealed: Value,
 }

@@ -7,6 +7,7 @@ use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 /// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.
 const NOT_FOR_THE_GUARD: &[&str] = &[
     "each",
+    "needs_end",
     "count",
     "parallel",
     "retries",
@@ -57,6 +58,7 @@ pub fn guard_spec(
         workdir: _,
         user: _,
         project: _,
+        owner: _,
         image: _,
         sandbox: _,
         artifact: _,

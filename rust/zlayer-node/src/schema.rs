@@ -102,6 +102,7 @@ impl Schemas {
             .gives::<secrets::CaView>()
             .gives::<crate::answers::projects::ProjectViews>()
             .gives::<crate::answers::projects::OwnedWork>()
+            .gives::<crate::answers::projects::Access>()
             .gives::<material::SecretsPage>()
             .gives::<material::MaterialRequest>()
             .gives::<claims::VolumeList>()

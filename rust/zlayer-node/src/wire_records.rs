@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::container_support::ContainerSupport;
+use zlayer_core::labels::is_label_value;
 use zlayer_core::placement::{Allocation, DeviceGrant};
 use zlayer_core::record::{Device, Inventory, PortRange};
 use zlayer_core::rollout::Preparation;
@@ -77,6 +78,10 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
         ports: PortRange { first: port(wire.first_port), last: port(wire.last_port) },
         attached: wire.attached.clone(),
         containers: ContainerSupport::of_number(wire.containers),
+        gpu_model: Some(&wire.gpu_model)
+            .filter(|model| is_label_value(model))
+            .cloned()
+            .unwrap_or_default(),
         feature_level: Some(wire.feature_level).filter(|level| *level != 0),
         address: wire
             .address
@@ -105,6 +110,7 @@ pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
         last_port: inventory.ports.last.into(),
         attached: inventory.attached.clone(),
         containers: inventory.containers as u32,
+        gpu_model: inventory.gpu_model.clone(),
         feature_level: inventory.feature_level.unwrap_or(0),
         address: inventory.address.clone(),
     }
@@ -292,6 +298,7 @@ mod tests {
             ports: PortRange { first: 20_000, last: 20_999 },
             attached: vec!["embedder".into()],
             containers: ContainerSupport::Images,
+            gpu_model: "L40S".into(),
             feature_level: Some(4),
             address: "fd00::5".into(),
             address_in_doubt: false,

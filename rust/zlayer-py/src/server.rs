@@ -219,6 +219,22 @@ impl ServerNode {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).owned_work_json(owner)))
     }
 
+    #[pyo3(signature = (name, fence, token, user, project=None))]
+    fn member_access(
+        &self,
+        py: Python<'_>,
+        name: &str,
+        fence: Option<u64>,
+        token: &str,
+        user: Option<&str>,
+        project: Option<&str>,
+    ) -> PyResult<Vec<u8>> {
+        let member = zlayer_core::project::Member { name: token, user };
+        self.owner.run_detached(py, || {
+            Ok::<_, PyErr>(self.within(project).access_json(name, fence, member))
+        })
+    }
+
     #[pyo3(signature = (project=None))]
     fn secrets(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).secrets_json()))

@@ -567,6 +567,11 @@ class SealedSecret(TypedDict):
     """Whether an environment variable can hold the value."""
     sealed: str
     """Nonce, ciphertext and tag."""
+    for_job: NotRequired[bool]
+    """
+    It holds the variables of one job: only its author may name it, nobody can change it, and
+    it is removed with the job. Of feature level 6.
+    """
 
 
 CaStage: TypeAlias = Literal["trust", "sign"]
@@ -598,6 +603,15 @@ class Quota(TypedDict):
     """Bytes of memory."""
     devices: dict[str, int]
     """Thousandths of a device, by kind."""
+
+
+class ProjectDefaults(TypedDict):
+    """What a task or replica reserves by default."""
+
+    cpu_millicores: NotRequired[int | None]
+    """Thousandths of a core."""
+    memory_bytes: NotRequired[int | None]
+    """Bytes of memory."""
 
 
 PlainVolumeChange: TypeAlias = Literal["hold", "renew", "hand_over", "release"]
@@ -758,6 +772,8 @@ class CreateApiToken(TypedDict):
     """What it may do besides."""
     project: NotRequired[str | None]
     """The project that it is limited to. Of feature level 5."""
+    user: NotRequired[str | None]
+    """The account that its work runs as, in place of its project's. Of feature level 6."""
 
 
 class RotateApiToken(TypedDict):
@@ -849,6 +865,17 @@ class ProjectRecord(TypedDict):
     """The nodes that it may use."""
     sandbox: bool
     """Whether its programs must run in a sandbox or a container."""
+    defaults: NotRequired[ProjectDefaults]
+    """What a task or replica reserves unless its declaration says so itself."""
+    max_time_ms: NotRequired[int | None]
+    """
+    Longest `timeout` of its jobs, which is also that of a job without one, milliseconds;
+    absent for no limit.
+    """
+    no_services: NotRequired[bool]
+    """Whether it may run only jobs. Services come before all jobs in the queue."""
+    owner_quota: NotRequired[Quota]
+    """The most that each of its owners may reserve at a time."""
 
 
 class VolumeChangeSwitch(TypedDict):

@@ -52,3 +52,8 @@ class Inventory(TypedDict):
     """Which containers it can run; omitted for `no_crun`. From feature level 5."""
     feature_level: NotRequired[int | None]
     """Highest feature level of the services that the worker can run; 3 if omitted."""
+    gpu_model: NotRequired[str]
+    """
+    Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if
+    unknown. From feature level 6.
+    """

@@ -61,6 +61,13 @@ class QueueEntry(TypedDict):
     """When the run was made, or the service's version."""
     reason: str | None
     """What it waits for."""
+    command: NotRequired[str]
+    """
+    Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
+    and so does an attached service.
+    """
+    nodes: NotRequired[list[str]]
+    """Names of the first 32 nodes that it runs on; absent if there are none."""
 
 
 class ProjectTotals(TypedDict):

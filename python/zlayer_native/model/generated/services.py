@@ -220,6 +220,7 @@ AdviceVerb: TypeAlias = Literal[
     "secret_put",
     "project_allow_path",
     "project_quota",
+    "project_owner_quota",
     "node_grant",
     "node_remove",
     "status",
@@ -642,6 +643,13 @@ class Change(TypedDict):
     """Change it only if it has this revision; 0: only if there is no such service."""
     force: NotRequired[bool]
     """Also cancel the runs of other owners."""
+    is_admin: NotRequired[bool]
+    """
+    The actor has the scope `admin`, and so may start work that runs as the account of another
+    token.
+    """
+    user: NotRequired[str | None]
+    """The account of the actor's token, if it has one of its own."""
 
 
 class ServicesPage(TypedDict):

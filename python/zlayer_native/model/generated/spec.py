@@ -150,7 +150,7 @@ class PortDemand(TypedDict):
     """The port; 0 for one of the node's range."""
 
 
-Affinity: TypeAlias = Literal["spread", "pack", "pin"]
+Affinity: TypeAlias = Literal["spread", "pack", "pin", "auto"]
 """Preference among suitable nodes."""
 
 
@@ -181,6 +181,10 @@ class StoredOutput(TypedDict):
     """SHA-256 of the archive, in lower-case hexadecimal."""
     size: int
     """Size of the archive, in bytes."""
+
+
+NeededEnd: TypeAlias = Literal["any", "failure"]
+"""How a needed run has to end, if not with success."""
 
 
 class RequirementsFile(TypedDict):
@@ -400,6 +404,11 @@ class JobSpec(TypedDict):
     at least, milliseconds. The leader unsets it below [`super::RESULTS_LEVEL`]. Workers do
     not get it.
     """
+    needs_end: NotRequired[dict[str, NeededEnd]]
+    """
+    The jobs among its `needs` whose run does not have to succeed, and how that has to end
+    instead.
+    """
     outputs: NotRequired[list[str]]
     """Files that are kept of each task: paths or patterns, relative to where it starts."""
     preemptible: NotRequired[bool]
@@ -505,6 +514,11 @@ class Spec(TypedDict):
     """Services that have to be healthy, and jobs that have to have succeeded, before it starts."""
     note: NotRequired[VersionNote | None]
     """Only in a request: the note of the version, if the request makes one."""
+    owner: NotRequired[str]
+    """
+    Name of the token whose own account is `user`; empty if it runs as its project's account.
+    The leader sets it.
+    """
     project: NotRequired[str]
     """Name of its project; empty in `default`. The leader sets it."""
     requirements: NotRequired[Requirements | None]

@@ -30,6 +30,20 @@ class TokensQuery(TypedDict):
     """Tokens on the page at most; 0 stands for 1,000."""
 
 
+class MemberAccess(TypedDict):
+    """Whether a member of a project may enter a replica, or use the volumes of a service."""
+
+    exists: bool
+    """This server knows the service or job."""
+    refusal: str | None
+    """Why the member may not; null if it may."""
+    lanes: list[int] | None
+    """
+    Fences of the lanes whose left files it may read; null if this server does not know the
+    replica.
+    """
+
+
 class CaWaiting(TypedDict):
     """Who keeps a rotation from its next stage."""
 
@@ -117,6 +131,8 @@ class SecretHolder(TypedDict):
     """Expiry time of the secret from before the last rotation; null if there is no grace period."""
     project: NotRequired[str]
     """The project that it is limited to; absent for a token of the whole cluster."""
+    user: NotRequired[str]
+    """The account that its work runs as; absent if that is its project's."""
 
 
 class CaRotation(TypedDict):
@@ -145,8 +161,8 @@ class ProjectView(TypedDict):
     """Names of its API tokens."""
     outdated: list[str]
     """
-    Up to 100 services and jobs that were applied under other settings, and do not meet the
-    present ones.
+    Up to 100 services and jobs that were applied under other settings and do not meet the
+    present ones, or that run as the account of a revoked token.
     """
 
 
@@ -160,6 +176,11 @@ class OwnedItem(TypedDict):
     """When its schedule starts the owner's next run; null if it does not."""
     runs: list[int]
     """The owner's runs that have not ended."""
+    user: NotRequired[str]
+    """
+    The owner's own account, if its newest version runs as that. Its schedule then starts runs
+    only while the token exists.
+    """
 
 
 class SecretView(TypedDict):
@@ -174,6 +195,8 @@ class SecretView(TypedDict):
     """Identifies the key that its value is encrypted with."""
     services: list[str]
     """Names of the services that use it."""
+    for_job: NotRequired[bool]
+    """It belongs to one job, and is removed with that; absent otherwise."""
 
 
 class RouteView(TypedDict):

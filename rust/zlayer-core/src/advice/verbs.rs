@@ -96,6 +96,8 @@ verbs! {
     ProjectAllowPath => Project, Admin, "project update {subject} --allow-path PATH";
     /// Change the quota of a project.
     ProjectQuota => Project, Admin, "project update {subject} --quota RESOURCE=AMOUNT";
+    /// Change the quota of each owner in a project.
+    ProjectOwnerQuota => Project, Admin, "project update {subject} --owner-quota RESOURCE=AMOUNT";
     /// Give a worker or a client a grant, which is the argument.
     NodeGrant => Cluster, Admin, "node grant {subject} {argument}";
     /// Remove a node whose machine is off.

@@ -84,14 +84,16 @@ impl Command {
             Self::SetLabels { .. } => ("set_labels", 2),
             Self::SetName { .. } => ("set_name", 3),
             Self::SetGrants { .. } => ("set_grants", 3),
-            Self::PutProject { .. } => ("put_project", 5),
+            Self::PutProject { project, .. } => ("put_project", project.min_level()),
             Self::RemoveProject { .. } => ("remove_project", 5),
             Self::NoteUpload { .. } => ("note_upload", 5),
+            Self::CreateApiToken { user: Some(_), .. } => ("create_api_token", 6),
             Self::CreateApiToken { project: Some(_), .. } => ("create_api_token", 5),
             Self::CreateApiToken { scope: ApiScope::Monitor, .. } => ("create_api_token", 4),
             Self::CreateApiToken { .. } => ("create_api_token", 3),
             Self::RotateApiToken { .. } => ("rotate_api_token", 3),
             Self::RevokeApiToken { .. } => ("revoke_api_token", 3),
+            Self::PutSecret { value, .. } if value.for_job => ("put_secret", 6),
             Self::PutSecret { .. } => ("put_secret", 4),
             Self::RemoveSecret { .. } => ("remove_secret", 4),
             Self::NoteAccess { .. } => ("note_access", 5),
@@ -101,6 +103,9 @@ impl Command {
             Self::CancelCaRotation {} => ("cancel_ca_rotation", 3),
             Self::NoteServerCa { .. } => ("note_server_ca", 3),
             Self::ConfirmCertificates { .. } => ("confirm_certificates", 3),
+            Self::NoteInventory { inventory: Some(new), .. } if !new.gpu_model.is_empty() => {
+                ("note_inventory", super::worker_levels::GPU_MODEL_FROM)
+            }
             Self::NoteInventory { inventory: Some(new), .. } if !new.containers.is_default() => {
                 ("note_inventory", super::worker_levels::CONTAINERS_FROM)
             }

@@ -43,7 +43,11 @@ pub(super) fn highest(levels: impl IntoIterator<Item = FeatureLevel>) -> Feature
 impl Spec {
     /// Return the lowest active level at which the spec may enter the log.
     pub fn min_level(&self) -> FeatureLevel {
-        self.worker_level().max(if self.keeps_results() { RESULTS_LEVEL } else { FIRST })
+        highest([
+            self.worker_level(),
+            if self.keeps_results() { RESULTS_LEVEL } else { FIRST },
+            if self.place.affinity == Affinity::Auto { 6 } else { FIRST },
+        ])
     }
 
     /// Return the level of the spec as workers get it: see [`Spec::for_workers`].
@@ -57,6 +61,7 @@ impl Spec {
             umask: _,
             user: _,
             project,
+            owner,
             limit,
             health,
             restart,
@@ -86,6 +91,8 @@ impl Spec {
                 Kind::Job => 4,
             },
             if project.is_empty() { FIRST } else { 5 },
+            // An older worker would hand the folders and files of one account to the next.
+            if owner.is_empty() { FIRST } else { 6 },
             job.as_deref().map_or(FIRST, JobSpec::min_level),
             match run {
                 Run::Exec(_) | Run::Python(_) | Run::Attached => FIRST,
@@ -170,8 +177,10 @@ fn demand_level(demand: &Demand) -> FeatureLevel {
         highest(devices.iter().map(|DeviceDemand { kind: _, thousandths: _ }| FIRST)),
         highest(ports.iter().map(|PortDemand { name: _, port: _ }| FIRST)),
         match affinity {
-            Affinity::Spread | Affinity::Pack | Affinity::Pin => FIRST,
+            // Workers do not get `Auto`: see `Spec::min_level`.
+            Affinity::Spread | Affinity::Pack | Affinity::Pin | Affinity::Auto => FIRST,
         },
+        if selector.names_gpu_model() { 6 } else { FIRST },
     ])
 }
 
@@ -230,6 +239,9 @@ impl DesiredState {
         let (record, volumes) = match item {
             DesiredItem::Service { name: _, record, volumes } => (record.as_deref(), Some(volumes)),
             DesiredItem::Node { id: _, cordoned: _, drain: _ } => (None, None),
+            DesiredItem::Secret { name: _, record: Some(secret) } if secret.value.for_job => {
+                return 6;
+            }
             DesiredItem::ApiToken { name: _, record: _ }
             | DesiredItem::Secret { name: _, record: _ } => return 4,
         };

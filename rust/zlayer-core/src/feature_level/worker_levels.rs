@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use crate::container_support::{ContainerDemand, ContainerSupport};
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel, UNANNOUNCED_WORKER};
-use crate::placement::Demand;
+use crate::placement::{Affinity, Demand};
 use crate::record::Inventory;
 use crate::service::{Probe, Run, Spec};
 
@@ -20,6 +20,9 @@ pub const ADDRESS_DOUBT_FROM: FeatureLevel = 5;
 /// Level from which on the log has [`Inventory::containers`].
 pub(super) const CONTAINERS_FROM: FeatureLevel = 5;
 
+/// Level from which on the log has [`Inventory::gpu_model`].
+pub(super) const GPU_MODEL_FROM: FeatureLevel = 6;
+
 impl Inventory {
     /// Return the inventory as a log at this active level can record it.
     #[must_use]
@@ -27,7 +30,9 @@ impl Inventory {
         let address_in_doubt = self.address_in_doubt && active >= ADDRESS_DOUBT_FROM;
         let containers =
             if active >= CONTAINERS_FROM { self.containers } else { ContainerSupport::NoCrun };
-        let known = Self { address_in_doubt, containers, ..self.clone() };
+        let gpu_model =
+            if active >= GPU_MODEL_FROM { self.gpu_model.clone() } else { String::new() };
+        let known = Self { address_in_doubt, containers, gpu_model, ..self.clone() };
         if active >= ANNOUNCED_FROM {
             return known;
         }
@@ -56,6 +61,9 @@ impl Spec {
         let mut spec = Cow::Borrowed(self);
         if self.keeps_results() {
             spec.to_mut().job.iter_mut().for_each(|job| job.keep_results_for_ms = None);
+        }
+        if self.place.affinity == Affinity::Auto {
+            spec.to_mut().place.affinity = Affinity::Spread;
         }
         spec
     }

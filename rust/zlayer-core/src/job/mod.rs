@@ -40,6 +40,6 @@ pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
 pub use results::{FileSample, LEFT_NAMES_MAX, LaneFiles, LeftFiles, RESULTS_LEVEL, Results};
 pub use retry::RetryPolicy;
 pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
-pub use spec::{COUNT_MAX, JobSpec, MASTER_PORT, OUTPUT_TASKS_MAX, PARALLEL_MAX};
+pub use spec::{COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX};
 pub use step::{Firing, JobStep, NewLane, OWNERS_LEVEL};
 pub use verb::JobVerb;

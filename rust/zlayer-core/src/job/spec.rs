@@ -3,6 +3,7 @@
 //! A key's default, limits and feature level stand here alone: Python reads the first two, and the worker passes the key on to
 //! the guard unless `guard_spec` says otherwise. CONTRIBUTING.md has the steps for a new one.
 
+use std::collections::BTreeMap;
 use std::ops::{Not, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,9 @@ pub struct JobSpec {
     /// A task waits for the caller that follows its output, as in a pipe. The leader unsets it while a node is too old for it.
     #[serde(skip_serializing_if = "Not::not")]
     pub wait_for_reader: bool,
+    /// The jobs among its `needs` whose run does not have to succeed, and how that has to end instead.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needs_end: BTreeMap<String, NeededEnd>,
     /// A stored file with one line for each task, which gets it as `TASK_INPUT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub each: Option<Output>,
@@ -71,6 +75,17 @@ pub struct JobSpec {
     /// Files that are kept of each task: paths or patterns, relative to where it starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
+}
+
+/// How a needed run has to end, if not with success.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum NeededEnd {
+    /// In any way.
+    Any,
+    /// It has to fail or be cancelled.
+    Failure,
 }
 
 impl Default for JobSpec {
@@ -89,6 +104,7 @@ impl Default for JobSpec {
             temporary: false,
             keep_results_for_ms: None,
             wait_for_reader: false,
+            needs_end: BTreeMap::new(),
             each: None,
             interactive: false,
             outputs: Vec::new(),
@@ -131,10 +147,14 @@ impl JobSpec {
             temporary: _,
             keep_results_for_ms: _, // Not for workers: see `Spec::min_level`.
             wait_for_reader,
+            needs_end,
             each,
             interactive,
             outputs,
         } = self;
+        if !needs_end.is_empty() {
+            return 6;
+        }
         if *preemptible || *wait_for_reader || each.is_some() || *interactive || !outputs.is_empty()
         {
             return 5;

@@ -11,7 +11,7 @@ pub(super) const NO_ZONE: u32 = u32::MAX;
 /// Rank of a node among all that have room: the lowest comes first. Of several nodes together: no higher than any of theirs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// 1 after failures.
+    /// 2 after failures, and 1 more if the node has devices that the replica should leave to others.
     pub(super) penalty: u32,
     /// Replicas of the service in the zone. Filled in where zones are compared.
     pub(super) in_zone: u32,

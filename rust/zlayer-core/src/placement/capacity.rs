@@ -25,6 +25,11 @@ impl Fleet {
         self.index(grant.node).is_some_and(|at| self.slots[at as usize].room.is_free(demand, grant))
     }
 
+    /// Whether there are nodes that run replicas, and they are too few, too small or of the wrong kind for this many at once.
+    pub fn is_too_small_for(&self, demand: &Demand, wanted: u32) -> bool {
+        !self.could_ever_hold(demand, wanted) && self.could_ever_hold(&Demand::default(), 1)
+    }
+
     /// Whether the nodes could run this many replicas at once if all of them were ready and empty.
     pub fn could_ever_hold(&self, demand: &Demand, wanted: u32) -> bool {
         let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };

@@ -1,4 +1,5 @@
-//! Nodes of equal operating system, architecture, labels, attached services, feature level and containers.
+//! Nodes of equal operating system, architecture, labels, attached services, feature level and containers, and that all have
+//! devices or all have none.
 
 use crate::container_support::{ContainerDemand, ContainerSupport};
 use crate::record::{Labels, NodeId};
@@ -17,6 +18,7 @@ pub(super) struct ClassKey {
     pub(super) attached: Vec<String>,
     pub(super) feature_level: u32,
     containers: ContainerSupport,
+    pub(super) has_devices: bool,
 }
 
 impl ClassKey {
@@ -28,6 +30,7 @@ impl ClassKey {
             attached: node.attached.clone(),
             feature_level: node.feature_level,
             containers: node.containers,
+            has_devices: !node.devices.is_empty(),
         }
     }
 

@@ -77,6 +77,9 @@ pub enum Affinity {
     Pack,
     /// As `Spread` at first; from then on a slot stays on its node, and waits for it.
     Pin,
+    /// Keeps devices usable; only for jobs. A task with devices goes to the node with the fewest free ones that fits it. A task
+    /// without devices is spread, over the nodes without devices first.
+    Auto,
 }
 
 /// Devices of one kind.

@@ -11,6 +11,8 @@ pub(super) struct Bound {
     pub(super) least: (u64, NodeId),
     /// Highest load, and the first id of those that have it.
     pub(super) most: (u64, NodeId),
+    /// Lowest slack (free devices, then the unused share), and the first id of those that have it.
+    pub(super) tightest: (u64, NodeId),
     pub(super) memory: u64,
     pub(super) cpu: u32,
     pub(super) devices: u32,
@@ -18,8 +20,14 @@ pub(super) struct Bound {
 
 impl Bound {
     /// Bound of no member at all.
-    pub(super) const NONE: Self =
-        Self { least: (u64::MAX, 0), most: (0, NodeId::MAX), memory: 0, cpu: 0, devices: 0 };
+    pub(super) const NONE: Self = Self {
+        least: (u64::MAX, 0),
+        most: (0, NodeId::MAX),
+        tightest: (u64::MAX, NodeId::MAX),
+        memory: 0,
+        cpu: 0,
+        devices: 0,
+    };
 
     /// Whether one of the members may have room. Devices of all kinds are counted together, and ports not at all: the
     /// member itself is asked in the end.
@@ -34,6 +42,7 @@ impl Bound {
         Self {
             least: self.least.min(other.least),
             most: if inverse(self.most) <= inverse(other.most) { self.most } else { other.most },
+            tightest: self.tightest.min(other.tightest),
             memory: self.memory.max(other.memory),
             cpu: self.cpu.max(other.cpu),
             devices: self.devices.max(other.devices),

@@ -3,11 +3,14 @@
 //! [`Fleet`] holds what placement knows: the nodes with their free room, and what is granted on them. It is changed node
 //! by node and grant by grant, so a change costs what it changes. [`Fleet::place`] takes nodes in this order:
 //!
-//! 1. nodes on which the service has not failed lately,
+//! 1. nodes on which the service has not failed lately; then, for `auto`, nodes without devices,
 //! 2. `spread`: the zone with the fewest replicas of the service, then the node with the fewest,
 //! 3. the node of the replica that is replaced,
-//! 4. `spread`: the least loaded node; `pack`: the most loaded one,
+//! 4. `spread`: the least loaded node; `pack`: the most loaded one; `auto` with devices: the one with the fewest free devices,
+//!    and of those the most loaded one,
 //! 5. the lowest id.
+//!
+//! Without devices, `auto` is `spread` in 2 and 4.
 //!
 //! Replicas that are on their way out do not count in 2: see [`Fleet::place_successors`].
 //!

@@ -65,7 +65,7 @@ impl Node {
             availability,
             os: inventory.os,
             arch: inventory.arch,
-            labels: record.labels.clone(),
+            labels: record.all_labels().into_owned(),
             cpu_millicores: inventory.cpu_millicores,
             memory_bytes: inventory.memory_bytes,
             devices: inventory.devices,

@@ -370,13 +370,17 @@ impl Room {
 
     /// What the tree over a class needs of the node.
     pub(super) fn bound(&self, id: NodeId) -> Bound {
-        let load = self.load();
+        let (load, devices) = (self.load(), self.devices.iter().map(DeviceRoom::free).sum());
+        // Only demands with devices go by the slack, so a node without a free one must not lead their searches astray.
+        let slack =
+            if devices == 0 { u64::MAX } else { (u64::from(devices) << 32) | (!load >> 32) };
         Bound {
             least: (load, id),
             most: (load, id),
+            tightest: (slack, id),
             memory: self.free_memory(),
             cpu: self.free_cpu(),
-            devices: self.devices.iter().map(DeviceRoom::free).sum(),
+            devices,
         }
     }
 }

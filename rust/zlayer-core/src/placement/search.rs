@@ -208,7 +208,7 @@ impl Search<'_> {
                 break member;
             }
             let (left, right) = (2 * place, 2 * place + 1);
-            let is_left = self.rank(0, 0, tree.bound(left)) == rank;
+            let is_left = self.rank(class, false, 0, tree.bound(left)) == rank;
             place = if is_left { left } else { right };
             self.scratch.siblings.push((class, if is_left { right } else { left } as u32));
             if !tree.bound(place).may_fit(self.demand) {
@@ -239,7 +239,7 @@ impl Search<'_> {
     fn queue_below(&mut self, class: u32, zone: u32, place: usize) {
         let bound = self.classes[class as usize].tree.bound(place);
         if bound.may_fit(self.demand) {
-            let rank = self.rank(0, 0, bound);
+            let rank = self.rank(class, false, 0, bound);
             let candidate = Candidate::Below { class, place: place as u32 };
             self.scratch.queues[zone as usize].push(Reverse((rank, candidate)));
         }
@@ -266,13 +266,12 @@ impl Search<'_> {
         {
             return None;
         }
-        let penalty = match self.avoid.get(&slot.id) {
+        let has_failed = match self.avoid.get(&slot.id) {
             Some(avoid) if avoid.retry_in_ms > 0 => return None,
-            Some(_) => 1,
-            None => 0,
+            avoid => avoid.is_some(),
         };
         let on_node = if self.packs() { 0 } else { count - self.scratch.going[index as usize] };
-        let rank = self.rank(penalty, on_node, &slot.room.bound(slot.id));
+        let rank = self.rank(slot.class, has_failed, on_node, &slot.room.bound(slot.id));
         let is_elsewhere = self.scratch.homes[index as usize] == 0;
         Some((Rank { is_elsewhere, ..rank }, Candidate::Node(index)))
     }
@@ -292,12 +291,22 @@ impl Search<'_> {
     }
 
     fn packs(&self) -> bool {
-        self.demand.affinity == Affinity::Pack
+        match self.demand.affinity {
+            Affinity::Pack => true,
+            Affinity::Auto => !self.demand.devices.is_empty(),
+            Affinity::Spread | Affinity::Pin => false,
+        }
     }
 
-    /// Rank of the first one within bounds.
-    fn rank(&self, penalty: u32, on_node: u32, bound: &Bound) -> Rank {
-        let (load, id) = if self.packs() { (!bound.most.0, bound.most.1) } else { bound.least };
+    /// Rank of the first member of a class within bounds.
+    fn rank(&self, class: u32, has_failed: bool, on_node: u32, bound: &Bound) -> Rank {
+        let ((load, id), blocks_devices) = match self.demand.affinity {
+            Affinity::Spread | Affinity::Pin => (bound.least, false),
+            Affinity::Pack => ((!bound.most.0, bound.most.1), false),
+            Affinity::Auto if self.packs() => (bound.tightest, false),
+            Affinity::Auto => (bound.least, self.classes[class as usize].key.has_devices),
+        };
+        let penalty = 2 * u32::from(has_failed) + u32::from(blocks_devices);
         Rank { penalty, in_zone: 0, on_node, is_elsewhere: true, load, id }
     }
 }

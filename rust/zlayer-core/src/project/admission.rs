@@ -1,5 +1,6 @@
 //! What a project allows its declarations, tokens and replicas.
 
+use super::member::Member;
 use super::record::ProjectRecord;
 use crate::advice::{Advice, AdviceVerb};
 use crate::grant::Grant;
@@ -7,23 +8,51 @@ use crate::qualified_name::DEFAULT;
 use crate::service::{Run, ServiceError, Spec};
 
 impl ProjectRecord {
-    /// Give a declaration the project's account and nodes, and refuse what the project does not allow. A second call changes
-    /// nothing. The project `default` needs none.
+    /// Give a declaration its author's account or the project's, and the project's nodes and defaults. Refuse what the project
+    /// does not allow. A second call changes nothing. The project `default` needs none.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] that names the field.
-    pub fn admit(&self, spec: &mut Spec) -> Result<(), ServiceError> {
+    pub fn admit(&self, spec: &mut Spec, author: Member<'_>) -> Result<(), ServiceError> {
+        let place = &mut spec.place;
+        if place.cpu_millicores == 0 {
+            place.cpu_millicores = self.defaults.cpu_millicores.unwrap_or(0);
+        }
+        if place.memory_bytes == 0 {
+            place.memory_bytes = self.defaults.memory_bytes.unwrap_or(0);
+        }
+        self.restrict(spec, author)
+    }
+
+    /// Apply all settings but the defaults, which forbid nothing.
+    fn restrict(&self, spec: &mut Spec, author: Member<'_>) -> Result<(), ServiceError> {
         let name = &self.name;
         spec.project.clone_from(name);
         spec.complete_job();
         if spec.run == Run::Attached {
             return refuse("attached", "only the project default has attached services".into());
         }
-        if spec.user.is_some() && spec.user != self.user {
-            let account = self.user.as_deref().unwrap_or("the worker's account");
-            return refuse("user", format!("project {name} runs as {account}: leave it out"));
+        if self.no_services && !spec.is_job() {
+            return refuse("kind", format!("project {name} has no services: run it as a job"));
         }
-        spec.user.clone_from(&self.user);
+        let user = author.user.or(self.user.as_deref());
+        if spec.user.is_some() && spec.user.as_deref() != user {
+            let account = user.unwrap_or("the worker's account");
+            let whose = match author.user {
+                Some(_) => format!("the work of token {}", author.name),
+                None => format!("project {name}"),
+            };
+            return refuse("user", format!("{whose} runs as {account}: leave it out"));
+        }
+        spec.user = user.map(str::to_owned);
+        author.user.map_or("", |_| author.name).clone_into(&mut spec.owner);
+        if let (Some(job), Some(most)) = (&mut spec.job, self.max_time_ms) {
+            let asked = *job.timeout_ms.get_or_insert(most);
+            if asked > most {
+                let (most, asked) = (duration(most), duration(asked));
+                return refuse("timeout", format!("at most {most} in project {name}, got {asked}"));
+            }
+        }
         if self.sandbox && !spec.is_contained() {
             let why = format!("project {name} requires an image or a sandbox: set sandbox: true");
             return refuse("sandbox", format!("{why}, or use `run --sandbox`"));
@@ -53,9 +82,9 @@ impl ProjectRecord {
     }
 
     /// Whether a stored declaration meets the present settings.
-    pub fn has_admitted(&self, spec: &Spec) -> bool {
+    pub(crate) fn has_admitted(&self, spec: &Spec) -> bool {
         let mut again = spec.clone();
-        self.admit(&mut again).is_ok() && again == *spec
+        self.restrict(&mut again, Member::behind(spec)).is_ok() && again == *spec
     }
 
     fn check_path(&self, field: &str, path: &str) -> Result<(), ServiceError> {
@@ -70,6 +99,17 @@ impl ProjectRecord {
         );
         refuse(field, why)
     }
+}
+
+/// Write milliseconds as in a job file, such as `1h30m`.
+fn duration(mut ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
+    let parts = units.into_iter().filter_map(|(size, unit)| {
+        let count = ms / size;
+        ms %= size;
+        (count > 0).then(|| format!("{count}{unit}"))
+    });
+    parts.collect()
 }
 
 fn refuse(field: &str, why: String) -> Result<(), ServiceError> {

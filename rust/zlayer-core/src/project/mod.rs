@@ -4,6 +4,7 @@
 //! project's rules to a declaration, and [`check_grants`] limits the grants of its tokens and replicas.
 
 mod admission;
+mod member;
 mod record;
 
 pub use crate::qualified_name::{
@@ -11,5 +12,6 @@ pub use crate::qualified_name::{
     project_of, qualify, sibling,
 };
 pub use admission::check_grants;
+pub use member::Member;
 pub(crate) use record::StoredProject;
-pub use record::{ProjectRecord, Quota};
+pub use record::{Defaults, ProjectRecord, Quota};

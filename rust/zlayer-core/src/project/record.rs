@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::{NAME_RULE, is_name};
+use crate::level_range::FeatureLevel;
 use crate::qualified_name::{DEFAULT, PROJECT_RULE, is_project_name};
 use crate::selector::Selector;
 
@@ -38,6 +39,33 @@ pub struct ProjectRecord {
     pub select: Selector,
     /// Whether its programs must run in a sandbox or a container.
     pub sandbox: bool,
+    /// Longest `timeout` of its jobs, which is also that of a job without one, milliseconds; absent for no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_time_ms: Option<u64>,
+    /// What a task or replica reserves unless its declaration says so itself.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub defaults: Defaults,
+    /// The most that each of its owners may reserve at a time.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub owner_quota: Quota,
+    /// Whether it may run only jobs. Services come before all jobs in the queue.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub no_services: bool,
+}
+
+fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// What a task or replica reserves by default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ProjectDefaults"))]
+#[serde(deny_unknown_fields)]
+pub struct Defaults {
+    /// Thousandths of a core.
+    pub cpu_millicores: Option<u32>,
+    /// Bytes of memory.
+    pub memory_bytes: Option<u64>,
 }
 
 /// The most that a project may reserve at a time. A resource that is not listed has no limit.
@@ -76,7 +104,20 @@ impl ProjectRecord {
             allow_paths: Vec::new(),
             select: Selector::default(),
             sandbox: false,
+            max_time_ms: None,
+            defaults: Defaults::default(),
+            owner_quota: Quota::default(),
+            no_services: false,
         }
+    }
+
+    /// Return the lowest active level at which the settings may enter the log.
+    pub(crate) fn min_level(&self) -> FeatureLevel {
+        let has_policy = self.max_time_ms.is_some()
+            || !is_unset(&self.defaults)
+            || !is_unset(&self.owner_quota)
+            || self.no_services;
+        if has_policy || self.select.names_gpu_model() { 6 } else { 5 }
     }
 
     /// Whether the project may name this path of a host. Only the text is compared: links are not resolved.
@@ -93,7 +134,18 @@ impl ProjectRecord {
     /// # Errors
     /// The first field that is wrong, and why.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
-        let (paths, devices) = (&self.allow_paths, &self.quota.devices);
+        let paths = &self.allow_paths;
+        let quotas = [("quota", &self.quota), ("owner_quota", &self.owner_quota)];
+        let has_bad_kinds = |(_, Quota { devices, .. }): &&(&str, &Quota)| {
+            devices.len() > ITEMS_MAX || !devices.keys().all(|kind| is_name(kind))
+        };
+        let is_below_defaults = |(_, quota): &&(&str, &Quota)| {
+            let Defaults { cpu_millicores: cpu, memory_bytes: memory } = self.defaults;
+            // A quota of nothing closes a project on purpose.
+            let is_below = |most: u64, default| most > 0 && Some(most) < default;
+            quota.cpu_millicores.is_some_and(|most| is_below(most, cpu.map(u64::from)))
+                || quota.memory_bytes.is_some_and(|most| is_below(most, memory))
+        };
         Err(if !is_project_name(&self.name) {
             ("name", PROJECT_RULE.into())
         } else if self.name == DEFAULT {
@@ -105,8 +157,15 @@ impl ProjectRecord {
             ("user", NAME_RULE.into())
         } else if !(1..=WEIGHT_MAX).contains(&self.weight) {
             ("weight", format!("expected 1 to {WEIGHT_MAX}, got {}", self.weight))
-        } else if devices.len() > ITEMS_MAX || !devices.keys().all(|kind| is_name(kind)) {
-            ("quota", format!("at most {ITEMS_MAX} kinds of devices, each {NAME_RULE}"))
+        } else if let Some((field, _)) = quotas.iter().find(has_bad_kinds) {
+            (field, format!("at most {ITEMS_MAX} kinds of devices, each {NAME_RULE}"))
+        } else if let Some((field, _)) = quotas.iter().find(is_below_defaults) {
+            (
+                "defaults",
+                format!("they are more than the {field} allows: lower them, or raise that"),
+            )
+        } else if self.max_time_ms == Some(0) {
+            ("max_time_ms", "at least 1; leave it out for no limit".into())
         } else if paths.len() > ITEMS_MAX || !paths.iter().all(|path| is_plain_path(path)) {
             let rule = format!("absolute paths without '..', of up to {PATH_BYTES_MAX} bytes");
             ("allow_paths", format!("expected at most {ITEMS_MAX} {rule}"))

@@ -8,6 +8,7 @@ use crate::placement::{
 use crate::record::NodeId;
 use crate::rollout::{Preparation, SlotView, Stage, Wait, WaitFor};
 use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
+use crate::sharing::Holder;
 
 use super::change::{Change, STARTS_MAX};
 use super::departures::Departures;
@@ -49,7 +50,7 @@ impl<'a> Places<'a> {
         let Departures { outgoing, predecessors } = Departures::of(self.plan, self.change, &slots);
         let (demand, mut seekers) = (spec.demand(), Vec::new());
         let avoid = self.avoided(version);
-        for slot in self.within_quota(slots, &demand, &predecessors, &outgoing) {
+        for slot in self.within_quota(slots, (version, &demand), &predecessors, &outgoing) {
             let (predecessor, home) =
                 (predecessors.get(&slot).copied(), self.home_of(slot, version));
             let seeker = Seeker { slot, predecessor, home };
@@ -83,33 +84,39 @@ impl<'a> Places<'a> {
     fn within_quota(
         &mut self,
         mut slots: Vec<u32>,
-        demand: &Demand,
+        (version, demand): (u64, &Demand),
         predecessors: &BTreeMap<u32, &'a ReplicaRecord>,
         outgoing: &BTreeMap<u32, Vec<Outgoing<'_>>>,
     ) -> Vec<u32> {
         let Plan { service, view, now, .. } = *self.plan;
-        let (name, mut quota) = (&service.name, view.quotas.beside(service, &self.change.start));
-        let allowed = quota.places(name, demand);
+        let mut quota = view.quotas.beside(service, &self.change.start, &[]);
+        let holder = Holder::of(service, version, 0);
+        let allowed = quota.places(holder, demand);
         if allowed as usize >= slots.len() {
             return slots;
         }
         slots.sort_by_key(|slot| predecessors.contains_key(slot));
-        quota.hold(name, demand, allowed);
+        quota.hold(holder, demand, allowed);
         for ending in outgoing.values().flatten().filter(|one| one.departure == Departure::Soon) {
-            quota.release(name, ending.demand, 1);
+            quota.release(holder, ending.demand, 1);
         }
         for slot in slots.split_off(allowed as usize) {
             self.change.pending.push(slot);
             let predecessor = predecessors.get(&slot).copied();
-            if allowed > 0 && predecessor.is_some() || quota.places(name, demand) > 0 {
-                quota.hold(name, demand, 1);
+            if allowed > 0 && predecessor.is_some() || quota.places(holder, demand) > 0 {
+                quota.hold(holder, demand, 1);
                 self.change.rollout.defer(slot, now);
-            } else if let Some(old) = predecessor.and_then(|one| service.spec(one.version).ok()) {
-                quota.release(name, &old.place, 1);
-                let fits = quota.places(name, demand) > 0;
-                quota.hold(name, if fits { demand } else { &old.place }, 1);
+            } else if let Some(one) = predecessor
+                && let Ok(old) = service.spec(one.version)
+            {
+                let former = Holder::of(service, one.version, 0);
+                quota.release(former, &old.place, 1);
+                let fits = quota.places(holder, demand) > 0;
                 if fits {
+                    quota.hold(holder, demand, 1);
                     self.go_first(&Seeker { slot, predecessor, home: None });
+                } else {
+                    quota.hold(former, &old.place, 1);
                 }
             }
         }
@@ -330,9 +337,10 @@ pub(super) fn set_aside_vacant(
         // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
         let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
         let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
-        let quota = plan.view.quotas.beside(service, &[]);
+        let quota = plan.view.quotas.beside(service, &[], &[]);
+        let holder = Holder::of(service, rollout.target(), 0);
         let room = |spec: &Spec| {
-            let allowed = ending.saturating_add(quota.places(&service.name, &spec.place) as usize);
+            let allowed = ending.saturating_add(quota.places(holder, &spec.place) as usize);
             fleet
                 .room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing)
                 .min(allowed)

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, Refusal};
 use crate::needs::NeedsStep;
+use crate::project::Member;
 use crate::reconcile::Change;
 use crate::service::{ServiceRecord, ServiceVerb};
 
@@ -21,6 +22,12 @@ pub struct ServiceRequest {
     /// Who asks, for the event; may be empty.
     #[serde(default)]
     pub actor: String,
+    /// The account of the actor's token, if it has one of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The actor has the scope `admin`, and so may start work that runs as the account of another token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_admin: bool,
     /// Also cancel the runs of other owners.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
@@ -30,6 +37,13 @@ pub struct ServiceRequest {
     /// Change it only if it has this revision; 0: only if there is no such service.
     #[serde(default)]
     pub if_revision: Option<u64>,
+}
+
+impl ServiceRequest {
+    /// Return who asks.
+    pub(super) fn member(&self) -> Member<'_> {
+        Member { name: &self.actor, user: self.user.as_deref() }
+    }
 }
 
 /// A service to decide on, as it is once the request is carried out.
@@ -42,6 +56,8 @@ pub struct Draft {
     pub(super) request: Option<ServiceRequest>,
     /// What its needs have changed in `service`.
     pub(super) needs: Vec<NeedsStep>,
+    /// It has a schedule that must start no runs, because its version is outdated: see [`crate::state::State::outdated`].
+    pub(super) is_suspended: bool,
 }
 
 /// A decision about one service, to be committed.

@@ -12,6 +12,7 @@ use crate::time::MonoMs;
 
 /// What the leader remembers of a service between two decisions.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct ServiceMemory {
     /// The rollout with the leader's own waits, as it was decided last.
     pub rollout: Option<Rollout>,
@@ -39,6 +40,8 @@ pub struct ServiceMemory {
     pub(super) left: BTreeMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
     pub avoided: BTreeMap<u64, Vec<NodeId>>,
+    /// The job's schedule starts no runs, because its version is outdated.
+    pub is_suspended: bool,
     /// The job has lanes, or had at the last decision.
     pub(super) has_lanes: bool,
     /// What the fleet holds for the job, while a decision that starts or forgets lanes is on its way into the log.

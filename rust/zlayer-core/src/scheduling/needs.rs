@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::fleet_state::FleetState;
 use crate::command::Refusal;
-use crate::job::{JobRecord, RunRecord, RunState};
+use crate::job::{JobRecord, NeededEnd, RunRecord, RunState};
 use crate::needs::NeedsState::{Failed, Met, Waiting};
 use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
 use crate::qualified_name::{DEFAULT, project_of, sibling};
@@ -64,6 +64,7 @@ impl NeedsLook<'_> {
             && service.replicas().any(|(_, one)| one.version == target && !one.stopping)
             // A rollback can close a cycle, whose members would restart each other for ever.
             && self.state.cycle(service, |one| one.rollout.target()).is_none()
+            && self.state.outdated(service, target).is_none()
         {
             take(service, vec![NeedsStep::Restart(name)])?;
         }
@@ -133,17 +134,26 @@ impl NeedsLook<'_> {
         for name in service.needs_of(version) {
             let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
             let known = known.filter(|bound| !is_replaced_by_other(service, run, needed, *bound));
+            let end = service.needed_end(version, name);
             let state = match (needed, known.or_else(|| bind(service, run, needed?))) {
                 (_, Some(Bound { is_met: true, .. })) => Met,
                 (None, None) => Failed(format!("there is no service or job {name}")),
                 (Some(_), None) => Waiting(format!("waiting for the next run of {name}")),
                 (Some(needed), Some(bound)) if needed.id == bound.id => {
                     let state = match &needed.job {
-                        Some(job) => of_run(name, job, bound.number),
+                        Some(job) => of_run(name, job, bound.number, end),
                         None => self.of_service(name, needed, bound.number),
                     };
                     let is_met = state == Met && needed.job.is_some();
                     new.bound.insert(name.clone(), Bound { is_met, ..bound });
+                    state
+                }
+                (_, Some(bound)) if end.is_some() => {
+                    // A job that is being removed still has its runs, whose tasks may have yet to stop.
+                    let job = self.state.service_by_id(bound.id).and_then(|one| one.job.as_ref());
+                    let state =
+                        of_run(name, job.unwrap_or(&JobRecord::default()), bound.number, end);
+                    new.bound.insert(name.clone(), Bound { is_met: state == Met, ..bound });
                     state
                 }
                 (_, Some(_)) => Failed(format!("{name} was removed")),
@@ -270,13 +280,16 @@ fn is_replaced_by_other(
     })
 }
 
-fn of_run(name: &str, job: &JobRecord, number: u64) -> NeedsState {
+fn of_run(name: &str, job: &JobRecord, number: u64, end: Option<NeededEnd>) -> NeedsState {
     let failed = |how: &str| Failed(format!("run {number} of {name} {how}"));
+    let waiting = || Waiting(format!("waiting for run {number} of {name}"));
     match job.runs.get(&number).map(|run| run.state()) {
+        Some(RunState::Succeeded) if end == Some(NeededEnd::Failure) => failed("succeeded"),
         Some(RunState::Succeeded) => Met,
-        Some(RunState::Queued | RunState::Running) => {
-            Waiting(format!("waiting for run {number} of {name}"))
-        }
+        Some(RunState::Failed | RunState::Cancelled) if end.is_some() => Met,
+        None if end == Some(NeededEnd::Any) => Met,
+        Some(RunState::Cancelling) if end.is_some() => waiting(),
+        Some(RunState::Queued | RunState::Running) => waiting(),
         Some(RunState::Failed) => failed("failed"),
         Some(RunState::Cancelled | RunState::Cancelling) => failed("was cancelled"),
         None => failed("is no longer kept"),

@@ -10,6 +10,7 @@ use crate::project::{DEFAULT, QualifiedName, project_of};
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
 use crate::record::NodeId;
 use crate::service::{Kind, ServiceRecord, Spec};
+use crate::sharing::Holder;
 
 use super::fleet_state::FleetState;
 
@@ -29,6 +30,12 @@ pub struct Wanted<'a> {
     pub run: Option<u64>,
     /// Nodes on which it failed lately.
     pub avoid: &'a BTreeMap<NodeId, Avoid>,
+}
+
+impl<'a> Wanted<'a> {
+    fn holder(&self) -> Holder<'a> {
+        Holder::of(self.service, self.service.rollout.target(), self.run.unwrap_or(0))
+    }
 }
 
 /// What keeps a replica from one node.
@@ -142,14 +149,21 @@ impl FleetState {
         held
     }
 
+    /// Whether the nodes could not start a version even if they were all ready and empty. That goes before any other reason.
+    pub fn never_fits(&self, spec: &Spec) -> bool {
+        let needed = spec.job.as_ref().map_or(1, |job| job.lanes_needed());
+        self.fleet.is_too_small_for(&spec.demand(), needed)
+    }
+
     /// Say why a service or a run has no room. None if there is room, so that it waits for something else.
     pub fn shortage(&self, wanted: &Wanted<'_>) -> Option<Shortage> {
         if let Some(explanation) = self.awaited_volume(wanted) {
             return Some(Shortage { nearest: None, explanation });
         }
-        let (name, demand) = (&wanted.service.name, &wanted.spec.place);
         let needed = wanted.spec.job.as_ref().map_or(1, |job| job.lanes_needed());
-        if let Some(text) = self.view.quotas.left.lack(name, demand, needed) {
+        let never_fits = self.never_fits(wanted.spec);
+        let lack = self.view.quotas.left.lack(wanted.holder(), &wanted.spec.place, needed);
+        if let Some(text) = lack.filter(|_| !never_fits) {
             return Some(Shortage { nearest: None, explanation: text.into() });
         }
         if self.fleet.is_empty() {
@@ -158,10 +172,12 @@ impl FleetState {
         }
         let mut misses = self.misses(wanted);
         let ahead =
-            self.ahead_of(wanted, &misses).map(|name| match foreign_project(wanted, name) {
-                Some(project) => format!("project {project} is ahead in the queue"),
-                None => format!("{} is ahead in the queue", shown(wanted, name)),
-            });
+            self.ahead_of(wanted, &misses).filter(|_| !never_fits).map(
+                |name| match foreign_project(wanted, name) {
+                    Some(project) => format!("project {project} is ahead in the queue"),
+                    None => format!("{} is ahead in the queue", shown(wanted, name)),
+                },
+            );
         let has_room = |miss: &Miss| miss.reason == PlacementReason::NotChosen;
         let mut start = String::new();
         match wanted.spec.job.as_ref().filter(|job| job.gang) {
@@ -201,7 +217,8 @@ impl FleetState {
             at.is_ok_and(|at| misses[at].could_fit())
         };
         let (position, own) = (QueuePosition::of(wanted.service, run), &wanted.service.name);
-        let is_limited = self.view.quotas.left.places(own, &wanted.spec.place) < u32::MAX;
+        let is_limited =
+            self.view.quotas.left.places(wanted.holder(), &wanted.spec.place) < u32::MAX;
         let for_quota =
             self.view.reservations.ahead_for_quota(own, position).filter(|_| is_limited);
         let mut ahead = self.view.reservations.ahead_of(position);

@@ -1,12 +1,13 @@
 //! Keys that a new version gets only if every node knows them, so that an older worker is not skipped for their sake:
 //! [`crate::service::Spec::exact_requirements`] and [`crate::job::JobSpec::wait_for_reader`]. It gets
-//! [`crate::job::JobSpec::keep_results_for_ms`] if every server knows that.
+//! [`crate::job::JobSpec::keep_results_for_ms`] and [`Affinity::Auto`] if every server knows those.
 //!
 //! A version keeps its keys for life, so one that started before an upgrade also starts after it.
 
 use super::decision::ServiceRequest;
-use crate::job::RESULTS_LEVEL;
+use crate::job::{OWNERS_LEVEL, RESULTS_LEVEL};
 use crate::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
+use crate::placement::Affinity;
 use crate::record::{Liveness, NodeRecord};
 use crate::service::ServiceVerb;
 use crate::state::State;
@@ -23,14 +24,22 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
         job.keep_results_for_ms.take_if(|_| !keeps_results(state));
     }
     let note = spec.note.take();
+    let known = state.service(&request.name);
+    let current = known.and_then(|known| known.spec(known.declared()).ok());
+    // First as it is stored. An unchanged file must not become a new version.
+    spec.complete_job();
     if spec.installs_packages() {
-        let known = state.service(&request.name);
-        let current = known.and_then(|known| known.spec(known.declared()).ok());
         spec.exact_requirements = current.is_some_and(|current| current.exact_requirements);
-        // As it is stored. An unchanged file must not become a new version.
-        spec.complete_job();
-        if current != Some(&**spec) {
-            spec.exact_requirements |= are_all_new();
+    }
+    let is_auto = spec.place.affinity == Affinity::Auto && spec.is_job();
+    if is_auto && current.is_none_or(|current| current.place.affinity != Affinity::Auto) {
+        spec.place.affinity = Affinity::Spread;
+    }
+    if current != Some(&**spec) {
+        spec.exact_requirements |= spec.installs_packages() && are_all_new();
+        if is_auto {
+            let is_possible = spec.place.over.is_empty() && keeps_results(state);
+            spec.place.affinity = if is_possible { Affinity::Auto } else { Affinity::Spread };
         }
     }
     // A commit alone is no reason to refuse a version. Workers never get it, but in mode `static` all nodes do.
@@ -41,13 +50,18 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
 }
 
 impl ServiceRequest {
-    /// Leave out the optional keys of a job that a leader of this level does not know: it would refuse the whole request.
+    /// Leave out the optional keys that a leader of this level does not know: it would refuse the whole request.
     pub fn suit_leader(&mut self, level: FeatureLevel) {
+        // It matters only for work under a token's own account, which such a leader can't have.
+        self.is_admin &= level >= OWNERS_LEVEL;
         if let ServiceVerb::Apply { spec, .. } = &mut self.verb
             && let Some(job) = &mut spec.job
         {
             job.wait_for_reader &= level >= LEVEL;
             job.keep_results_for_ms.take_if(|_| level < RESULTS_LEVEL);
+            if level < RESULTS_LEVEL && spec.place.affinity == Affinity::Auto {
+                spec.place.affinity = Affinity::Spread;
+            }
         }
     }
 }

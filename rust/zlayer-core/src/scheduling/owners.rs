@@ -6,7 +6,7 @@ use super::fleet_state::FleetState;
 use crate::command::Refusal;
 use crate::job::{JobRecord, RunRecord};
 use crate::placement::ServiceId;
-use crate::qualified_name::project_of;
+use crate::qualified_name::{local_name, project_of};
 use crate::service::{Intent, ServiceRecord};
 use crate::state::State;
 
@@ -17,14 +17,16 @@ pub(super) fn check(
     before: &ServiceRecord,
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
-    let (Some(old), Some(new)) = (&before.job, &after.job) else { return Ok(()) };
+    let none = JobRecord::default();
+    let (old, new) = (before.job.as_ref().unwrap_or(&none), after.job.as_ref().unwrap_or(&none));
     let is_halted = |number| new.runs.get(&number).is_none_or(|run| run.halt.is_some());
     let ended = old.unfinished().filter(|(number, run)| run.halt.is_none() && is_halted(*number));
     let ended: Vec<_> = ended.collect();
     let is_removed = after.intent == Intent::Remove && before.intent != Intent::Remove;
     let deleted = old.runs.iter().filter(|(_, run)| is_removed && run.is_wanted());
     let deleted = deleted.map(|(number, run)| (*number, run.as_ref()));
-    let dependent = dependent_runs(state, before, ended.iter().map(|(number, _)| *number));
+    let numbers = ended.iter().map(|(number, _)| *number);
+    let dependent = dependent_runs(state, before, numbers, is_removed);
     let own = ended.into_iter().chain(deleted).map(|(number, run)| (before, number, run));
     let mut lost = own.chain(dependent);
     lost.find(|(job, _, run)| job.owner_of(run) != actor).map_or(Ok(()), |(job, number, run)| {
@@ -33,24 +35,33 @@ pub(super) fn check(
     })
 }
 
-/// Return the runs that wait for these runs of a job, directly or through others, and would be cancelled with them.
+/// Return the runs that would be cancelled with these runs of a job, or with the removal of a job or service, because they wait
+/// for it directly or through others.
 fn dependent_runs<'a>(
     state: &'a State,
     job: &ServiceRecord,
     numbers: impl Iterator<Item = u64>,
+    is_removed: bool,
 ) -> Vec<(&'a ServiceRecord, u64, &'a RunRecord)> {
     let mut ended: BTreeSet<(ServiceId, u64)> = numbers.map(|number| (job.id, number)).collect();
     let (mut waiting, mut found) = (Vec::new(), Vec::new());
-    for other in state.services_in(project_of(&job.name), "").take_while(|_| !ended.is_empty()) {
+    let mut removed = is_removed.then(|| local_name(&job.name));
+    let has_effect = is_removed || !ended.is_empty();
+    for other in state.services_in(project_of(&job.name), "").take_while(|_| has_effect) {
         let runs = other.job.iter().flat_map(JobRecord::unfinished);
         let runs = runs.filter(|(_, run)| run.halt.is_none() && run.waits_for_needs());
         waiting.extend(runs.map(|(number, run)| (other.as_ref(), number, run)));
     }
-    while !ended.is_empty() {
-        let (next, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(_, _, run)| {
-            let mut bound = run.needs.iter().flat_map(|needs| needs.bound.values());
-            bound.any(|one| ended.contains(&(one.id, one.number)))
+    while !ended.is_empty() || removed.is_some() {
+        let (next, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(other, _, run)| {
+            let names = other.needs_of(run.version).iter();
+            names.filter(|name| other.needed_end(run.version, name).is_none()).any(|name| {
+                let bound = run.needs.as_ref().and_then(|needs| needs.bound.get(name));
+                bound.is_some_and(|one| ended.contains(&(one.id, one.number)))
+                    || removed == Some(name) && bound.is_none_or(|one| !one.is_met)
+            })
         });
+        removed = None;
         ended = next.iter().map(|(job, number, _)| (job.id, *number)).collect();
         waiting = rest;
         found.extend(next);

@@ -353,7 +353,10 @@ impl Planner {
             (state.stamp().max(self.time(now)), applied.map(|one| &*one.actor));
         let look = NeedsLook { state, fleet: &self.fleet, now, time, applied_by };
         let needs = look.decide(&mut service).map_err(|e| service_refusal(&service.name, e))?;
-        Ok(Draft { if_revision: service.revision, service, request, needs })
+        let is_suspended = service.job_spec().is_some_and(|job| job.schedule.is_some())
+            && self.fleet.view.has_owners_level
+            && state.outdated(&service, service.rollout.target()).is_some();
+        Ok(Draft { if_revision: service.revision, service, request, needs, is_suspended })
     }
 
     /// Decide on a service; nothing if it is as it should be.
@@ -361,13 +364,13 @@ impl Planner {
     /// Until it is told what became of the decision ([`Planner::committed`], [`Planner::undone`] or [`Planner::lost`]), the
     /// planner decides nothing else about the service.
     pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
-        let Draft { service, if_revision, request, needs } = draft;
+        let Draft { service, if_revision, request, needs, is_suspended } = draft;
         if !needs.is_empty() {
             self.services.entry(service.name.clone()).or_default().needs = needs;
         }
         let mut service = Arc::unwrap_or_clone(service);
         if service.job.is_some() {
-            return self.decide_job(service, if_revision, request, now);
+            return self.decide_job(service, if_revision, request, is_suspended, now);
         }
         self.active.insert(service.name.clone());
         let memory = self.services.entry(service.name.clone()).or_default();
@@ -476,7 +479,8 @@ impl Planner {
             self.timed.remove(&service.name);
         }
         let is_counted = !self.fleet.view.planted.is(PlanBug::ProposalsNotCounted);
-        self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted));
+        let lanes = change.job.as_ref().map_or(&[][..], |job| &job.step.lanes);
+        self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted), lanes);
         let is_gone = service.intent == Intent::Remove && service.slots.is_empty();
         let needs = std::mem::take(&mut memory.needs);
         let has_notes = !needs.is_empty() || !volumes.is_empty();
@@ -536,7 +540,7 @@ impl Planner {
             None => self.fleet.records.remove(&service.id),
         };
         match state.service(&service.name) {
-            Some(record) => self.fleet.view.quotas.set(record, &change.later),
+            Some(record) => self.fleet.view.quotas.set(record, &change.later, &[]),
             None => self.fleet.view.quotas.forget(&service.name),
         }
         // Two new services may have been decided on with one id.
@@ -558,7 +562,7 @@ impl Planner {
     /// Note that a decision was not committed.
     pub fn undone(&mut self, decision: &Decision) {
         decision.change.undo(&decision.service, &mut self.fleet.fleet);
-        self.fleet.view.quotas.set(&decision.service, []);
+        self.fleet.view.quotas.set(&decision.service, [], &[]);
         self.end_flight(&decision.service.name);
     }
 

@@ -6,18 +6,19 @@ use super::decision::ServiceRequest;
 use super::owners;
 use crate::command::Refusal;
 use crate::job::JobVerb;
-use crate::project::{DEFAULT, ProjectRecord, local_name, project_of};
+use crate::project::{DEFAULT, project_of};
 use crate::service::{ServiceRecord, ServiceVerb};
 use crate::state::{State, service_refusal};
 
 /// Return the request with its project's settings in the spec that it applies, if any.
 pub(super) fn admitted(state: &State, request: &ServiceRequest) -> Result<ServiceRequest, Refusal> {
-    let mut request = request.clone();
+    let (author, mut request) = (request.member(), request.clone());
     let project = state.existing_project(project_of(&request.name))?;
-    if let ServiceVerb::Apply { spec, .. } = &mut request.verb
-        && project.name != DEFAULT
-    {
-        project.admit(spec).map_err(|error| service_refusal(&request.name, error))?;
+    if let ServiceVerb::Apply { spec, .. } = &mut request.verb {
+        spec.owner.clear();
+        if project.name != DEFAULT {
+            project.admit(spec, author).map_err(|error| service_refusal(&request.name, error))?;
+        }
     }
     Ok(request)
 }
@@ -38,7 +39,13 @@ pub(super) fn check(
         check_artifacts(state, &project.name, before, after)?;
     }
     let Some(before) = before else { return Ok(()) };
-    check_version(project, &request.verb, before, after)?;
+    check_version(state, request, before, after)?;
+    // The next version's account would be given all that is in them.
+    if matches!(request.verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove) && !request.is_admin
+    {
+        let deed = "replace or remove it, because it has volumes";
+        request.member().check_volumes(before, deed).map_err(not_own)?;
+    }
     if request.force { Ok(()) } else { owners::check(state, &request.actor, before, after) }
 }
 
@@ -57,35 +64,53 @@ fn check_artifacts(
     })
 }
 
-/// Refuse to start more of a version that the project's settings have left behind.
+/// Refuse to start more of a version that runs as another member's account, or that is outdated.
 fn check_version(
-    project: &ProjectRecord,
-    verb: &ServiceVerb,
+    state: &State,
+    request: &ServiceRequest,
     before: &ServiceRecord,
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
+    let Some(version) = started_version(&request.verb, before, after) else { return Ok(()) };
+    let spec = after.spec(version).map_err(|error| service_refusal(&after.name, error))?;
+    if !request.is_admin {
+        let deed = "start it; apply its file to run it as yourself";
+        request.member().check_use(&after.name, spec, deed).map_err(not_own)?;
+    }
+    // It only lets a rollout go on that was admitted when it began.
+    let outdated = state.outdated(after, version).filter(|_| request.verb != ServiceVerb::Resume);
+    outdated.map_or(Ok(()), |why| {
+        Err(Refusal::Invalid {
+            field: "project".into(),
+            why: format!("{why}: apply its file again"),
+        })
+    })
+}
+
+/// Return the stored version of which a verb starts replicas or tasks, if it does.
+fn started_version(
+    verb: &ServiceVerb,
+    before: &ServiceRecord,
+    after: &ServiceRecord,
+) -> Option<u64> {
     let target = after.rollout.target();
-    let version = match verb {
+    match verb {
         ServiceVerb::Restart
         | ServiceVerb::Start
+        | ServiceVerb::Resume
         | ServiceVerb::RollBack { .. }
-        | ServiceVerb::Job(JobVerb::Trigger) => target,
+        | ServiceVerb::Job(JobVerb::Trigger) => Some(target),
         ServiceVerb::Scale { .. } | ServiceVerb::ScaleBy { .. } if after.wanted > before.wanted => {
-            target
+            Some(target)
         }
         ServiceVerb::Job(JobVerb::Retry { run }) => {
             let run = after.job.as_ref().and_then(|job| job.runs.get(&run.unwrap_or(job.last_run)));
-            run.map_or(target, |run| run.version)
+            Some(run.map_or(target, |run| run.version))
         }
-        _ => return Ok(()),
-    };
-    if after.spec(version).is_ok_and(|spec| project.has_admitted(spec)) {
-        return Ok(());
+        _ => None,
     }
-    let why = format!(
-        "the settings of {} have changed since this version of {} was applied: apply its file again",
-        project.name,
-        local_name(&after.name)
-    );
-    Err(Refusal::Invalid { field: "project".into(), why })
+}
+
+fn not_own(why: String) -> Refusal {
+    Refusal::Invalid { field: "owner".into(), why }
 }

@@ -19,6 +19,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::labels::GPU_MODEL;
 use crate::record::Labels;
 
 pub use error::SelectorError;
@@ -60,6 +61,11 @@ impl Selector {
     /// Keys that the requirements name.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.requirements.iter().map(|requirement| requirement.key.as_str())
+    }
+
+    /// Whether it names the label [`GPU_MODEL`], which releases before feature level 6 refuse.
+    pub fn names_gpu_model(&self) -> bool {
+        self.keys().any(|key| key == GPU_MODEL)
     }
 
     /// Rules that the requirements use.

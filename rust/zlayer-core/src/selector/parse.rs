@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::labels::{KEY_RULE, RESERVED_PREFIX, VALUE_RULE, is_label_key, is_label_value};
+use crate::labels::{
+    GPU_MODEL, KEY_RULE, RESERVED_PREFIX, VALUE_RULE, is_label_key, is_label_value,
+};
 
 use super::error::SelectorError;
 use super::requirement::{Requirement, ValueRule};
@@ -81,12 +83,14 @@ impl<'a> Reader<'a> {
         self.peek();
         let start = self.at;
         let word = self.word();
-        if is_label_key(word) && !word.starts_with(RESERVED_PREFIX) {
+        if is_label_key(word) && !word.starts_with(RESERVED_PREFIX) || word == GPU_MODEL {
             return Ok(word.to_owned());
         }
         self.at = start;
         if word.starts_with(RESERVED_PREFIX) {
-            return Err(self.unexpected("no node has labels of the prefix zlayer.io/"));
+            return Err(
+                self.unexpected(&format!("the only label of the prefix zlayer.io/ is {GPU_MODEL}"))
+            );
         }
         Err(self.unexpected(&format!("expected a key: {KEY_RULE}")))
     }

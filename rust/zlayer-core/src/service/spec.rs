@@ -60,6 +60,9 @@ pub struct Spec {
     /// Name of its project; empty in `default`. The leader sets it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub project: String,
+    /// Name of the token whose own account is `user`; empty if it runs as its project's account. The leader sets it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub owner: String,
     /// Whether the resources that are granted are limits.
     #[serde(default)]
     pub limit: Limit,
@@ -192,6 +195,7 @@ impl Spec {
             umask: None,
             user: None,
             project: String::new(),
+            owner: String::new(),
             limit: Limit::default(),
             health: None,
             restart: Restart::default(),
@@ -322,6 +326,10 @@ impl Spec {
                 return invalid("needs", why);
             }
         }
+        let mut ends = self.job.iter().flat_map(|job| job.needs_end.keys());
+        if let Some(name) = ends.find(|name| !self.needs.contains(name)) {
+            return invalid("job.needs_end", format!("{name:.80?} is not among its needs"));
+        }
         let inputs = self.job.as_ref().and_then(|job| job.each.as_ref());
         if inputs.is_some_and(|inputs| !is_sha256(&inputs.sha256)) {
             return invalid("job.each.sha256", "64 lower-case hexadecimal digits");
@@ -348,6 +356,9 @@ impl Spec {
         ];
         if let Some((field, _, what)) = of_services.iter().find(|one| one.1 && self.is_job()) {
             return invalid(field, format!("a job can't be {what}"));
+        }
+        if self.place.affinity == Affinity::Auto && !self.is_job() {
+            return invalid("place.affinity", "auto is only for jobs: use spread or pack");
         }
         let checked = self.job.as_deref().map_or(Ok(()), JobSpec::check);
         checked.or_else(|(field, why)| invalid(&format!("job.{field}"), why))

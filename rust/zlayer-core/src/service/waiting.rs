@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::job::{JobVerb, RunState};
+use crate::job::{JobVerb, NeededEnd, RunState};
 use crate::needs::{NeedsState, NeedsStep};
 use crate::rollout::Phase;
 use crate::time::UnixMs;
@@ -57,6 +57,11 @@ impl ServiceRecord {
     /// Return the names that a version needs.
     pub fn needs_of(&self, version: u64) -> &[String] {
         self.versions.get(&version).map_or(&[], |known| &known.spec.needs)
+    }
+
+    /// Return how the run of a job that a version needs has to end; none if it has to succeed.
+    pub fn needed_end(&self, version: u64, name: &str) -> Option<NeededEnd> {
+        self.spec(version).ok()?.job.as_ref()?.needs_end.get(name).copied()
     }
 
     /// Return the addresses that a version gets as variables, without those that it sets itself.

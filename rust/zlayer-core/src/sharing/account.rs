@@ -22,11 +22,30 @@ pub struct Account {
 impl Account {
     /// Return the account of a run; with `run` 0, that of a service's version.
     pub fn of(service: &ServiceRecord, version: u64, run: u64) -> Self {
+        let Holder { project, owner } = Holder::of(service, version, run);
+        Self { project: project.to_owned(), owner: owner.to_owned() }
+    }
+
+    pub(crate) fn holder(&self) -> Holder<'_> {
+        Holder { project: &self.project, owner: &self.owner }
+    }
+}
+
+/// A borrowed [`Account`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Holder<'a> {
+    pub(crate) project: &'a str,
+    pub(crate) owner: &'a str,
+}
+
+impl<'a> Holder<'a> {
+    /// As [`Account::of`].
+    pub(crate) fn of(service: &'a ServiceRecord, version: u64, run: u64) -> Self {
         let owner = match service.job.as_ref().and_then(|job| job.runs.get(&run)) {
             Some(run) => service.owner_of(run),
             None => service.versions.get(&version).map_or("", |version| &version.by),
         };
-        Self { project: project_of(&service.name).to_owned(), owner: owner.to_owned() }
+        Self { project: project_of(&service.name), owner }
     }
 }
 

@@ -154,13 +154,14 @@ impl State {
             Command::PutProject { project, if_revision } => self.put_project(project, *if_revision),
             Command::RemoveProject { name } => self.remove_project(name),
             Command::NoteUpload { project, sha256 } => self.note_upload(project, sha256),
-            Command::CreateApiToken { name, scope, grants, project, secret } => self
+            Command::CreateApiToken { name, scope, grants, project, user, secret } => self
                 .create_api_token(ApiTokenRecord {
                     name: name.clone(),
                     scope: *scope,
                     grants: grants.clone(),
                     created_ms: self.now,
                     project: project.clone(),
+                    user: user.clone(),
                     secret: secret.clone(),
                     previous: Vec::new(),
                 }),

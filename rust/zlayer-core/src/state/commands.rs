@@ -7,6 +7,7 @@ pub(super) mod clock;
 pub(super) mod desired;
 pub(super) mod feature_level;
 pub(super) mod identity;
+mod job_secrets;
 pub(super) mod locks;
 mod needs;
 pub(super) mod nodes;

@@ -142,7 +142,9 @@ impl JobFacts {
         let last_ended = job.runs.values().rfind(|run| run.ended_ms.is_some());
         let lapse = spec.schedule.as_ref().and_then(|schedule| {
             let is_overdue = |due: u64| planner.time(now).0 > due.saturating_add(OVERDUE_MS);
-            if job.next_run_ms.is_some_and(|due| is_overdue(due.0)) {
+            if planner.memory(&service.name).is_some_and(|memory| memory.is_suspended) {
+                Some("its schedule starts no runs, because its project's settings have changed or its owner's token was revoked: apply its file again")
+            } else if job.next_run_ms.is_some_and(|due| is_overdue(due.0)) {
                 Some("a scheduled run is overdue")
             } else if job.last_missed_ms > job.last_success_ms {
                 Some("a scheduled run was missed or skipped, and none has succeeded since")

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
+use std::num::NonZeroUsize;
 use std::os::fd::OwnedFd;
+
+use serde::Serialize;
 
 use super::Guard;
 use super::command::Command;
@@ -19,6 +22,16 @@ use crate::wire::message::Refusal;
 
 /// Time between two looks at a command that is ending, in milliseconds.
 const LOOK_MS: u64 = 50;
+
+/// The answer at the end of a command.
+#[derive(Serialize)]
+struct Ended {
+    #[serde(flatten)]
+    status: WaitStatus,
+    /// Number of its processes that were sent the stop signal, such as those that outlived the main one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stopped: Option<NonZeroUsize>,
+}
 
 /// Time in which a command has to obey its stop signal, in milliseconds. A replica's own stop may wait for it.
 const STOP_MS: u64 = 10_000;
@@ -134,7 +147,9 @@ impl Guard {
             if command.status.is_some()
                 && (command.tree.has_no_orphans() || command.tree.is_empty())
             {
-                ended.push((command.caller, command.status));
+                let stopped = NonZeroUsize::new(command.signalled.len());
+                ended
+                    .push((command.caller, command.status.map(|status| Ended { status, stopped })));
                 return false;
             }
             if now.boot >= kill_at {

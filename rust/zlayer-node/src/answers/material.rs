@@ -18,6 +18,10 @@ pub(crate) struct SecretView<'a> {
     pub(crate) updated_by: &'a str,
     /// Identifies the key that its value is encrypted with.
     pub(crate) key_id: &'a str,
+    /// It belongs to one job, and is removed with that; absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub(crate) for_job: bool,
     /// Names of the services that use it.
     pub(crate) services: Vec<&'a str>,
 }

@@ -15,7 +15,8 @@ pub(crate) struct ProjectView<'a> {
     pub(crate) jobs: usize,
     /// Names of its API tokens.
     pub(crate) tokens: Vec<&'a str>,
-    /// Up to 100 services and jobs that were applied under other settings, and do not meet the present ones.
+    /// Up to 100 services and jobs that were applied under other settings and do not meet the present ones, or that run as
+    /// the account of a revoked token.
     pub(crate) outdated: Vec<&'a str>,
 }
 
@@ -37,6 +38,21 @@ pub(crate) struct OwnedItem<'a> {
     pub(crate) next_run_ms: Option<UnixMs>,
     /// The owner's runs that have not ended.
     pub(crate) runs: Vec<u64>,
+    /// The owner's own account, if its newest version runs as that. Its schedule then starts runs only while the token exists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) user: Option<&'a str>,
+}
+
+/// Whether a member of a project may enter a replica, or use the volumes of a service.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MemberAccess"))]
+pub(crate) struct Access {
+    /// This server knows the service or job.
+    pub(crate) exists: bool,
+    /// Why the member may not; null if it may.
+    pub(crate) refusal: Option<String>,
+    /// Fences of the lanes whose left files it may read; null if this server does not know the replica.
+    pub(crate) lanes: Option<Vec<u64>>,
 }
 
 /// The work that goes on in the name of an owner.

@@ -31,6 +31,14 @@ pub(crate) struct QueueEntry {
     pub(crate) waiting: u32,
     /// When the run was made, or the service's version.
     pub(crate) created_ms: UnixMs,
+    /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out, and so does an attached service.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub(crate) command: String,
+    /// Names of the first 32 nodes that it runs on; absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub(crate) nodes: Vec<String>,
     /// What it waits for.
     pub(crate) reason: Option<String>,
 }

@@ -54,6 +54,9 @@ pub(crate) struct ApiTokenView<'a> {
     /// The project that it is limited to; absent for a token of the whole cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) project: Option<&'a str>,
+    /// The account that its work runs as; absent if that is its project's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) user: Option<&'a str>,
     /// Permissions in addition to the scope.
     pub(crate) grants: &'a [Grant],
     pub(crate) created_ms: UnixMs,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use zlayer_core::command::Outcome;
+use zlayer_core::project::Member;
 use zlayer_core::qualified_name::DEFAULT;
 use zlayer_core::record::NodeId;
 use zlayer_core::scope::Scope;
@@ -79,6 +80,11 @@ impl Within<'_> {
     /// The services and jobs that go on in the name of an owner: `{"items": […], "total": n}`.
     pub fn owned_work_json(&self, owner: &str) -> Vec<u8> {
         project_views::owned_work(&self.parts.shared.admin, &self.scope, owner)
+    }
+
+    /// Whether a member may enter a replica of a service or job, or without a fence use its volumes: `{"refusal": null, …}`.
+    pub fn access_json(&self, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
+        project_views::access(&self.parts.shared.admin, &self.scope.qualify(name), fence, member)
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) fn inventory() -> Inventory {
         ports: PortRange { first: 20_000, last: 20_099 },
         attached: Vec::new(),
         containers: ContainerSupport::NoCrun,
+        gpu_model: String::new(),
         feature_level: None,
         address: String::new(),
         address_in_doubt: false,

@@ -59,6 +59,8 @@ fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
             name: "web".into(),
             verb: ServiceVerb::Scale { replicas },
             if_revision: None,
+            user: None,
+            is_admin: false,
             force: false,
             dry_run: false,
             actor: "ada".into(),

@@ -198,6 +198,8 @@ impl Nodes {
             name: "web".into(),
             verb,
             if_revision: None,
+            user: None,
+            is_admin: false,
             force: false,
             dry_run: false,
             actor: "ada".into(),

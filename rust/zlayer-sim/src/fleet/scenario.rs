@@ -131,6 +131,8 @@ fn declare(service: u32, version: u32) -> Act {
         name: format!("service-{service}"),
         verb: ServiceVerb::Apply { replicas: Some(REPLICAS), spec: Box::new(spec) },
         actor: String::new(),
+        user: None,
+        is_admin: false,
         force: false,
         dry_run: false,
         if_revision: None,

@@ -108,8 +108,16 @@ mod tests {
     /// Let the planner look at the service; return from when its replica's time to start counts.
     fn start_of_deadline(planner: &mut Planner, journal: &Journal, at: Ms) -> Ms {
         let (name, verb, actor) = ("web".into(), ServiceVerb::Scale { replicas: 1 }, String::new());
-        let request =
-            ServiceRequest { name, verb, actor, force: false, dry_run: true, if_revision: None };
+        let request = ServiceRequest {
+            name,
+            verb,
+            actor,
+            user: None,
+            is_admin: false,
+            force: false,
+            dry_run: true,
+            if_revision: None,
+        };
         planner.follow(journal.state(), MonoMs(at));
         let draft = planner.draft(journal.state(), &request, MonoMs(at)).unwrap();
         if let Some(decision) = planner.decide(draft, MonoMs(at)) {
@@ -177,6 +185,8 @@ mod tests {
                 name,
                 verb,
                 actor,
+                user: None,
+                is_admin: false,
                 force: false,
                 dry_run: false,
                 if_revision: None,
@@ -200,6 +210,8 @@ mod tests {
             name: "web".into(),
             verb: ServiceVerb::Remove,
             actor: String::new(),
+            user: None,
+            is_admin: false,
             force: false,
             dry_run: false,
             if_revision: None,

@@ -21,6 +21,8 @@ pub(super) fn request(name: &str, verb: ServiceVerb) -> Wish {
         name: name.to_owned(),
         verb,
         actor: String::new(),
+        user: None,
+        is_admin: false,
         force: false,
         dry_run: false,
         if_revision: None,

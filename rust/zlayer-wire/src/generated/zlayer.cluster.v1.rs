@@ -239,6 +239,10 @@ pub struct Inventory {
     /// overlays, 3 without Podman. Sandboxes and images: 4.
     #[prost(uint32, tag = "10")]
     pub containers: u32,
+    /// Model of its GPUs, such as `A100-SXM4-80GB`. It becomes the node's label `zlayer.io/gpu-model`, and is ignored unless
+    /// it is a valid value of a label.
+    #[prost(string, tag = "11")]
+    pub gpu_model: ::prost::alloc::string::String,
     /// IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the server
     /// chooses one from the two ends of the connection.
     #[prost(string, tag = "30")]

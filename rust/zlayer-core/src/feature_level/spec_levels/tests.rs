@@ -21,8 +21,15 @@ use crate::time::UnixMs;
 const RELEASED: [(FeatureLevel, usize); 4] = [(2, 79), (3, 0), (4, 40), (5, 27)];
 
 /// Maps whose keys are the user's own.
-const FREE_MAPS: [&str; 6] =
-    ["/image/digests", "/env", "/env_from_secret", "/files", "/volumes", "/health/headers"];
+const FREE_MAPS: [&str; 7] = [
+    "/job/needs_end",
+    "/image/digests",
+    "/env",
+    "/env_from_secret",
+    "/files",
+    "/volumes",
+    "/health/headers",
+];
 
 /// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item of a list.
 type Names = BTreeSet<String>;

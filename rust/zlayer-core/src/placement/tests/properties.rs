@@ -67,7 +67,14 @@ pub(super) fn a_demand() -> impl Strategy<Value = Demand> {
     let place = (
         mostly(vec!["", "zone in (a,b)", "disk=a", "!disk", "zone!=a"]),
         select(vec!["", "zone", "disk"]),
-        select(vec![Affinity::Spread, Affinity::Spread, Affinity::Pack, Affinity::Pin]),
+        select(vec![
+            Affinity::Spread,
+            Affinity::Spread,
+            Affinity::Pack,
+            Affinity::Pin,
+            Affinity::Auto,
+            Affinity::Auto,
+        ]),
         0..3_u32,
         0..4_u32,
     );

@@ -57,8 +57,10 @@ impl Reference {
         demand: &Demand,
         id: NodeId,
         avoid: &BTreeMap<NodeId, Avoid>,
-    ) -> (bool, usize, usize, i128, NodeId) {
+    ) -> ((bool, bool), usize, usize, i128, NodeId) {
         let (node, penalty) = (&self.nodes[&id], avoid.contains_key(&id));
+        let blocks_devices = demand.devices.is_empty() && !node.devices.is_empty();
+        let penalty = (penalty, demand.affinity == Affinity::Auto && blocks_devices);
         let thousandths = |used: u64, whole: u64| (used * 1_000).checked_div(whole).unwrap_or(0);
         let on_node = || self.replicas.iter().filter(|(_, _, grant)| grant.node == id);
         let cpu = on_node().map(|(_, demand, _)| u64::from(demand.cpu_millicores)).sum();
@@ -71,7 +73,11 @@ impl Reference {
         let load = (i128::from(share) << 32) + on_node().count() as i128;
         match demand.affinity {
             Affinity::Pack => (penalty, 0, 0, -load, id),
-            Affinity::Spread | Affinity::Pin => {
+            Affinity::Auto if !demand.devices.is_empty() => {
+                let free: u32 = self.free_devices(node, "gpu").into_values().sum();
+                (penalty, 0, 0, (i128::from(free) << 32) - i128::from(share), id)
+            }
+            Affinity::Spread | Affinity::Pin | Affinity::Auto => {
                 let zone = self.count(service, |other| zone(other, demand) == zone(node, demand));
                 (penalty, zone, self.count(service, |other| other.id == id), load, id)
             }

@@ -39,8 +39,12 @@ pub(super) fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Optio
 /// Return the move of a job's schedule that counts all instants up to this time as missed; none if none has passed.
 pub fn missed_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
     let due = firing(service.job.as_ref()?, service.job_spec()?.schedule.as_ref()?, now)?;
-    let missed = due.missed + u32::from(due.instant.is_some());
-    (missed > 0).then_some(Firing { instant: None, missed, ..due })
+    Some(without_run(due)).filter(|firing| firing.missed > 0)
+}
+
+/// Count the instant of a firing as missed.
+pub(super) fn without_run(due: Firing) -> Firing {
+    Firing { instant: None, missed: due.missed + u32::from(due.instant.is_some()), ..due }
 }
 
 /// Outside `default`, keep the firing of a step from replacing the runs of other owners. Where the log can't say so yet, the
@@ -54,7 +58,7 @@ pub(super) fn spare_others(service: &ServiceRecord, has_owners_level: bool, step
     {
         step.spares_others = has_owners_level;
         if !has_owners_level {
-            (firing.instant, firing.missed) = (None, firing.missed + 1);
+            *firing = without_run(*firing);
         }
     }
 }

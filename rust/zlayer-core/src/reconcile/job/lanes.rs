@@ -10,6 +10,7 @@ use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::reservations::QueuePosition;
 use crate::record::NodeId;
 use crate::service::{NewReplica, ReplicaRecord, ServiceRecord};
+use crate::sharing::Holder;
 use crate::time::{MonoMs, UnixMs};
 
 /// What a decision about a job needs beside the job and the fleet.
@@ -23,6 +24,8 @@ pub struct Surroundings<'a> {
     pub time: UnixMs,
     /// Whether the servers have yet to agree on it.
     pub is_time_open: bool,
+    /// Whether the job's schedule must start no runs.
+    pub is_suspended: bool,
     /// Returns the IP address of a node.
     pub address_of: &'a dyn Fn(NodeId) -> String,
     /// Returns what the worker said last of the lane with a fence.
@@ -87,7 +90,9 @@ impl<'a> RunPlan<'a> {
     /// Return how many more lanes the quota allows, and with `is_bound` the run's turn in the queue.
     fn allowance(&self, position: QueuePosition, is_bound: bool) -> u32 {
         let (View { quotas, reservations, .. }, name) = (self.around.view, &self.service.name);
-        let allowed = quotas.beside(self.service, &self.change.start).places(name, self.demand);
+        let left = quotas.beside(self.service, &self.change.start, &self.step.lanes);
+        let allowed =
+            left.places(Holder::of(self.service, self.run.version, self.number), self.demand);
         let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
         let is_behind =
             allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();

@@ -42,7 +42,8 @@ pub fn reconcile_job(
     let concludes = after.conclude_runs(time);
     let has_calendar = after.intent == Intent::Run && !around.is_time_open;
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
-        step.firing = calendar::firing(job, schedule, time);
+        let firing = calendar::firing(job, schedule, time);
+        step.firing = if around.is_suspended { firing.map(calendar::without_run) } else { firing };
     }
     calendar::spare_others(&after, view.has_owners_level, &mut step);
     if let Some(firing) = step.firing {

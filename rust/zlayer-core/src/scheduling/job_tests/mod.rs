@@ -1,13 +1,17 @@
 //! Tests of jobs and services through the planner and the control state, with model workers.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod accounts;
 mod arrays;
 mod broken_nodes;
 mod gangs;
+mod gpu_week;
+mod gpus;
 mod histories;
 mod interruptions;
 mod needs;
 mod owners;
+mod policy;
 mod projects;
 mod queue;
 mod reasons;
@@ -16,6 +20,7 @@ mod results;
 mod retention;
 mod rig;
 mod runs;
+mod scripts;
 mod services;
 mod sharing;
 mod volumes;

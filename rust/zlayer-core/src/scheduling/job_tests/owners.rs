@@ -126,7 +126,13 @@ fn a_run_waits_for_the_successor_of_a_run_that_a_colleagues_schedule_replaces() 
 fn a_new_secret_takes_over_no_job_and_renews_nothing_that_the_project_has_withdrawn() {
     let put = |rig: &mut Rig, number: u8| {
         let id = format!("{number:032x}");
-        let value = SealedSecret { key_id: id.clone(), id, is_text: true, sealed: Value(vec![1]) };
+        let value = SealedSecret {
+            key_id: id.clone(),
+            id,
+            is_text: true,
+            for_job: false,
+            sealed: Value(vec![1]),
+        };
         let command = Box::new(Command::PutSecret { name: "lab..key".into(), value });
         match rig.commit(Command::By { actor: "bob".into(), command }) {
             Outcome::SecretWritten { restarted, outdated, .. } => (restarted, outdated),

@@ -51,7 +51,16 @@ fn trained() -> Rig {
 fn may_create(rig: &Rig, spec: Spec) -> bool {
     let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
     let (name, actor, if_revision) = ("train".into(), "ada".into(), Some(0));
-    let request = ServiceRequest { name, verb, actor, force: false, dry_run: true, if_revision };
+    let request = ServiceRequest {
+        name,
+        verb,
+        actor,
+        user: None,
+        is_admin: false,
+        force: false,
+        dry_run: true,
+        if_revision,
+    };
     rig.planner.draft(&rig.state, &request, MonoMs(rig.now)).is_ok()
 }
 

@@ -6,8 +6,10 @@ use super::worker::{Program, Start, Worker};
 use crate::command::{Command, Entry, Outcome, Refusal, Transition};
 use crate::event_record::EventKind;
 use crate::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
+use crate::placement::{Affinity, DeviceDemand};
 use crate::record::{
-    CertificateRecord, Inventory, Labels, Liveness, NodeId, PortRange, Profile, Reason, TokenRole,
+    CertificateRecord, Device, Inventory, Labels, Liveness, NodeId, PortRange, Profile, Reason,
+    TokenRole,
 };
 use crate::scheduling::{Decision, NodeReport, Planner, ServiceRequest, Undecided};
 use crate::service::{Run, ServiceVerb, Spec};
@@ -30,6 +32,8 @@ pub(super) struct Rig {
     pub(super) proposed: Vec<Decision>,
     /// Who makes the requests, and whether they are forced.
     pub(super) caller: (&'static str, bool),
+    /// The whole state is checked after each entry. That is too slow for a long history.
+    pub(super) checks_state: bool,
 }
 
 /// Declare a job whose tasks take this many cores each.
@@ -39,6 +43,15 @@ pub(super) fn job(cores: u32, job: JobSpec) -> Spec {
     spec.place.cpu_millicores = cores * 1_000;
     spec.disconnect.lost_after_ms = 200;
     spec.restart.delay_ms = 100;
+    spec
+}
+
+/// Declare a job of one task with whole GPUs, as a file without `place` does.
+pub(super) fn gpu_job(cores: u32, gpus: u32) -> Spec {
+    let mut spec = job(cores, array(1));
+    let wanted = DeviceDemand { kind: "gpu".into(), thousandths: gpus * 1_000 };
+    spec.place.devices.extend((gpus > 0).then_some(wanted));
+    spec.place.affinity = Affinity::Auto;
     spec
 }
 
@@ -68,6 +81,7 @@ impl Rig {
             starts: Vec::new(),
             proposed: Vec::new(),
             caller: ("ada", false),
+            checks_state: true,
         };
         rig.commit(Command::RaiseFeatureLevel { to: level });
         rig.commit(Command::CreateToken {
@@ -90,7 +104,9 @@ impl Rig {
         self.entries += 1;
         let outcome =
             self.state.apply(self.entries, &Entry { stamp_ms: UnixMs(self.now), command });
-        self.state.check_invariants();
+        if self.checks_state {
+            self.state.check_invariants();
+        }
         outcome
     }
 
@@ -112,6 +128,17 @@ impl Rig {
         });
         assert_eq!(self.commit(Command::NoteInventory { node_id, inventory }), Outcome::Done);
         self.revive(node_id);
+        node_id
+    }
+
+    /// Add a node of the newest release with GPUs, which may be none.
+    pub(super) fn add_gpu_node(&mut self, cores: u32, gpus: u32, model: &str) -> NodeId {
+        let node_id = self.add_node(cores, Some(6));
+        let gpu = |index| Device { kind: "gpu".into(), id: format!("GPU-{index}") };
+        let inventory = self.state.node(node_id).unwrap().inventory.clone().map(|known| {
+            Inventory { devices: (0..gpus).map(gpu).collect(), gpu_model: model.into(), ..known }
+        });
+        assert_eq!(self.commit(Command::NoteInventory { node_id, inventory }), Outcome::Done);
         node_id
     }
 
@@ -178,8 +205,18 @@ impl Rig {
     /// Decide on a request, and leave its entry on the way into the log.
     pub(super) fn propose(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         let (name, actor, force) = (name.to_owned(), self.caller.0.to_owned(), self.caller.1);
-        let request =
-            ServiceRequest { name, verb, actor, force, dry_run: false, if_revision: None };
+        let token = self.state.api_tokens().find(|token| token.name == actor);
+        let (user, is_admin) = (token.and_then(|token| token.user.clone()), actor == "admin");
+        let request = ServiceRequest {
+            name,
+            verb,
+            actor,
+            user,
+            is_admin,
+            force,
+            dry_run: false,
+            if_revision: None,
+        };
         let now = self.follow();
         let draft = self.planner.draft(&self.state, &request, now).map_err(|why| match why {
             Undecided::Refused(refusal) => refusal.to_string(),

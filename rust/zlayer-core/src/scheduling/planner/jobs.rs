@@ -96,6 +96,7 @@ impl Planner {
         service: ServiceRecord,
         if_revision: u64,
         request: Option<ServiceRequest>,
+        is_suspended: bool,
         now: MonoMs,
     ) -> Option<Decision> {
         let (time, is_time_open) = (self.time(now), self.is_time_open);
@@ -110,7 +111,8 @@ impl Planner {
         let address_of = &|node| reachability.address(node).to_owned();
         let detail_of =
             &|fence| statuses.get(&fence).map(|one| one.detail.clone()).unwrap_or_default();
-        let around = Surroundings { view, now, time, is_time_open, address_of, detail_of };
+        let around =
+            Surroundings { view, now, time, is_time_open, is_suspended, address_of, detail_of };
         let mut change = reconcile_job(&service, fleet, around);
         memory.left.retain(|_, left| service.run_with_news(left).is_some());
         if let Some(job) = change.job.as_mut().filter(|_| !memory.left.is_empty()) {
@@ -137,6 +139,7 @@ impl Planner {
                 let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
                 remark(memory, run, replica.grant.node, PREEMPTED);
             }
+            memory.is_suspended = is_suspended;
             memory.runs.clone_from(&job.missing);
             memory.avoided.clone_from(&job.avoided);
             memory.waits.clone_from(&change.waits);

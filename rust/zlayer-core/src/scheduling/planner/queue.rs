@@ -22,7 +22,7 @@ impl Planner {
         view.quotas = Quotas::default();
         view.quotas.set_projects(state.projects());
         if !view.planted.is(PlanBug::QuotasNotLoaded) {
-            state.services_after("").for_each(|service| view.quotas.set(service, []));
+            state.services_after("").for_each(|service| view.quotas.set(service, [], &[]));
         }
     }
 

@@ -37,6 +37,7 @@ pub struct Queued {
     /// Lanes without which it can't start.
     pub(super) needed: u32,
     pub(super) age: Age,
+    pub(super) account: Account,
     pub(super) is_gang: bool,
     /// Room can be reserved for it.
     pub(super) has_turn: bool,
@@ -80,6 +81,7 @@ impl Queue {
                 continue;
             };
             let (job, age) = (spec.job.as_deref(), (created, service.id, run));
+            let account = Account::of(service, version, run);
             let queued = Queued {
                 name: Arc::clone(&name),
                 run,
@@ -88,11 +90,12 @@ impl Queue {
                 missing,
                 needed: job.map_or(1, JobSpec::lanes_needed),
                 age,
+                account: account.clone(),
                 is_gang: job.is_some_and(|job| job.gang),
                 has_turn,
             };
             let priority = job.map(|job| Reverse(job.priority));
-            let (account, key) = (Account::of(service, version, run), (age, Arc::clone(&name)));
+            let key = (age, Arc::clone(&name));
             let line = self.levels.entry(priority).or_default().entry(account.clone());
             line.or_default().insert(key.clone(), queued);
             self.lacking += usize::from(missing > 0);

@@ -128,11 +128,11 @@ impl<'a> Round<'a> {
         let mut quotas = self.view.quotas.left.clone();
         for (account, line) in self.queue.levels.values().flatten() {
             let Some(total) = totals.get_mut(&account.project) else { continue };
-            for Queued { name, demand, missing, needed, .. } in line.values() {
+            for Queued { demand, missing, needed, .. } in line.values() {
                 total.waiting += u64::from(*missing > 0);
-                let count = quotas.places(name, demand).min(*missing);
+                let count = quotas.places(account.holder(), demand).min(*missing);
                 if count >= *needed {
-                    quotas.hold(name, demand, count);
+                    quotas.hold(account.holder(), demand, count);
                     total.unplaced.add(&Amounts::of(demand, count));
                     total.unplaced_count += u64::from(count);
                 }

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 use super::round::{HeldLane, Round, Waiter};
 use crate::placement::{Allocation, Avoid, Fleet};
-use crate::project::project_of;
 use crate::reconcile::{PlanBug, Reservations};
 use crate::record::NodeId;
 use crate::sharing::Allowances;
@@ -122,23 +121,23 @@ impl Round<'_> {
 
 impl Trial {
     fn release(&mut self, lanes: &[&HeldLane<'_>]) {
-        for HeldLane { service, spec, grant, .. } in lanes {
+        for HeldLane { service, spec, holder, grant, .. } in lanes {
             self.fleet.release(service.id, &spec.place, grant);
-            self.quotas.release(&service.name, &spec.place, 1);
+            self.quotas.release(*holder, &spec.place, 1);
         }
     }
 
     /// Hold the lanes of a victim again, unless the attempt needs what one of them has. Return whether they are held.
     fn put_back(&mut self, lanes: &[&HeldLane<'_>], attempt: &Attempt<'_>) -> bool {
         let Waiter { queued, .. } = attempt.waiter;
-        for (at, HeldLane { service, spec, grant, .. }) in lanes.iter().enumerate() {
+        for (at, HeldLane { service, spec, holder, grant, .. }) in lanes.iter().enumerate() {
             let lacks_room = !self.fleet.is_free(&spec.place, grant)
                 && attempt.grants.iter().any(|new| new.node == grant.node);
             self.fleet.hold(service.id, &spec.place, grant);
-            self.quotas.hold(&service.name, &spec.place, 1);
+            self.quotas.hold(*holder, &spec.place, 1);
             let lacks_quota = !attempt.grants.is_empty()
-                && project_of(&queued.name) == project_of(&service.name)
-                && self.quotas.is_exceeded(&queued.name, &queued.demand);
+                && queued.account.project == holder.project
+                && self.quotas.is_exceeded(queued.account.holder(), &queued.demand);
             if lacks_room || lacks_quota {
                 self.release(&lanes[..=at]);
                 return false;
@@ -160,11 +159,12 @@ impl<'a> Attempt<'a> {
     /// Take what room there is; return whether that is all that is wanted.
     fn fill(&mut self, Trial { fleet, quotas }: &mut Trial) -> bool {
         let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
+        let holder = self.waiter.queued.account.holder();
         while self.grants.len() < self.wanted
-            && quotas.places(&service.name, demand) > 0
+            && quotas.places(holder, demand) > 0
             && let Some(grant) = fleet.place(service.id, demand, 1, &self.avoid).pop()
         {
-            quotas.hold(&service.name, demand, 1);
+            quotas.hold(holder, demand, 1);
             if let Some(share) = self.shares.get_mut(&grant.node) {
                 *share = share.saturating_sub(1);
                 self.avoid.extend((*share == 0).then_some((grant.node, Avoid::FOR_THE_RUN)));
@@ -176,9 +176,10 @@ impl<'a> Attempt<'a> {
 
     fn undo(&mut self, trial: &mut Trial) {
         let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
+        let holder = self.waiter.queued.account.holder();
         for grant in self.grants.drain(..) {
             trial.fleet.release(service.id, demand, &grant);
-            trial.quotas.release(&service.name, demand, 1);
+            trial.quotas.release(holder, demand, 1);
         }
     }
 }

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::index::{Line, Queued};
 use super::round::{HeldLane, Round, Waiter, held_lanes};
 use crate::placement::Fleet;
-use crate::project::project_of;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::record::NodeId;
 use crate::sharing::{Account, Allowances, Turns};
@@ -39,6 +38,14 @@ struct Current<'a> {
     over_quota: u32,
 }
 
+/// What keeps a run from its first lane. It decides whose lanes could make room.
+#[derive(Clone, Copy)]
+enum Lack {
+    Node,
+    ProjectQuota,
+    OwnerQuota,
+}
+
 /// The copy that is filled.
 struct Filling<'a> {
     round: Round<'a>,
@@ -51,8 +58,8 @@ struct Filling<'a> {
     hopeless: Vec<&'a Queued>,
     /// Those that have a reservation, in their order.
     waiters: Vec<Waiter<'a>>,
-    /// The indexes of those that wait for their first lane, and whether they wait for quota.
-    newcomers: Vec<(usize, bool)>,
+    /// The indexes of those that wait for their first lane, and what they lack.
+    newcomers: Vec<(usize, Lack)>,
     reservations: Reservations,
     concerned: BTreeSet<String>,
 }
@@ -73,11 +80,11 @@ impl Round<'_> {
             concerned: BTreeSet::new(),
         };
         let lanes = self.lanes();
-        for HeldLane { service, spec, grant, stopping, .. } in &lanes {
+        for HeldLane { service, spec, holder, grant, stopping, .. } in &lanes {
             filling.fleet.release(service.id, &spec.place, grant);
-            filling.quotas.release(&service.name, &spec.place, 1);
+            filling.quotas.release(*holder, &spec.place, 1);
             if *stopping {
-                filling.unused.release(&service.name, &spec.place, 1);
+                filling.unused.release(*holder, &spec.place, 1);
             }
         }
         for level in self.queue.levels.values() {
@@ -138,9 +145,10 @@ impl<'a> Filling<'a> {
         Some(Current { waiter, lanes, kept, granted: 0, over_quota: 0 })
     }
 
-    fn is_hopeless(&self, Queued { name, demand, needed, .. }: &Queued) -> bool {
+    fn is_hopeless(&self, Queued { account, demand, needed, .. }: &Queued) -> bool {
         let is_smaller = |one: &&Queued| one.needed <= *needed && demand.implies(&one.demand);
-        self.hopeless.iter().any(is_smaller) || self.quotas.places(name, demand) < *needed
+        self.hopeless.iter().any(is_smaller)
+            || self.quotas.places(account.holder(), demand) < *needed
     }
 
     fn pass_over(&mut self, owner: usize, queued: &Queued) {
@@ -186,27 +194,34 @@ impl<'a> Filling<'a> {
     }
 
     /// Put a lane back where it is; return whether room and quota are left for it.
-    fn keep(&mut self, HeldLane { service, spec, grant, .. }: &HeldLane<'_>) -> bool {
+    fn keep(&mut self, HeldLane { service, spec, holder, grant, .. }: &HeldLane<'_>) -> bool {
         if !self.reservations.holders.contains_key(&grant.node) {
             self.fleet.hold(service.id, &spec.place, grant);
         } else if !self.fleet.squeeze_in(service.id, &spec.place, grant.node) {
             return false;
         }
-        let is_allowed = self.quotas.places(&service.name, &spec.place) > 0;
-        self.quotas.hold(&service.name, &spec.place, is_allowed.into());
+        let is_allowed = self.quotas.places(*holder, &spec.place) > 0;
+        self.quotas.hold(*holder, &spec.place, is_allowed.into());
         is_allowed
     }
 
     /// Whether a run that is ahead of a lane could start in its place. Nobody knows which task ends next, so all such lanes get no
     /// further one until that run has started.
-    fn could_make_room(&self, HeldLane { service, spec, run, grant, .. }: &HeldLane<'_>) -> bool {
+    fn could_make_room(
+        &self,
+        HeldLane { service, spec, run, holder, grant, .. }: &HeldLane<'_>,
+    ) -> bool {
         let mean = service.job.as_ref().and_then(|job| job.runs.get(run)?.mean_micros());
-        let could_start = |&(at, lacks_quota): &(usize, bool)| {
+        let could_start = |&(at, lack): &(usize, Lack)| {
             let Waiter { queued, avoid, .. } = &self.waiters[at];
             spec.place.covers(&queued.demand)
                 && self.fleet.suits(grant.node, &queued.demand)
                 && !avoid.contains_key(&grant.node)
-                && (!lacks_quota || project_of(&queued.name) == project_of(&service.name))
+                && match lack {
+                    Lack::Node => true,
+                    Lack::ProjectQuota => queued.account.project == holder.project,
+                    Lack::OwnerQuota => queued.account.holder() == *holder,
+                }
         };
         mean.is_none_or(|mean| mean >= SHORT_TASK_MICROS) && self.newcomers.iter().any(could_start)
     }
@@ -217,7 +232,8 @@ impl<'a> Filling<'a> {
     fn grant(&mut self, current: &mut Current<'a>, wanted: u32) -> u32 {
         let Waiter { queued, service, position, ref avoid } = current.waiter;
         let (id, name, demand) = (service.id, &service.name, &queued.demand);
-        let allowed = self.quotas.places(name, demand);
+        let holder = queued.account.holder();
+        let allowed = self.quotas.places(holder, demand);
         let (asked, mut grants) = (wanted.min(allowed) + current.over_quota, Vec::new());
         while grants.len() < asked as usize
             && let Some(node) = current.kept.pop()
@@ -227,7 +243,7 @@ impl<'a> Filling<'a> {
         grants.extend(self.fleet.place(id, demand, asked - grants.len() as u32, avoid));
         let whole = |count: u32| if count < queued.needed { 0 } else { count };
         let granted = whole((grants.len() as u32).saturating_sub(current.over_quota));
-        let placed = whole(granted.min(self.unused.places(name, demand)));
+        let placed = whole(granted.min(self.unused.places(holder, demand)));
         for grant in grants.drain(placed as usize..) {
             self.fleet.release(id, demand, &grant);
         }
@@ -238,17 +254,22 @@ impl<'a> Filling<'a> {
             return 0;
         }
         current.over_quota += granted - placed;
-        self.quotas.hold(name, demand, granted);
-        self.unused.hold(name, demand, placed);
+        self.quotas.hold(holder, demand, granted);
+        self.unused.hold(holder, demand, placed);
         self.reservations.add(position, name, granted, grants.iter().map(|grant| grant.node));
         if allowed < u32::MAX {
-            let holder = self.reservations.quota_holders.entry(project_of(name).to_owned());
-            holder.or_insert_with(|| (position, name.clone()));
+            let first = self.reservations.quota_holders.entry(holder.project.to_owned());
+            first.or_insert_with(|| (position, name.clone()));
         }
         if current.granted == 0 {
             let is_newcomer = queued.held == 0 && queued.needed == 1 && demand.has_resources();
             if is_newcomer && self.newcomers.len() < COMPARED_MAX {
-                self.newcomers.push((self.waiters.len(), placed == 0));
+                let lack = match placed {
+                    0 if self.unused.is_owner_full(holder, demand) => Lack::OwnerQuota,
+                    0 => Lack::ProjectQuota,
+                    _ => Lack::Node,
+                };
+                self.newcomers.push((self.waiters.len(), lack));
             }
             self.waiters.push(current.waiter.clone());
             self.concerned.insert(name.clone());

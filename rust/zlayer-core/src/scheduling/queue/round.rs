@@ -9,7 +9,7 @@ use crate::reconcile::{PlanBug, QueuePosition, View};
 use crate::record::NodeId;
 use crate::scheduling::memory::ServiceMemory;
 use crate::service::{ServiceRecord, Spec};
-use crate::sharing::Turns;
+use crate::sharing::{Holder, Turns};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
 
@@ -34,6 +34,7 @@ pub(super) struct HeldLane<'a> {
     pub(super) service: &'a ServiceRecord,
     pub(super) spec: &'a Spec,
     pub(super) run: u64,
+    pub(super) holder: Holder<'a>,
     pub(super) grant: &'a Allocation,
     /// None until the log has it.
     pub(super) fence: Option<u64>,
@@ -92,7 +93,8 @@ pub(super) fn held_lanes<'a>(
     memory: &'a ServiceMemory,
 ) -> impl Iterator<Item = HeldLane<'a>> {
     let lane = move |run, version, grant, fence, stopping| {
-        Some(HeldLane { service, spec: service.spec(version).ok()?, run, grant, fence, stopping })
+        let (spec, holder) = (service.spec(version).ok()?, Holder::of(service, version, run));
+        Some(HeldLane { service, spec, run, holder, grant, fence, stopping })
     };
     let recorded = service.job.iter().flat_map(|_| service.lanes());
     let recorded = recorded.filter_map(move |(_, one, own)| {

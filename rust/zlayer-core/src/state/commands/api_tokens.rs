@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::api_token::{ApiScope, ApiSecret, ApiTokenRecord};
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
+use crate::labels::{NAME_RULE, is_name};
 use crate::project::{self, DEFAULT, is_project_name};
 use crate::record::{NodeId, ServerRecord};
 use crate::state::control_state::{Applied, State};
@@ -46,6 +47,16 @@ pub(in crate::state) fn check_api_token(token: &ApiTokenRecord) -> Result<(), Re
             return Err(rules::invalid("project", why));
         }
         project::check_grants(name, &token.grants).map_err(|why| rules::invalid("grants", why))?;
+    }
+    match &token.user {
+        Some(_) if token.project.is_none() => {
+            return Err(rules::invalid(
+                "user",
+                "only a project's token has an account: name a project",
+            ));
+        }
+        Some(user) if !is_name(user) => return Err(rules::invalid("user", NAME_RULE)),
+        _ => {}
     }
     if token.scope == ApiScope::None && token.grants.is_empty() {
         return Err(rules::invalid("scope", "a token needs a scope or a grant"));

@@ -103,7 +103,11 @@ impl State {
         match item {
             DesiredItem::Service { name, record, volumes } => {
                 self.set_volumes(name, volumes.clone());
+                let removed = self.service(name).filter(|_| record.is_none()).cloned();
                 self.replace_service(name, record.as_deref());
+                if let Some(removed) = removed {
+                    self.drop_secrets_of(&removed);
+                }
             }
             DesiredItem::ApiToken { name, record } => self.adopt_api_token(name, record.as_deref()),
             DesiredItem::Secret { name, record } => self.adopt_secret(name, record.as_deref()),

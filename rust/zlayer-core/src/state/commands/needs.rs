@@ -78,16 +78,23 @@ impl State {
         number: u64,
         needs: &Needs,
     ) -> Result<(), Refusal> {
+        let version =
+            service.job.as_ref().and_then(|job| job.runs.get(&number)).map_or(0, |run| run.version);
+        let ends = service.spec(version).ok().and_then(|spec| spec.job.as_ref());
+        let ends = ends.map(|job| job.needs_end.clone()).unwrap_or_default();
         let Some(run) = service.job.as_mut().and_then(|job| job.run_mut(number)) else {
             return Ok(());
         };
         for (name, bound) in needs.bound.iter().filter(|(_, bound)| bound.is_met) {
             if !run.needed_outputs.contains_key(name) {
                 let job = self.service_by_id(bound.id).and_then(|one| one.job.as_ref());
-                // It went between the decision and its entry.
-                let gone = || Refusal::ServiceBusy { name: service.name.clone() };
-                let needed = job.and_then(|job| job.runs.get(&bound.number)).ok_or_else(gone)?;
-                let outputs = needed.history.as_ref().map(|history| history.outputs.clone());
+                let needed = job.and_then(|job| job.runs.get(&bound.number));
+                if needed.is_none() && !ends.contains_key(name) {
+                    // It went between the decision and its entry.
+                    return Err(Refusal::ServiceBusy { name: service.name.clone() });
+                }
+                let history = needed.and_then(|needed| needed.history.as_ref());
+                let outputs = history.map(|history| history.outputs.clone());
                 run.needed_outputs.insert(name.clone(), Arc::new(outputs.unwrap_or_default()));
             }
         }

@@ -78,6 +78,29 @@ impl State {
             .filter_map(|(_, id)| self.services.get(id))
     }
 
+    /// Say why a version of a service or job must not start anew: its project's settings have changed, or the token whose account
+    /// it runs as is gone. None if it may.
+    pub fn outdated(&self, service: &ServiceRecord, version: u64) -> Option<String> {
+        let project = self.project(project_of(&service.name)).filter(|one| one.name != DEFAULT)?;
+        let (spec, name) = (service.spec(version).ok()?, local_name(&service.name));
+        let has_token = spec.owner.is_empty()
+            || self.api_tokens.get(&spec.owner).is_some_and(|token| {
+                token.user == spec.user && token.project.as_ref() == Some(&project.name)
+            });
+        if !has_token {
+            return Some(format!(
+                "this version of {name} runs as the account of token {}, which was revoked",
+                spec.owner
+            ));
+        }
+        (!project.has_admitted(spec)).then(|| {
+            format!(
+                "the settings of {} have changed since this version of {name} was applied",
+                project.name
+            )
+        })
+    }
+
     /// Whether a project has uploaded or produced an artifact.
     pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
         let uploads = self.projects.get(project).into_iter().flat_map(|one| &one.uploads);

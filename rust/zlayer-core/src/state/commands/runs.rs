@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::event_record::EventKind;
-use crate::job::{FailureGroup, JobRecord, RunRecord, RunState};
+use crate::job::{FailureGroup, JobRecord, OWNERS_LEVEL, RunRecord, RunState};
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;
 
@@ -13,7 +13,10 @@ impl State {
     pub(super) fn record_run_events(&mut self, name: &str, before: &JobRecord, after: &JobRecord) {
         let missed = after.totals.missed.saturating_sub(before.totals.missed);
         if missed > 0 {
-            let detail = format!("{missed} missed: no server could start a run in time");
+            let service = self.service(name).filter(|_| self.feature_level() >= OWNERS_LEVEL);
+            let why = service.and_then(|one| self.outdated(one, one.rollout.target()));
+            let why = why.as_deref().unwrap_or("no server could start a run in time");
+            let detail = format!("{missed} missed: {why}");
             self.record_service_event(EventKind::RunMissed, name, &detail);
         }
         if after.totals.skipped > before.totals.skipped {

@@ -115,7 +115,7 @@ impl State {
         let is_login = spec.image.as_ref().is_some_and(|one| one.secret.as_deref() == Some(secret));
         let is_variable = spec.env_from_secret.values().any(|name| name == secret);
         let is_entitled = (is_login || spec.exact_requirements && is_variable)
-            && spec.place.selector.matches(&self.node(node)?.labels);
+            && spec.place.selector.matches(&self.node(node)?.all_labels());
         is_entitled.then_some(version)
     }
 
@@ -141,6 +141,10 @@ impl State {
             return Ok(());
         }
         let declared = service.versions.get(&service.declared());
+        let is_foreign = |secret: &SecretRecord| {
+            matches!(verb, ServiceVerb::Apply { .. })
+                && declared.is_some_and(|one| one.by != secret.updated_by)
+        };
         for used in declared.into_iter().flat_map(|version| version.spec.secret_uses()) {
             let name = used.secret;
             let why = match self.secret(&sibling(&service.name, name)) {
@@ -153,6 +157,9 @@ impl State {
                 }
                 Some(secret) if used.is_variable && !secret.value.is_text => {
                     format!("secret {name} is not UTF-8 text, or has a NUL byte: pass it as a file")
+                }
+                Some(secret) if secret.value.for_job && is_foreign(secret) => {
+                    format!("secret {name} holds the variables of another owner's job")
                 }
                 Some(_) => continue,
             };
@@ -224,6 +231,15 @@ impl State {
         let known = self.secret(name);
         let changed = known.is_none_or(|known| known.value.id != value.id);
         let version = known.map_or(0, |known| known.version).saturating_add(u64::from(changed));
+        if known.is_some_and(|known| {
+            known.value.for_job && changed || value.for_job && (changed || !known.value.for_job)
+        }) {
+            let why = format!(
+                "secret {} exists, and one that belongs to a job can't be changed",
+                local_name(name)
+            );
+            return Err(rules::invalid("name", why));
+        }
         if changed {
             let others = known.into_iter().flat_map(SecretRecord::values);
             let secret = SecretRecord {
@@ -239,17 +255,32 @@ impl State {
             self.check_variables_take(&secret)?;
             self.record_secret_event(&secret);
             self.record_secret(secret);
+            if value.for_job {
+                self.drop_abandoned_secrets();
+            }
         }
         let (restarted, outdated) = self.restart_users(name, &value.id, actor);
         Ok(Outcome::SecretWritten { version, changed, restarted, outdated })
     }
 
     fn check_room_for(&self, secret: &SecretRecord) -> Result<(), Refusal> {
-        let all = || self.secrets().filter(|other| other.name != secret.name).chain([secret]);
+        // Those of jobs are counted apart, so that they never crowd out the others.
+        let for_job = secret.value.for_job;
+        let counts =
+            |other: &&SecretRecord| other.name != secret.name && other.value.for_job == for_job;
+        let all = || self.secrets().filter(counts).chain([secret]);
         let bytes = all().flat_map(SecretRecord::values).map(|value| value.sealed.0.len()).sum();
         let limits = [
-            ("secrets", all().count(), SECRETS_MAX),
-            ("bytes of secrets", bytes, SECRETS_BYTES_MAX),
+            (
+                if for_job { "jobs with sealed variables" } else { "secrets" },
+                all().count(),
+                SECRETS_MAX,
+            ),
+            (
+                if for_job { "bytes of sealed variables" } else { "bytes of secrets" },
+                bytes,
+                SECRETS_BYTES_MAX,
+            ),
         ];
         match limits.into_iter().find(|(_, count, limit)| count > limit) {
             Some((what, _, limit)) => {
@@ -287,18 +318,19 @@ impl State {
         };
         let behind = self.services.values().filter(|one| target(one).is_some_and(is_behind));
         let has_rules = project != DEFAULT && self.feature_level() >= OWNERS_LEVEL;
-        let rules = self.existing_project(project).ok().filter(|_| has_rules);
         let is_admitted = |one: &Arc<ServiceRecord>| {
-            let pair = rules.zip(target(one)).filter(|_| one.intent != Intent::Remove);
-            pair.is_none_or(|(rules, version)| rules.has_admitted(&version.spec))
+            !has_rules
+                || one.intent == Intent::Remove
+                || self.outdated(one, one.rollout.target()).is_none()
         };
         let (behind, outdated): (Vec<_>, Vec<_>) =
             behind.filter(|one| project_of(&one.name) == project).cloned().partition(is_admitted);
         let (mut restarted, mut released) = (Vec::new(), BTreeSet::new());
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
-            // The runs of a schedule belong to the owner of its version, and stay theirs.
-            let keeps_owner = has_rules && service.job.is_some();
+            // The runs of a schedule belong to the owner of its version, and stay theirs. So does what runs as that owner.
+            let is_personal = target(&service).is_some_and(|one| !one.spec.owner.is_empty());
+            let keeps_owner = has_rules && (service.job.is_some() || is_personal);
             let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
             // Only one that is being removed refuses.
             if service.carry_out(&ServiceVerb::Restart, self.now, &owner).is_err() {

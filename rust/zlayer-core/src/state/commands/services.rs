@@ -184,6 +184,7 @@ impl State {
         if service.intent == Intent::Remove && service.slots.is_empty() {
             self.service_ids.remove(name);
             self.services.remove(&service.id);
+            self.drop_secrets_of(&service);
         } else {
             self.service_ids.insert(name.to_owned(), service.id);
             self.services.insert(service.id, Arc::new(service));
@@ -295,6 +296,9 @@ pub(in crate::state) fn check_inventory(inventory: &Inventory) -> Result<(), Ref
     rules::check_text("arch", &inventory.arch)?;
     if !inventory.address.is_empty() && inventory.address.parse::<core::net::IpAddr>().is_err() {
         return Err(rules::invalid("address", "an IP address"));
+    }
+    if !crate::labels::is_label_value(&inventory.gpu_model) {
+        return Err(rules::invalid("gpu_model", crate::labels::VALUE_RULE));
     }
     if inventory.devices.len() > DEVICES_MAX {
         return Err(rules::invalid("devices", format!("at most {DEVICES_MAX}")));

@@ -18,6 +18,7 @@ fn create(name: &str, number: u64, expires_ms: Option<u64>) -> Command {
         scope: ApiScope::Read,
         grants: Vec::new(),
         project: None,
+        user: None,
         secret,
     }
 }
@@ -86,6 +87,7 @@ fn what_is_wrong_with_a_token_is_said_and_changes_nothing() {
         scope: ApiScope::None,
         grants: Vec::new(),
         project: None,
+        user: None,
         secret: secret(1, None),
     };
     let no_hash = ApiSecret { hash: "5".into(), expires_ms: None };
@@ -94,6 +96,7 @@ fn what_is_wrong_with_a_token_is_said_and_changes_nothing() {
         scope: ApiScope::Read,
         grants: Vec::new(),
         project: None,
+        user: None,
         secret: no_hash,
     };
     for (command, field) in [

@@ -189,8 +189,14 @@ fn an_api_token_is_copied_and_its_revocation_wins_over_rotations_of_the_larger_p
         log.apply(Command::RaiseFeatureLevel { to: 4 });
     }
     let (scope, grants) = (ApiScope::Monitor, Vec::new());
-    let create =
-        Command::CreateApiToken { name: name(), scope, grants, project: None, secret: secret(1) };
+    let create = Command::CreateApiToken {
+        name: name(),
+        scope,
+        grants,
+        project: None,
+        user: None,
+        secret: secret(1),
+    };
     decide(&mut one, 1, true, create);
     copy(&one, &mut three);
     assert!(three.state.secret_holder(&secret(1).hash).is_some());

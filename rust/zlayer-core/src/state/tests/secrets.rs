@@ -12,8 +12,13 @@ fn id(number: u8) -> String {
 }
 
 fn put(number: u8, is_text: bool) -> Command {
-    let value =
-        SealedSecret { id: id(number), key_id: id(0), is_text, sealed: Value(vec![number]) };
+    let value = SealedSecret {
+        id: id(number),
+        key_id: id(0),
+        is_text,
+        for_job: false,
+        sealed: Value(vec![number]),
+    };
     Command::PutSecret { name: "db".into(), value }
 }
 

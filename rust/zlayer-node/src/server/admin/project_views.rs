@@ -1,14 +1,14 @@
 //! The list of projects, and the work of an owner, as JSON.
 
 use zlayer_core::job::JobRecord;
-use zlayer_core::project::{DEFAULT, ProjectRecord, local_name};
+use zlayer_core::project::{Member, ProjectRecord, local_name};
 use zlayer_core::scope::Scope;
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 
 use super::state::Admin;
 use super::views::bytes;
-use crate::answers::projects::{OwnedItem, OwnedWork, ProjectView, ProjectViews};
+use crate::answers::projects::{Access, OwnedItem, OwnedWork, ProjectView, ProjectViews};
 
 const OUTDATED_MAX: usize = 100;
 
@@ -26,11 +26,8 @@ pub(crate) fn projects(admin: &Admin, name: Option<&str>) -> Vec<u8> {
 fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
     let name = settings.name.as_str();
     let work = || state.services_in(name, "");
-    let is_outdated = |one: &ServiceRecord| {
-        name != DEFAULT
-            && !is_over(one)
-            && one.spec(one.rollout.target()).is_ok_and(|spec| !settings.has_admitted(spec))
-    };
+    let is_outdated =
+        |one: &ServiceRecord| !is_over(one) && state.outdated(one, one.rollout.target()).is_some();
     let outdated = work().filter(|one| is_outdated(one)).map(|one| local_name(&one.name));
     let tokens = state.api_tokens().filter(|token| token.project.as_deref() == Some(name));
     ProjectView {
@@ -62,9 +59,22 @@ fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<O
     let runs: Vec<u64> =
         unfinished.filter(|(_, run)| service.owner_of(run) == owner).map(|(run, _)| run).collect();
     let next_run_ms = job.and_then(|job| job.next_run_ms).filter(|_| is_declared);
+    let user = service.spec(service.rollout.target()).ok().filter(|spec| spec.owner == owner);
+    let user = user.and_then(|spec| spec.user.as_deref());
     let goes_on = (is_declared && job.is_none()) || next_run_ms.is_some() || !runs.is_empty();
     let name = scope.name(&service.name);
-    goes_on.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs })
+    goes_on.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs, user })
+}
+
+/// Whether a member who is no admin may enter the replica with this fence, or without a fence use the service's volumes.
+pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
+    let service = admin.common.state.with_state(|state| state.service(name).cloned());
+    let checked = service.as_deref().map_or(Ok(None), |service| match fence {
+        Some(fence) => member.check_entry(service, fence),
+        None => member.check_volumes(service, "use its volumes").map(|()| None),
+    });
+    let (refusal, lanes) = checked.map_or_else(|why| (Some(why), None), |lanes| (None, lanes));
+    bytes(&Access { exists: service.is_some(), refusal, lanes })
 }
 
 /// Whether it is a job that will not run again by itself.

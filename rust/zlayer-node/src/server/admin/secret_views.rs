@@ -18,6 +18,7 @@ pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
             updated_ms: secret.updated_ms,
             updated_by: &secret.updated_by,
             key_id: &secret.value.key_id,
+            for_job: secret.value.for_job,
             services: users
                 .remove(secret.name.as_str())
                 .into_iter()

@@ -52,10 +52,11 @@ pub(crate) fn node_state(record: &NodeRecord) -> NodeState {
 
 impl NodesQuery {
     fn matches(&self, record: &NodeRecord) -> bool {
+        let labels = record.all_labels();
         (self.states.is_empty()
             || self.states.iter().any(|state| state == node_state(record).name()))
-            && self.labels.iter().all(|(key, value)| record.labels.get(key) == Some(value))
-            && self.selector.matches(&record.labels)
+            && self.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
+            && self.selector.matches(&labels)
     }
 }
 
@@ -112,6 +113,7 @@ fn node_view(
     }
     NodeView {
         ip: record.address().map(str::to_owned).or_else(source),
+        labels: record.all_labels().into_owned(),
         id: record.id,
         role: if record.id < FIRST_WORKER_ID { TokenRole::Server } else { TokenRole::Worker },
         state: node_state(&record),
@@ -130,7 +132,6 @@ fn node_view(
         certificate_not_after_ms: record.certificates.last().map(|c| c.not_after_ms),
         observed,
         name: record.name,
-        labels: record.labels,
         profile,
         inventory: record.inventory,
         grants: record.grants,

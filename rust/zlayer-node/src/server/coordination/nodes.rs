@@ -20,7 +20,7 @@ pub(super) fn message(state: &State, record: &NodeRecord) -> v1::Node {
         state: node_state(record).name().to_owned(),
         reason: name(&record.reason),
         since_ms: record.since_ms.0,
-        labels: record.labels.clone().into_iter().collect(),
+        labels: record.all_labels().into_owned().into_iter().collect(),
         incarnation: record.incarnation,
         cordoned: record.cordoned,
         replicas: u32::try_from(replicas_on(state, record.id)).unwrap_or(u32::MAX),

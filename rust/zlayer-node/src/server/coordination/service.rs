@@ -376,7 +376,8 @@ impl CoordinationService for Coordination {
         caller.check(Grant::ReadNodes).await?;
         let selector: Selector = selector.parse().map_err(|error| invalid("selector", &error))?;
         let look = |state: &State| {
-            let found = state.nodes_after(after_id).filter(|node| selector.matches(&node.labels));
+            let found =
+                state.nodes_after(after_id).filter(|node| selector.matches(&node.all_labels()));
             v1::ListNodesResponse {
                 nodes: page(found.map(|node| nodes::message(state, node)), limit),
                 revision: state.revision(),

@@ -274,6 +274,13 @@ impl<'a> JobDocument<'a> {
         if let Some(halt) = run.halt.as_ref().filter(|halt| **halt != Halt::Cancelled) {
             return Some(halt.to_string());
         }
+        let never_fits = |spec| self.planner.fleet().never_fits(spec);
+        let is_waiting = running == 0 && run.ended_ms.is_none() && run.halt.is_none();
+        // A run that has had all its tasks handed out may still store their outputs.
+        let has_more = || run.pending.all().next().is_some();
+        if is_waiting && has_more() && self.service.spec(run.version).is_ok_and(never_fits) {
+            return Some(self.lack_of_room(number, run));
+        }
         if run.waits_for_needs() || run.failed_need().is_some() {
             return run.needs.as_ref()?.reason().map(str::to_owned);
         }

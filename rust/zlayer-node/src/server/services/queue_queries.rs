@@ -1,12 +1,13 @@
 //! Answers questions about the queue and about usage, on the leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::placement::Amounts;
 use zlayer_core::project::local_name;
 use zlayer_core::scheduling::{Listed, Planner, Queued};
-use zlayer_core::service::ServiceRecord;
+use zlayer_core::service::{Run, ServiceRecord};
 use zlayer_core::sharing::{Account, LEDGER_LEVEL, period_start};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -21,6 +22,10 @@ use crate::requests::{AccountingQuery, AdminError, AdminResponse, QueueQuery};
 
 /// Entries of one answer at most.
 const ENTRIES_MAX: usize = 1_000;
+
+/// Nodes that an entry names, and characters of its command, at most.
+const NODES_MAX: usize = 32;
+const COMMAND_MAX: usize = 200;
 
 /// Return a part of the queue.
 pub(crate) async fn queue(
@@ -100,7 +105,7 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
         let (listed, total) = planner.list_queue(state, now, &is_shown, most);
         let entries = listed.into_iter().skip(query.offset).filter_map(|listed| {
             let service = state.service(&listed.queued.name)?;
-            Some((entry(service, listed)?, Arc::clone(service)))
+            Some((entry(state, service, listed)?, Arc::clone(service)))
         });
         (entries.collect::<Vec<_>>(), total, planner.project_totals(state, now))
     });
@@ -132,7 +137,7 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
 }
 
 /// Describe an entry, but for its reason; none if its run is not committed yet.
-fn entry(service: &ServiceRecord, listed: Listed<'_>) -> Option<QueueEntry> {
+fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<QueueEntry> {
     let Listed { account, queued, position } = listed;
     let run = match &service.job {
         Some(job) => Some(job.runs.get(&queued.run)?),
@@ -146,6 +151,14 @@ fn entry(service: &ServiceRecord, listed: Listed<'_>) -> Option<QueueEntry> {
         (running, if run.halt.is_some() || run.gang.is_some() { 0 } else { left })
     });
     let job = version.spec.job.as_deref();
+    let own = service
+        .replicas()
+        .filter(|(_, one)| one.lane.as_ref().is_none_or(|lane| lane.run == queued.run));
+    let nodes: BTreeSet<_> = own.map(|(_, one)| one.grant.node).collect();
+    let nodes = nodes.into_iter().take(NODES_MAX).map(|id| {
+        let named = state.node(id).filter(|node| !node.name.is_empty());
+        named.map_or_else(|| id.to_string(), |node| node.name.clone())
+    });
     Some(QueueEntry {
         position,
         project: account.project.clone(),
@@ -158,6 +171,19 @@ fn entry(service: &ServiceRecord, listed: Listed<'_>) -> Option<QueueEntry> {
         running,
         waiting,
         created_ms: run.map_or(version.at_ms, |run| run.created_ms),
+        command: command(&version.spec.run),
+        nodes: nodes.collect(),
         reason: None,
     })
+}
+
+/// Return the start of what is run, on one line.
+fn command(run: &Run) -> String {
+    let words = match run {
+        Run::Exec(words) => words.as_slice(),
+        Run::Python(function) => std::slice::from_ref(function),
+        Run::Attached => &[],
+    };
+    let spaced = words.iter().flat_map(|word| " ".chars().chain(word.chars())).skip(1);
+    spaced.map(|one| if one.is_control() { ' ' } else { one }).take(COMMAND_MAX).collect()
 }

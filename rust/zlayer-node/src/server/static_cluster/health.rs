@@ -54,6 +54,9 @@ pub(crate) struct HealthDocument {
     /// IP address of its replicas; empty if it runs none, and before level 4.
     #[serde(default)]
     pub(super) address: String,
+    /// Model of its GPUs; empty if it is unknown, and before level 6.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) gpu_model: String,
     /// Hash of the admin secret of its machine; empty for none.
     #[serde(default)]
     pub(super) secret_hash: String,
@@ -90,6 +93,7 @@ impl HealthDocument {
             wall_ms: Clock::unix().0,
             inventory: inventory.as_ref().map(|own| own.at_level(MIN)),
             containers: inventory.as_ref().map(|own| own.containers).unwrap_or_default(),
+            gpu_model: inventory.as_ref().map(|own| own.gpu_model.clone()).unwrap_or_default(),
             address: inventory.map(|own| own.address).unwrap_or_default(),
             feature_level: Some(MAX),
             secret_hash: cluster.secrets.hash_of(cluster.node_id),

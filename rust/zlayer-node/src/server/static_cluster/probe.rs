@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::Command;
+use zlayer_core::labels::is_label_value;
 use zlayer_core::liveness::{ConnectionEnd, Event, SessionId};
 use zlayer_core::record::{Labels, Liveness, NodeId};
 use zlayer_core::state::State;
@@ -276,6 +277,9 @@ impl PeerProbe {
             inventory.feature_level = *feature_level;
             inventory.address.clone_from(&health.address);
             inventory.containers = health.containers;
+            if is_label_value(&health.gpu_model) {
+                inventory.gpu_model.clone_from(&health.gpu_model);
+            }
             inventory.at_level(active)
         });
         let (is_renamed, is_refitted) = self.sessions.common.state.with_state(|state| {

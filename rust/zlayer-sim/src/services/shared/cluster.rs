@@ -99,6 +99,8 @@ impl Cluster {
             name: name.to_owned(),
             verb: ServiceVerb::Apply { replicas: None, spec: Box::new(spec) },
             actor: owner.to_owned(),
+            user: None,
+            is_admin: false,
             force: false,
             dry_run: false,
             if_revision: None,

@@ -195,8 +195,16 @@ impl TightWorld {
 
     fn ask(&mut self, verb: ServiceVerb) -> Checked {
         let (name, actor) = (NAME.to_owned(), String::new());
-        let request =
-            ServiceRequest { name, verb, actor, force: false, dry_run: false, if_revision: None };
+        let request = ServiceRequest {
+            name,
+            verb,
+            actor,
+            user: None,
+            is_admin: false,
+            force: false,
+            dry_run: false,
+            if_revision: None,
+        };
         let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
         self.decide(draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?)
     }

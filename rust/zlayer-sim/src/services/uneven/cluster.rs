@@ -87,6 +87,8 @@ impl Cluster {
             name,
             verb,
             actor: String::new(),
+            user: None,
+            is_admin: false,
             force: false,
             dry_run: false,
             if_revision: None,

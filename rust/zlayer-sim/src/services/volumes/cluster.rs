@@ -144,6 +144,8 @@ impl Cluster {
             name: SERVICE.to_owned(),
             verb: ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) },
             actor: String::new(),
+            user: None,
+            is_admin: false,
             force: false,
             dry_run: false,
             if_revision: None,

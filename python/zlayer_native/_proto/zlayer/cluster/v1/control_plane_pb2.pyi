@@ -601,6 +601,7 @@ class Inventory(_message.Message):
     ATTACHED_FIELD_NUMBER: _builtins.int
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
+    GPU_MODEL_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     os: _builtins.str
     """Operating system, such as `linux`."""
@@ -621,6 +622,10 @@ class Inventory(_message.Message):
     containers: _builtins.int
     """Which containers it can run. None: 0 without crun, 1 if a test container failed. Sandboxes alone: 2 without
     overlays, 3 without Podman. Sandboxes and images: 4.
+    """
+    gpu_model: _builtins.str
+    """Model of its GPUs, such as `A100-SXM4-80GB`. It becomes the node's label `zlayer.io/gpu-model`, and is ignored unless
+    it is a valid value of a label.
     """
     address: _builtins.str
     """IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the server
@@ -650,11 +655,12 @@ class Inventory(_message.Message):
         attached: _abc.Iterable[_builtins.str] | None = ...,
         feature_level: _builtins.int = ...,
         containers: _builtins.int = ...,
+        gpu_model: _builtins.str = ...,
         address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "arch", b"arch", "attached", b"attached", "containers", b"containers", "cpu_millicores", b"cpu_millicores", "devices", b"devices", "feature_level", b"feature_level", "first_port", b"first_port", "last_port", b"last_port", "memory_bytes", b"memory_bytes", "os", b"os"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "arch", b"arch", "attached", b"attached", "containers", b"containers", "cpu_millicores", b"cpu_millicores", "devices", b"devices", "feature_level", b"feature_level", "first_port", b"first_port", "gpu_model", b"gpu_model", "last_port", b"last_port", "memory_bytes", b"memory_bytes", "os", b"os"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,70 @@
+//! Members whose tokens have accounts of their own, and what colleagues may not do to their work.
+
+use crate::qualified_name::local_name;
+use crate::service::{ServiceRecord, Spec};
+
+/// The token that makes a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Member<'a> {
+    /// Name of the token.
+    pub name: &'a str,
+    /// Its own account, if it has one.
+    pub user: Option<&'a str>,
+}
+
+impl<'a> Member<'a> {
+    /// Return the member whose account a stored version runs as; one without an account if it runs as its project's.
+    pub(super) fn behind(spec: &'a Spec) -> Self {
+        Self { name: &spec.owner, user: spec.user.as_deref().filter(|_| !spec.owner.is_empty()) }
+    }
+
+    /// Check that a version runs as its project's account or as this member's. A later token with the owner's name inherits the
+    /// work only if it also has the same account.
+    ///
+    /// # Errors
+    /// The refusal for people, which ends with what the member wanted to do.
+    pub(crate) fn check_use(self, service: &str, spec: &Spec, deed: &str) -> Result<(), String> {
+        let Member { name: owner, user: Some(user) } = Member::behind(spec) else { return Ok(()) };
+        if (self.name, self.user) == (owner, Some(user)) {
+            return Ok(());
+        }
+        let name = local_name(service);
+        let who = if self.name == owner { "a token with that account" } else { owner };
+        Err(format!(
+            "{name} runs as the account {user} of token {owner}: only {who} or an admin may {deed}"
+        ))
+    }
+
+    /// Check that this member may enter a replica, or copy its files. An unknown fence may be that of any version.
+    ///
+    /// Return the lanes whose left files the member may then read, which are those of the same run; none if the fence is unknown.
+    ///
+    /// # Errors
+    /// The refusal for people.
+    pub fn check_entry(
+        self,
+        service: &ServiceRecord,
+        fence: u64,
+    ) -> Result<Option<Vec<u64>>, String> {
+        let mut runs = service.job.iter().flat_map(|job| job.runs.values());
+        let run = runs.find(|run| run.node_of_lane(fence).is_some());
+        let version =
+            run.map(|run| run.version).or_else(|| Some(service.replica(fence)?.1.version));
+        let meant =
+            service.versions.iter().filter(|(number, _)| version.is_none_or(|one| one == **number));
+        for (_, one) in meant {
+            self.check_use(&service.name, &one.spec, "enter it or copy its files")?;
+        }
+        let lanes = run.into_iter().flat_map(|run| &run.traces).map(|trace| trace.fence);
+        Ok(version.map(|_| lanes.collect()))
+    }
+
+    /// Check that this member may read, replace or delete the named volumes of a service.
+    ///
+    /// # Errors
+    /// The refusal for people.
+    pub fn check_volumes(self, service: &ServiceRecord, deed: &str) -> Result<(), String> {
+        let mut specs = service.current_specs().filter(|spec| spec.has_named_volumes());
+        specs.try_for_each(|spec| self.check_use(&service.name, spec, deed))
+    }
+}

@@ -1,0 +1,155 @@
+//! Members whose tokens have accounts of their own.
+
+use super::rig::{Rig, array, job};
+use crate::api_token::{ApiScope, ApiSecret};
+use crate::command::{Command, Outcome};
+use crate::job::{JobSpec, JobVerb, RunState};
+use crate::project::{Member, ProjectRecord};
+use crate::schedule::Schedule;
+use crate::service::{ServiceVerb, Spec, Volume};
+
+const ADA: Member<'_> = Member { name: "ada", user: Some("u-ada") };
+const BOB: Member<'_> = Member { name: "bob", user: Some("u-bob") };
+
+fn create(rig: &mut Rig, name: &str, user: &str, project: Option<&str>) -> Outcome {
+    let secret = ApiSecret { hash: format!("{:064x}", rig.entries), expires_ms: None };
+    let (name, user, project) = (name.into(), Some(user.into()), project.map(str::to_owned));
+    let (scope, grants) = (ApiScope::Operate, Vec::new());
+    rig.commit(Command::CreateApiToken { name, scope, grants, project, user, secret })
+}
+
+fn lab(task_ms: u64) -> Rig {
+    let mut rig = Rig::at_level(6, &[], task_ms);
+    rig.add_node(4, Some(6));
+    let project = Box::new(ProjectRecord { user: Some("lab".into()), ..ProjectRecord::new("lab") });
+    rig.commit(Command::PutProject { project, if_revision: None });
+    for Member { name, user } in [ADA, BOB] {
+        assert_eq!(create(&mut rig, name, user.unwrap(), Some("lab")), Outcome::Done);
+    }
+    rig.tick();
+    rig
+}
+
+fn account(rig: &Rig, name: &str) -> (String, String) {
+    let service = rig.state.service(name).unwrap();
+    let spec = service.spec(service.newest()).unwrap();
+    (spec.owner.clone(), spec.user.clone().unwrap())
+}
+
+fn apply(spec: Spec) -> ServiceVerb {
+    ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }
+}
+
+#[test]
+fn each_version_runs_as_its_own_author_whatever_the_request_says() {
+    let mut rig = lab(20);
+    let claimed = Spec { owner: "ada".into(), ..job(1, array(1)) };
+    for (caller, owner, user) in
+        [("ada", "ada", "u-ada"), ("bob", "bob", "u-bob"), ("eve", "", "lab")]
+    {
+        rig.caller = (caller, false);
+        rig.apply("lab..train", claimed.clone());
+        assert_eq!(account(&rig, "lab..train"), (owner.into(), user.into()));
+        rig.finish("lab..train", 1_000);
+    }
+    rig.caller = ("bob", false);
+    let why = rig.ask("lab..train", apply(Spec { user: Some("u-ada".into()), ..claimed }));
+    assert_eq!(why.unwrap_err(), "user: the work of token bob runs as u-bob: leave it out");
+}
+
+#[test]
+fn a_token_of_the_whole_cluster_has_no_account() {
+    let refused = create(&mut lab(20), "ops", "root", None);
+    assert!(matches!(refused, Outcome::Refused { .. }), "{refused:?}");
+}
+
+#[test]
+fn only_its_owner_or_an_admin_starts_a_version_again_even_with_force() {
+    let mut rig = lab(60_000);
+    rig.apply("lab..train", job(1, array(1)));
+    rig.tell("lab..train", JobVerb::Cancel { run: None }).unwrap();
+    rig.finish("lab..train", 1_000);
+    rig.apply("lab..web", Spec { job: None, ..job(0, array(1)) });
+    rig.pass(200);
+    let verbs = || {
+        let of_job = [JobVerb::Retry { run: Some(1) }, JobVerb::Trigger].map(ServiceVerb::Job);
+        let of_service = [ServiceVerb::Restart, ServiceVerb::Start, ServiceVerb::ScaleBy { by: 1 }];
+        let of_job = of_job.into_iter().map(|verb| ("lab..train", verb));
+        of_job.chain(of_service.map(|verb| ("lab..web", verb)))
+    };
+    rig.caller = ("bob", true);
+    for (name, verb) in verbs() {
+        let why = rig.ask(name, verb).unwrap_err();
+        assert!(
+            why.contains("runs as the account u-ada of token ada: only ada or an admin"),
+            "{why}"
+        );
+    }
+    rig.caller = ("admin", true);
+    for (name, verb) in verbs() {
+        rig.ask(name, verb).unwrap();
+        assert_eq!(account(&rig, name).1, "u-ada");
+        rig.pass(200);
+    }
+}
+
+#[test]
+fn a_member_enters_only_the_lanes_of_its_own_runs_of_a_shared_job() {
+    let mut rig = lab(20);
+    for caller in ["ada", "bob"] {
+        rig.caller = (caller, false);
+        rig.apply("lab..train", job(1, array(1)));
+        rig.finish("lab..train", 1_000);
+    }
+    let (train, [first, second]) =
+        (rig.state.service("lab..train").unwrap(), [0, 1].map(|at| rig.starts[at].fence));
+    assert_eq!(ADA.check_entry(train, first), Ok(Some(vec![first])));
+    assert_eq!(BOB.check_entry(train, second), Ok(Some(vec![second])));
+    let namesake = Member { user: Some("other"), ..ADA };
+    for (member, fence) in [(BOB, first), (ADA, second), (namesake, first), (BOB, u64::MAX)] {
+        assert!(member.check_entry(train, fence).is_err(), "{member:?} {fence}");
+    }
+}
+
+#[test]
+fn a_colleague_does_not_take_over_a_service_with_volumes() {
+    let mut rig = lab(20);
+    let volume: Volume = serde_json::from_str("{}").unwrap();
+    let db = Spec { job: None, volumes: [("data".into(), volume)].into(), ..job(0, array(1)) };
+    rig.apply("lab..db", db.clone());
+    rig.pass(200);
+    rig.caller = ("bob", true);
+    for verb in [apply(db), ServiceVerb::Remove] {
+        assert!(rig.ask("lab..db", verb).unwrap_err().ends_with("because it has volumes"));
+    }
+}
+
+#[test]
+fn a_worker_of_an_earlier_release_gets_none_of_it() {
+    let mut rig = lab(20);
+    rig.lose(1_000);
+    rig.add_node(4, Some(5));
+    rig.apply("lab..train", job(1, array(1)));
+    rig.pass(500);
+    assert_eq!(rig.run("lab..train").state(), RunState::Queued);
+}
+
+#[test]
+fn a_schedule_starts_nothing_as_the_account_of_a_revoked_token() {
+    let mut rig = lab(20);
+    let schedule = Some(Schedule::new("* * * * * *"));
+    rig.apply("lab..nightly", job(1, JobSpec { schedule, ..array(1) }));
+    rig.pass(1_500);
+    rig.commit(Command::RevokeApiToken { name: "ada".into() });
+    let runs = rig.job("lab..nightly").last_run;
+    rig.pass(2_000);
+    create(&mut rig, "ada", "other", Some("lab"));
+    rig.pass(2_000);
+    assert!(runs > 0 && rig.job("lab..nightly").last_run == runs);
+    let events = rig.state.events_after(0, usize::MAX).events;
+    assert!(events.last().unwrap().detail.ends_with("token ada, which was revoked"));
+    rig.commit(Command::RevokeApiToken { name: "ada".into() });
+    create(&mut rig, "ada", "u-ada", Some("lab"));
+    rig.pass(2_000);
+    assert!(rig.job("lab..nightly").last_run > runs);
+}

@@ -1,0 +1,92 @@
+//! Placement that keeps GPUs usable, and the label of their model.
+
+use super::rig::{Rig, gpu_job};
+use crate::command::Command;
+use crate::job::RunState;
+use crate::placement::Affinity;
+use crate::project::{ProjectRecord, Quota};
+use crate::record::NodeId;
+use crate::scheduling::Wanted;
+use crate::service::Spec;
+
+fn start(rig: &mut Rig, name: &str, spec: Spec) -> NodeId {
+    rig.apply(name, spec);
+    rig.pass(200);
+    rig.starts_of(name)[0].node
+}
+
+fn affinity(rig: &Rig, name: &str) -> Affinity {
+    let job = rig.state.service(name).unwrap();
+    job.spec(job.newest()).unwrap().place.affinity
+}
+
+#[test]
+fn small_tasks_leave_a_node_for_a_large_one_whatever_the_cores_do() {
+    let mut rig = Rig::at_level(6, &[], 600_000);
+    let nodes = [0; 2].map(|_| rig.add_gpu_node(8, 2, ""));
+    assert_eq!(start(&mut rig, "first", gpu_job(1, 1)), nodes[0]);
+    assert_eq!(start(&mut rig, "cores", gpu_job(7, 0)), nodes[1]);
+    assert_eq!(start(&mut rig, "second", gpu_job(1, 1)), nodes[0]);
+    assert_eq!(start(&mut rig, "large", gpu_job(1, 2)), nodes[1]);
+}
+
+#[test]
+fn a_job_without_gpus_takes_a_node_with_some_only_when_the_others_are_full() {
+    let mut rig = Rig::at_level(6, &[], 600_000);
+    let (card, plain) = (rig.add_gpu_node(4, 2, ""), rig.add_gpu_node(4, 0, ""));
+    let nodes = ["a", "b", "c"].map(|name| start(&mut rig, name, gpu_job(2, 0)));
+    assert_eq!(nodes, [plain, plain, card]);
+}
+
+#[test]
+fn a_job_from_before_the_upgrade_keeps_spread_until_its_file_changes() {
+    let mut rig = Rig::at_level(5, &[4], 20);
+    rig.apply("train", gpu_job(1, 0));
+    rig.finish("train", 1_000);
+    rig.commit(Command::RaiseFeatureLevel { to: 6 });
+    rig.apply("train", gpu_job(1, 0));
+    assert_eq!((affinity(&rig, "train"), rig.job("train").last_run), (Affinity::Spread, 1));
+    for _ in 0..2 {
+        rig.apply("train", gpu_job(2, 0));
+        // The rig's worker is of level 5.
+        assert_eq!(rig.finish("train", 1_000).state(), RunState::Succeeded);
+        assert_eq!((affinity(&rig, "train"), rig.job("train").last_run), (Affinity::Auto, 2));
+    }
+    assert_eq!(gpu_job(2, 0).for_workers().min_level(), 4);
+}
+
+#[test]
+fn a_job_that_names_zones_is_spread_over_them() {
+    let (mut rig, mut spec) = (Rig::at_level(6, &[4], 20), gpu_job(1, 1));
+    spec.place.over = "zone".into();
+    rig.apply("train", spec);
+    assert_eq!(affinity(&rig, "train"), Affinity::Spread);
+}
+
+#[test]
+fn a_selector_finds_the_model_of_a_nodes_gpus() {
+    let (mut rig, mut spec) = (Rig::at_level(6, &[], 600_000), gpu_job(1, 1));
+    let nodes = ["T4", "L40S"].map(|model| rig.add_gpu_node(4, 1, model));
+    spec.place.selector = "zlayer.io/gpu-model=L40S".parse().unwrap();
+    assert_eq!(start(&mut rig, "train", spec), nodes[1]);
+    let record = rig.state.node(nodes[0]).unwrap();
+    assert!(record.labels.is_empty());
+    assert_eq!(record.inventory.as_ref().unwrap().at_level(5).gpu_model, "");
+}
+
+#[test]
+fn a_run_that_no_node_can_hold_is_not_said_to_wait_for_quota() {
+    let mut rig = Rig::at_level(6, &[], 600_000);
+    (0..2).for_each(|_| _ = rig.add_gpu_node(4, 2, ""));
+    let quota = Quota { devices: [("gpu".into(), 3_000)].into(), ..Quota::default() };
+    let project = Box::new(ProjectRecord { quota, ..ProjectRecord::new("lab") });
+    rig.commit(Command::PutProject { project, if_revision: None });
+    start(&mut rig, "lab..small", gpu_job(1, 1));
+    rig.apply("lab..large", gpu_job(1, 3));
+    rig.pass(200);
+    let (service, avoid) = (rig.state.service("lab..large").unwrap(), &[].into());
+    let wanted =
+        Wanted { service, spec: service.spec(1).unwrap(), slots: &[], run: Some(1), avoid };
+    let why = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
+    assert!(why.starts_with("no node can run it") && why.ends_with("gpu: wants 3, has 2"), "{why}");
+}

@@ -1,0 +1,188 @@
+//! The policy of a project: longest time, defaults, the quota of each owner, and settings that were withdrawn.
+
+use super::rig::{Rig, array, job};
+use crate::command::{Command, Outcome};
+use crate::job::{JobSpec, JobVerb, RunState};
+use crate::placement::PortDemand;
+use crate::project::{Defaults, ProjectRecord, Quota};
+use crate::schedule::Schedule;
+use crate::scheduling::{MIN_RUN_MS, Wanted};
+use crate::service::{ServiceVerb, Spec};
+
+fn put(rig: &mut Rig, project: ProjectRecord) -> Outcome {
+    rig.commit(Command::PutProject { project: Box::new(project), if_revision: None })
+}
+
+fn lab() -> ProjectRecord {
+    ProjectRecord::new("lab")
+}
+
+fn cluster(project: ProjectRecord, task_ms: u64) -> Rig {
+    let mut rig = Rig::at_level(6, &[8], task_ms);
+    assert_eq!(put(&mut rig, project), Outcome::Done);
+    rig.tick();
+    rig
+}
+
+fn each_owner(cores: u64) -> ProjectRecord {
+    let owner_quota = Quota { cpu_millicores: Some(cores * 1_000), ..Quota::default() };
+    ProjectRecord { owner_quota, ..lab() }
+}
+
+fn service() -> Spec {
+    let mut spec = Spec { job: None, ..job(0, array(1)) };
+    spec.update.healthy_for_ms = 0;
+    spec
+}
+
+fn refusal(rig: &mut Rig, spec: Spec) -> String {
+    rig.ask("lab..x", ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
+}
+
+fn lanes(rig: &Rig, name: &str) -> usize {
+    rig.state.service(name).unwrap().lanes().count()
+}
+
+#[test]
+fn the_policy_waits_for_feature_level_6() {
+    let mut rig = Rig::new(&[], 20);
+    let defaults = Defaults { cpu_millicores: Some(1), memory_bytes: None };
+    for project in [
+        ProjectRecord { max_time_ms: Some(1), ..lab() },
+        ProjectRecord { defaults, ..lab() },
+        ProjectRecord { no_services: true, ..lab() },
+        ProjectRecord { select: "zlayer.io/gpu-model".parse().unwrap(), ..lab() },
+        each_owner(1),
+    ] {
+        assert_ne!(put(&mut rig, project), Outcome::Done);
+    }
+    assert_eq!(put(&mut rig, lab()), Outcome::Done);
+}
+
+#[test]
+fn a_job_gets_the_longest_time_and_the_defaults_unless_it_names_its_own() {
+    let defaults = Defaults { cpu_millicores: Some(500), memory_bytes: Some(9) };
+    let project =
+        ProjectRecord { max_time_ms: Some(5_400_000), defaults, no_services: true, ..lab() };
+    let mut rig = cluster(project, 20);
+    let timed = |timeout_ms| JobSpec { timeout_ms, ..array(1) };
+    for (name, spec, expected) in [
+        ("lab..a", job(0, timed(None)), (500, 9, Some(5_400_000))),
+        ("lab..b", job(2, timed(Some(7))), (2_000, 9, Some(7))),
+    ] {
+        rig.apply(name, spec);
+        let Spec { place, job, .. } = rig.state.service(name).unwrap().spec(1).unwrap().clone();
+        assert_eq!((place.cpu_millicores, place.memory_bytes, job.unwrap().timeout_ms), expected);
+    }
+    let why = refusal(&mut rig, job(1, timed(Some(2 * 86_400_000))));
+    assert_eq!(why, "timeout: at most 1h30m in project lab, got 2d");
+    assert_eq!(refusal(&mut rig, service()), "kind: project lab has no services: run it as a job");
+}
+
+#[test]
+fn each_owner_holds_at_most_its_quota_also_after_a_failover_and_when_it_is_lowered() {
+    let mut rig = cluster(each_owner(3), 1_000);
+    for (owner, name) in [("ada", "lab..a"), ("ada", "lab..a2"), ("bob", "lab..b")] {
+        rig.caller = (owner, false);
+        rig.apply(name, job(1, array(50)));
+    }
+    let held = |rig: &Rig| (lanes(rig, "lab..a") + lanes(rig, "lab..a2"), lanes(rig, "lab..b"));
+    for tick in 0..200 {
+        if tick == 70 {
+            rig.fail_over(true);
+        }
+        rig.tick();
+        assert_eq!(held(&rig), (3, 3), "tick {tick}");
+    }
+    let (service, avoid) = (rig.state.service("lab..a2").unwrap(), &[].into());
+    let wanted =
+        Wanted { service, spec: service.spec(1).unwrap(), slots: &[], run: Some(1), avoid };
+    let why = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
+    assert_eq!(why, "quota of owner ada in project lab: cpu: wants 1, 3 of 3 in use");
+    let why = refusal(&mut rig, job(4, array(1)));
+    assert!(
+        why.contains("quota of each owner in project lab") && why.contains("--owner-quota"),
+        "{why}"
+    );
+    put(&mut rig, each_owner(1));
+    rig.pass(3_000);
+    assert_eq!(held(&rig), (1, 1));
+}
+
+#[test]
+fn a_triggered_run_counts_against_the_owner_who_triggered_it() {
+    let mut rig = cluster(each_owner(2), 60_000);
+    rig.apply("lab..shared", job(1, array(9)));
+    rig.tell("lab..shared", JobVerb::Cancel { run: None }).unwrap();
+    rig.finish("lab..shared", 1_000);
+    rig.caller = ("bob", false);
+    rig.apply("lab..own", job(1, array(1)));
+    rig.tell("lab..shared", JobVerb::Trigger).unwrap();
+    rig.pass(500);
+    assert_eq!(lanes(&rig, "lab..shared"), 1);
+}
+
+#[test]
+fn an_owner_at_its_quota_preempts_only_its_own_tasks() {
+    let mut rig = cluster(each_owner(1), 600_000);
+    for (owner, name) in [("ada", "lab..a"), ("bob", "lab..b")] {
+        rig.caller = (owner, false);
+        rig.apply(name, job(1, JobSpec { preemptible: true, ..array(1) }));
+    }
+    rig.caller = ("ada", false);
+    rig.apply("lab..urgent", job(1, JobSpec { priority: 1, ..array(1) }));
+    rig.pass(MIN_RUN_MS + 3_000);
+    assert_eq!(["lab..a", "lab..b", "lab..urgent"].map(|name| lanes(&rig, name)), [0, 1, 1]);
+    assert_eq!(rig.starts_of("lab..b").len(), 1);
+}
+
+#[test]
+fn a_schedule_pauses_under_withdrawn_settings_but_not_under_new_defaults() {
+    let mut rig = cluster(lab(), 20);
+    let nightly = job(0, JobSpec { schedule: Some(Schedule::new("* * * * * *")), ..array(1) });
+    rig.apply("lab..nightly", nightly.clone());
+    let runs = |rig: &mut Rig| {
+        rig.pass(100);
+        let before = rig.job("lab..nightly").last_run;
+        rig.pass(2_000);
+        rig.job("lab..nightly").last_run - before
+    };
+    let defaults = Defaults { cpu_millicores: Some(500), memory_bytes: None };
+    put(&mut rig, ProjectRecord { defaults, ..lab() });
+    assert_eq!(runs(&mut rig), 2);
+    put(&mut rig, ProjectRecord { user: Some("lab".into()), ..lab() });
+    assert_eq!(runs(&mut rig), 0);
+    rig.apply("lab..nightly", nightly);
+    assert_eq!(runs(&mut rig), 2);
+}
+
+#[test]
+fn a_need_that_moves_restarts_nothing_under_withdrawn_settings() {
+    for (is_withdrawn, versions) in [(false, 2), (true, 1)] {
+        let (mut rig, mut db) = (cluster(lab(), 20), service());
+        db.place.ports.push(PortDemand { name: "sql".into(), port: 0 });
+        rig.apply("lab..db", db.clone());
+        rig.apply("lab..web", Spec { needs: vec!["db".into()], ..service() });
+        rig.pass(1_000);
+        put(&mut rig, ProjectRecord { user: is_withdrawn.then(|| "lab".into()), ..lab() });
+        rig.apply("lab..db", Spec { umask: Some(0), ..db });
+        rig.pass(3_000);
+        assert_eq!(rig.state.service("lab..web").unwrap().newest(), versions);
+    }
+}
+
+#[test]
+fn a_service_that_a_colleagues_run_waits_for_is_removed_only_by_force() {
+    let mut rig = cluster(lab(), 20);
+    rig.ask("lab..db", ServiceVerb::Apply { replicas: Some(0), spec: Box::new(service()) })
+        .unwrap();
+    rig.caller = ("bob", false);
+    rig.apply("lab..report", Spec { needs: vec!["db".into()], ..job(0, array(1)) });
+    rig.pass(200);
+    rig.caller = ("ada", false);
+    let why = rig.ask("lab..db", ServiceVerb::Remove).unwrap_err();
+    assert!(why.ends_with("run 1 of report, which belongs to bob"), "{why}");
+    rig.caller = ("ada", true);
+    rig.ask("lab..db", ServiceVerb::Remove).unwrap();
+    assert_eq!(rig.finish("lab..report", 1_000).state(), RunState::Cancelled);
+}

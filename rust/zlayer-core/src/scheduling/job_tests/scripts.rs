@@ -1,0 +1,63 @@
+//! What batch scripts rely on: needs that do not ask for success, and a secret that belongs to its job.
+
+use super::rig::{Rig, array, job};
+use crate::command::{Command, Outcome};
+use crate::job::{JobSpec, JobVerb, NeededEnd, RunState, TaskEnd};
+use crate::record::Value;
+use crate::secret::SealedSecret;
+use crate::service::{ServiceVerb, Spec};
+
+fn put(rig: &mut Rig, name: &str, number: u8, for_job: bool) -> bool {
+    let id = format!("{number:032x}");
+    let value =
+        SealedSecret { key_id: id.clone(), id, is_text: true, for_job, sealed: Value(vec![1]) };
+    let command = Box::new(Command::PutSecret { name: name.into(), value });
+    matches!(
+        rig.commit(Command::By { actor: "ada".into(), command }),
+        Outcome::SecretWritten { .. }
+    )
+}
+
+#[test]
+fn a_run_follows_the_end_that_it_needs() {
+    use RunState::{Cancelled, Succeeded};
+    for (verb, end, expected) in [
+        (None, NeededEnd::Any, Succeeded),
+        (None, NeededEnd::Failure, Cancelled),
+        (Some(JobVerb::Cancel { run: None }), NeededEnd::Any, Succeeded),
+        (Some(JobVerb::Cancel { run: None }), NeededEnd::Failure, Succeeded),
+        (Some(JobVerb::Remove), NeededEnd::Any, Succeeded),
+    ] {
+        let mut rig = Rig::at_level(6, &[], 0);
+        rig.add_node(2, Some(6));
+        rig.program =
+            Box::new(|start| (if start.job == "prep" { 1_000 } else { 0 }, TaskEnd::Succeeded));
+        rig.apply("prep", job(1, array(1)));
+        let tasks = JobSpec { needs_end: [("prep".into(), end)].into(), ..array(1) };
+        rig.apply("next", Spec { needs: vec!["prep".into()], ..job(1, tasks) });
+        rig.pass(200);
+        assert!(rig.starts_of("next").is_empty());
+        verb.into_iter().for_each(|verb| rig.tell("prep", verb).unwrap());
+        assert_eq!(rig.finish("next", 3_000).state(), expected, "{verb:?} {end:?}");
+    }
+}
+
+#[test]
+fn the_secret_of_a_job_is_its_owners_and_goes_with_it() {
+    let mut rig = Rig::at_level(6, &[1], 20);
+    assert!(put(&mut rig, "own", 1, true) && put(&mut rig, "own", 1, true));
+    assert!(put(&mut rig, "lost", 1, true) && put(&mut rig, "plain", 1, false));
+    assert!(!put(&mut rig, "own", 2, false) && !put(&mut rig, "plain", 2, true));
+    let spec = Spec { env_from_secret: [("ALL".into(), "own".into())].into(), ..job(1, array(1)) };
+    rig.apply("script", spec.clone());
+    rig.finish("script", 1_000);
+    rig.caller = ("bob", false);
+    let why = rig.ask("other", ServiceVerb::Apply { replicas: None, spec: Box::new(spec) });
+    assert!(why.unwrap_err().ends_with("holds the variables of another owner's job"));
+    let names = |rig: &Rig| rig.state.secrets().map(|one| one.name.clone()).collect::<Vec<_>>();
+    rig.now += 2 * 3_600_000;
+    assert!(put(&mut rig, "new", 1, true));
+    assert_eq!(names(&rig), ["new", "own", "plain"]);
+    rig.tell("script", JobVerb::Remove).unwrap();
+    assert_eq!(names(&rig), ["new", "plain"]);
+}
