@@ -12,6 +12,7 @@ def nvmlInit(): pass
 def nvmlDeviceGetCount(): return 2
 def nvmlDeviceGetHandleByIndex(index): return index
 def nvmlDeviceGetUUID(index): return f"GPU-{index}"
+def nvmlDeviceGetName(index): return "NVIDIA L40S"
 def nvmlDeviceGetMigMode(index): return 0, 0
 NVML_DEVICE_MIG_ENABLE = 1
 """

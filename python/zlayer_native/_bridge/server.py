@@ -381,6 +381,12 @@ class Server(Requests):
         """The services and jobs that go on in the name of an owner."""
         return Document(self._node.owned_work(owner, self.scope))
 
+    def member_access(
+        self, name: str, fence: int | None, token: str, user: str | None
+    ) -> Document[views.MemberAccess]:
+        """Whether a token may enter a replica, or without a fence use a service's volumes."""
+        return Document(self._node.member_access(name, fence, token, user, self.scope))
+
     def secrets(self) -> Document[views.SecretsPage]:
         """The secrets of services, without their values."""
         return Document(self._node.secrets(self.scope))

@@ -26,6 +26,17 @@ def slot_of(replica: NewReplica) -> str:
     return f"{replica['service']}.{replica['slot']}"
 
 
+def own_account_of(replica: NewReplica) -> str:
+    """Return the account that a replica runs as if that is its owner's; otherwise nothing."""
+    return (replica["spec"]["user"] or "") if replica["spec"].get("owner") else ""
+
+
+def folder_of(replica: NewReplica) -> str:
+    """Return the name of a replica's own folder. A service has one for each owner's account."""
+    account = own_account_of(replica) if replica.get("lane") is None else ""
+    return f"{slot_of(replica)}@{account}" if account else slot_of(replica)
+
+
 def name_of(replica: NewReplica) -> str:
     """Return the name of a replica on its worker. Two of one slot may run side by side."""
     return f"{slot_of(replica)}.{replica['fence']}"

@@ -32,8 +32,8 @@ def with_gpus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("queue"), heartbeat_grace=600) as found:
         with pytest.MonkeyPatch.context() as patch:
             fake_two_gpus(tmp_path_factory.mktemp("nvml"), patch)
-            found.start_worker("g", found.token())
-        found.wait_placeable("g", within=PATIENCE)
+            found.start_worker("gpu1", found.token())
+        found.wait_placeable("gpu1", within=PATIENCE)
         yield found
 
 
@@ -70,7 +70,8 @@ def test_two_people_share_two_gpus_as_the_guide_says(running: Cluster, tmp_path:
             if "job wait" in command.text:
                 gate.touch()
             typed = command.text.replace("sleep 60", f"sh -c {shlex.quote(task)}")
-            printed = shell.run(replace(command, text=typed))
+            shown = command.printed.replace("sleep 60", f"sh -c {task}"[:24] + "…")
+            printed = shell.run(replace(command, text=typed, printed=shown))
             if command.printed:
                 assert printed.index("1    lab      ada") < printed.index("2    lab      bob")
     ada, bob = (line.split() for line in printed.splitlines()[1:3])
@@ -104,6 +105,7 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
             1,
             3,
         )
+        assert (wide.command, wide.nodes) == ("sh -c exec sleep 3600", ("gpu1",))
         assert "held by job wide and project red" in wide.reason
         (capped,) = red.queue(waiting=True)
         assert capped.reason.endswith("quota of project red: gpu: wants 1, 1 of 1 in use")
@@ -155,3 +157,16 @@ def test_full_queues_get_their_weights(running: Cluster, tmp_path: Path) -> None
     counts = Counter(done.read_text().split()[:400])
     print(counts)
     assert counts == pytest.approx({name: 100 * part for name, part in shares.items()}, rel=0.1)
+
+
+def test_a_job_selects_a_model_of_gpu_and_one_that_cannot_fit_says_so_before_its_needs(
+    running: Cluster,
+) -> None:
+    (node,) = running.get("/api/v1/cluster/nodes", label="zlayer.io/gpu-model=L40S")["items"]
+    assert node["labels"] == {"zlayer.io/gpu-model": "L40S"}
+    with member(running, "models") as lab:
+        lab.jobs.wait(lab.jobs.apply(work("fits", 1, "true", select="zlayer.io/gpu-model=L40S")))
+        lab.jobs.apply(work("first", 1))
+        lab.jobs.apply(work("large", 3, needs=["first"]))
+        (large,) = (one for one in lab.queue() if one.name == "large")
+        assert "no node can run it" in large.reason

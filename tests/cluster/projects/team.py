@@ -45,8 +45,8 @@ class Person:
         )
         return done.returncode, " ".join((done.stdout + done.stderr).split())
 
-    def invite(self, name: str, project: str, scope: str = "operate") -> Person:
-        wanted = {"name": name, "scope": scope, "project": project}
+    def invite(self, name: str, project: str, scope: str = "operate", **more: str) -> Person:
+        wanted = {"name": name, "scope": scope, "project": project, **more}
         made = self.ask("POST", "cluster/api-tokens", wanted)
         return Person(self._stack, self.url, made["secret"])
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from zlayer_native.api.messages import parsing
+from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.generated.spec import VersionNote
@@ -47,3 +47,10 @@ def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
         told = "upload the lines with PUT /api/v1/artifacts/SHA256; give {sha256, size}, and count"
         raise parsing.invalid_field("each", told)
     return workload
+
+
+class Forcing(parsing.Parameters):
+    """Whose runs a change may cancel."""
+
+    #: Also end or delete other owners' runs. The project `default` and the scope admin need none.
+    force: fields.Switch = False

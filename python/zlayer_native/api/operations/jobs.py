@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NotRequired, TypedDict
 
 from zlayer_native._bridge.calls import Administers
-from zlayer_native.api.operations.services import ServiceOperations, noted
+from zlayer_native.api.operations.services import NO_MEMBER, Member, ServiceOperations, noted
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
 from zlayer_native.model.generated.services import ReasonCount, Verb
@@ -51,6 +51,7 @@ class JobOperations:
     dry_run: bool = False
     if_revision: int | None = None
     force: bool = False
+    member: Member = NO_MEMBER
 
     async def apply(self, job: Job, note: VersionNote | None = None) -> JobChanged:
         """Create or update the job; the result's notes include advice on the declaration."""
@@ -82,7 +83,13 @@ class JobOperations:
 
     async def _change(self, verb: Verb) -> JobChanged:
         record = ServiceOperations(
-            self.core, self.actor, self.name, self.dry_run, self.if_revision, force=self.force
+            self.core,
+            self.actor,
+            self.name,
+            self.dry_run,
+            self.if_revision,
+            self.force,
+            self.member,
         )
         done = await record.change(verb)
         changed: JobChanged = {

@@ -102,8 +102,8 @@ class LocalBackend:
         return await operations.apply(declared, note)
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
+        body.pop("force", None)  # The project `default` needs none.
         if kind == "jobs":
-            body.pop("force", None)  # The project `default` needs none.
             return await getattr(JobOperations(self._core, owner(), name), verb)(**body)
         service = ServiceOperations(self._core, owner(), name, body.pop("dry_run", False))
         if not body:

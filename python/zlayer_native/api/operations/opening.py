@@ -29,9 +29,16 @@ _forwards: dict[tuple[int, str, str], float] = {}
 
 
 async def open_stream(
-    core: Server, node_id: int, kind: str, caller: str = "", replica: str = ""
+    core: Server,
+    node_id: int,
+    kind: str,
+    caller: str = "",
+    replica: str = "",
+    lanes: list[int] | None = None,
 ) -> Stream:
     """Return a stream of this kind once its worker has accepted it.
+
+    With `lanes`, the worker gives out only the files that the lanes with these fences have left.
 
     Raises:
         Refused: the worker is too old, or does not serve this kind.
@@ -40,7 +47,8 @@ async def open_stream(
     number = secrets.randbits(63)
     stream = await SocketStream.of(core.expect_stream(node_id, number))
     try:
-        await stream.send({"kind": kind, "caller": caller, "replica": replica})
+        limit = {} if lanes is None else {"lanes": lanes}
+        await stream.send({"kind": kind, "caller": caller, "replica": replica, **limit})
         async with time_limit(_OPEN_SECS):
             can = await core.admin_request(
                 {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.images import pin_image
@@ -21,6 +21,18 @@ def noted(spec: Spec, note: VersionNote | None) -> Spec:
     return {**spec, "note": note} if note and any(note.values()) else spec
 
 
+class Member(NamedTuple):
+    """What matters of a caller's token within a project, beside its name."""
+
+    #: The account that its work runs as; None for the project's.
+    user: str | None = None
+    is_admin: bool = False
+
+
+#: A caller outside all projects.
+NO_MEMBER = Member()
+
+
 @dataclass(frozen=True)
 class ServiceOperations:
     """Changes the service `name` in the name of `actor`.
@@ -36,6 +48,7 @@ class ServiceOperations:
     dry_run: bool = False
     if_revision: int | None = None
     force: bool = False
+    member: Member = NO_MEMBER
 
     async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
@@ -72,4 +85,8 @@ class ServiceOperations:
         }
         if self.force:
             change["force"] = True
+        if self.member.user is not None:
+            change["user"] = self.member.user
+        if self.member.is_admin:
+            change["is_admin"] = True
         return await self.core.admin_request({"change_service": change})

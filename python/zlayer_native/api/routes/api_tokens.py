@@ -36,6 +36,8 @@ class NewApiToken(parsing.Body):
     scope: Annotated[ApiScope, fields.Expected("none, monitor, read, operate or admin")] = "none"
     #: The project that it is limited to; if omitted, it is valid for the whole cluster.
     project: fields.ProjectName | None = None
+    #: Account that its work runs as, in place of its project's. Only with a project.
+    user: fields.Name | None = None
     #: Permissions in addition to the scope, such as `kv:rw:app/`.
     grants: fields.Grants = Field(default_factory=list)
     #: Seconds the secret is valid for; if omitted, it is valid until revoked.
@@ -120,6 +122,8 @@ class ApiTokenHandlers(Handlers):
         # One that is named only in the query must not give a token of the whole cluster.
         if project := body.project or request.query_params.get(parsing.PROJECT_PARAMETER):
             command["project"] = project
+        if body.user is not None:
+            command["user"] = body.user
         access = self._access()
         await self._propose(request, command)
         return Created({**_made(body.name, secret, command["secret"]), "access": access})
@@ -140,7 +144,8 @@ class ApiTokenHandlers(Handlers):
     async def revoke(self, request: Request) -> Json[ApiTokenRevoked]:
         """Revoke an API token. Each server rejects its secrets once the change reaches it.
 
-        Its services, schedules and runs go on. The answer names them.
+        Its services, schedules and runs go on. The answer names them. Only a schedule that runs as
+        the token's own account starts no further run.
         """
         name = request.path_params["name"]
         await self._change(request, {"type": "revoke_api_token", "name": name})

@@ -16,12 +16,12 @@ from zlayer_native.api.messages.answers import Created, Json
 from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
-from zlayer_native.api.messages.workloads import NoteParameters, read_workload
+from zlayer_native.api.messages.workloads import Forcing, NoteParameters, read_workload
 from zlayer_native.api.operations.jobs import JobChanged, JobOperations, read_job
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.logs.cursors import PATTERN
 from zlayer_native.api.operations.logs.run_output import read_run_output
-from zlayer_native.api.security import access, actor
+from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.model.generated.jobs import JobDetails, JobsPage
 from zlayer_native.model.jobs.declaration import COUNT_MAX, Job
 from zlayer_native.model.jobs.runs import WAIT_MS_MAX
@@ -85,13 +85,6 @@ class JobLogsParameters(RunParameters):
     #: Read only this batch of 100 lanes, counting from 0. For a run with more than 100 lanes,
     #: `batch` or `task` is required.
     batch: Annotated[int | None, fields.Whole(0, _LANES_MAX)] = None
-
-
-class Forcing(parsing.Parameters):
-    """Whose runs a change may cancel."""
-
-    #: Also end or delete other owners' runs. The project `default` and the scope admin need none.
-    force: fields.Switch = False
 
 
 class JobApplyParameters(Forcing, NoteParameters):
@@ -188,6 +181,7 @@ class Jobs:
             query.dry_run,
             query.if_revision,
             force=access.may_force(request, query.force),
+            member=accounts.member(request),
         )
         done = await change.apply(job, query.note())
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
@@ -223,6 +217,7 @@ class Jobs:
             actor.name(request),
             job_name(request),
             force=access.may_force(request, force),
+            member=accounts.member(request),
         )
 
 

@@ -245,7 +245,7 @@ def _labels(values: list[str]) -> dict[str, str]:
         key, equals, wanted = value.partition("=")
         if not equals:
             raise parsing.invalid_field("label", "expected key=value")
-        if not labels.is_label_key(key):
+        if not labels.is_label_key(key) and key != labels.GPU_MODEL:
             raise parsing.invalid_field("label", f"expected {labels.KEY_EXPECTED}")
         if not labels.is_label_value(wanted):
             raise parsing.invalid_field("label", f"expected {labels.VALUE_EXPECTED}")

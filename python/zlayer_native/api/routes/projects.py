@@ -16,7 +16,7 @@ from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.routes.nodes import checked_selector
 from zlayer_native.api.security import access
 from zlayer_native.errors import ProjectNotFound, RevisionMismatch
-from zlayer_native.model.generated.commands import ProjectRecord, Quota
+from zlayer_native.model.generated.commands import ProjectDefaults, ProjectRecord, Quota
 from zlayer_native.model.generated.views import ProjectView
 from zlayer_native.model.scalars import units
 from zlayer_native.model.scalars.labels import is_name
@@ -25,6 +25,13 @@ from zlayer_native.model.scalars.projects import is_project_name
 #: Likely slips. Each would be a kind of device that nothing asks for, and so limit nothing.
 _MEANT = {"cpus": "cpu", "cores": "cpu", "gpus": "gpu", "mem": "memory", "ram": "memory"}
 _RESOURCES = ("cpu", "memory", "gpu")
+#: The settings that are amounts by resource.
+_AMOUNTS = ("quota", "owner_quota", "defaults")
+
+_Amounts = Annotated[
+    dict[str, Annotated[float, Field(strict=True)] | str | None],
+    fields.Expected('amounts by resource, such as {"gpu": 4, "memory": "64GiB"}'),
+]
 
 
 class ProjectSettings(parsing.Body):
@@ -34,10 +41,7 @@ class ProjectSettings(parsing.Body):
     user: fields.Name | None = None
     #: The most that it may reserve of `cpu`, `memory` and each kind of device, such as `gpu`, in
     #: the units of the service file. Null removes a limit; resources that are left out keep theirs.
-    quota: Annotated[
-        dict[str, Annotated[float, Field(strict=True)] | str | None],
-        fields.Expected('amounts by resource, such as {"gpu": 4, "memory": "64GiB"}'),
-    ] = Field(default_factory=dict)
+    quota: _Amounts = Field(default_factory=dict)
     #: Its share of a busy cluster, relative to other projects.
     weight: Annotated[int, fields.Whole(1, 1000)] = 1
     #: Highest priority of its jobs; null for any.
@@ -50,6 +54,14 @@ class ProjectSettings(parsing.Body):
     select: Annotated[str, Field(max_length=2048), fields.Expected("a selector")] = ""
     #: Whether its programs must run in a sandbox or a container.
     sandbox: fields.Switch = False
+    #: Longest `timeout` of its jobs, which is also that of a job without one; null for no limit.
+    max_time_ms: Annotated[int | None, fields.Whole(1, 10 * 365 * 86_400_000)] = None
+    #: The `cpu` and `memory` that a task or replica reserves unless it names its own. As `quota`.
+    defaults: _Amounts = Field(default_factory=dict)
+    #: The most that each of its owners may reserve. As `quota`.
+    owner_quota: _Amounts = Field(default_factory=dict)
+    #: Whether it may run only jobs.
+    no_services: fields.Switch = False
 
 
 class NewProject(ProjectSettings):
@@ -70,6 +82,11 @@ class ProjectShown(TypedDict):
     allow_paths: list[str]
     select: str
     sandbox: bool
+    max_time_ms: int | None
+    #: In the units of `quota`, as is `owner_quota`.
+    defaults: dict[str, float]
+    owner_quota: dict[str, float]
+    no_services: bool
     #: Number of its services.
     services: int
     #: Number of its jobs.
@@ -120,8 +137,9 @@ class Projects(Handlers):
     async def update(self, request: Request, body: ProjectSettings) -> Json[ProjectShown]:
         """Change settings of a project. Nothing that runs is stopped or changed by this."""
         known = await self._one(request.path_params["name"])
-        old = _shown(known)
-        new = {**old, **body.model_dump(exclude_unset=True), "quota": old["quota"] | body.quota}
+        old: Mapping[str, Any] = _shown(known)
+        merged = {key: old[key] | getattr(body, key) for key in _AMOUNTS}
+        new = {**old, **body.model_dump(exclude_unset=True), **merged}
         return Json(await self._put(request, new, known["revision"]))
 
     async def remove(self, request: Request) -> Json[ProjectRemoved]:
@@ -131,7 +149,12 @@ class Projects(Handlers):
         return Json({"name": name, "removed": True})
 
     async def _put(self, request: Request, given: dict[str, Any], revision: int) -> ProjectShown:
-        read = {"quota": _quota(given["quota"]), "select": checked_selector(given["select"])}
+        read = {
+            "quota": _quota("quota", given["quota"]),
+            "owner_quota": _quota("owner_quota", given["owner_quota"]),
+            "defaults": _defaults(given["defaults"]),
+            "select": checked_selector(given["select"]),
+        }
         record = narrowed(ProjectRecord, given | read)
         await self._propose(
             request, {"type": "put_project", "project": record, "if_revision": revision}
@@ -148,16 +171,25 @@ class Projects(Handlers):
         raise ProjectNotFound(f"there is no project {name}")
 
 
-def _quota(given: Mapping[str, float | str | None]) -> Quota:
-    amounts = {kind: _amount(kind, one) for kind, one in given.items() if one is not None}
+def _quota(field: str, given: Mapping[str, float | str | None]) -> Quota:
+    amounts = {kind: _amount(field, kind, one) for kind, one in given.items() if one is not None}
     cpu, memory = amounts.pop("cpu", None), amounts.pop("memory", None)
     return {"cpu_millicores": cpu, "memory_bytes": memory, "devices": amounts}
 
 
-def _amount(kind: str, value: float | str) -> int:
+def _defaults(given: Mapping[str, float | str | None]) -> ProjectDefaults:
+    if others := sorted(given.keys() - {"cpu", "memory"}):
+        raise parsing.invalid_field("defaults", f"expected cpu or memory, got {others[0]}")
+    read = _quota("defaults", given)
+    if (read.get("cpu_millicores") or 0) >= 2**32:
+        raise parsing.invalid_field("defaults.cpu", f"no node has {given['cpu']} cores")
+    return {"cpu_millicores": read.get("cpu_millicores"), "memory_bytes": read.get("memory_bytes")}
+
+
+def _amount(field: str, kind: str, value: float | str) -> int:
     meant = _MEANT.get(kind.lower(), kind.lower())
     if not is_name(kind) or (meant != kind and meant in _RESOURCES):
-        raise parsing.invalid_field("quota", f"expected cpu, memory, gpu or a device, got {kind}")
+        raise parsing.invalid_field(field, f"expected cpu, memory, gpu or a device, got {kind}")
     read = {"cpu": units.millicores, "memory": units.byte_count}.get(kind, units.thousandths)
     try:
         amount = read(int(value) if isinstance(value, float) and value.is_integer() else value)
@@ -165,18 +197,22 @@ def _amount(kind: str, value: float | str) -> int:
         amount = -1
     if not 0 <= amount < 2**53:
         expected = "a size such as 64GiB" if kind == "memory" else "a number such as 4 or 0.5"
-        raise parsing.invalid_field(f"quota.{kind}", f"expected {expected}, got {value}")
+        raise parsing.invalid_field(f"{field}.{kind}", f"expected {expected}, got {value}")
     return amount
 
 
 def _shown(view: ProjectView) -> ProjectShown:
-    quota = view["settings"]["quota"]
-    counted = {"cpu": quota.get("cpu_millicores"), **quota["devices"]}
+    settings: Mapping[str, Any] = {"max_time_ms": None, "no_services": False, **view["settings"]}
+    amounts = {key: _in_units(settings.get(key, {})) for key in _AMOUNTS}
+    return narrowed(ProjectShown, {**settings, **view, **amounts, "notes": [*_notes(view)]})
+
+
+def _in_units(of_core: Mapping[str, Any]) -> dict[str, float]:
+    counted = {"cpu": of_core.get("cpu_millicores"), **of_core.get("devices", {})}
     amounts = {kind: units.number(one) for kind, one in counted.items() if one is not None}
-    if (memory := quota.get("memory_bytes")) is not None:
+    if (memory := of_core.get("memory_bytes")) is not None:
         amounts["memory"] = memory
-    more = {"quota": amounts, "notes": [*_notes(view)]}
-    return narrowed(ProjectShown, {**view["settings"], **view, **more})
+    return amounts
 
 
 def _notes(view: ProjectView) -> Iterator[str]:
@@ -192,3 +228,4 @@ def _notes(view: ProjectView) -> Iterator[str]:
     if view["outdated"]:
         names = ", ".join(view["outdated"])
         yield f"these keep the earlier settings until they are applied again: {names}"
+        yield "until then they can't be restarted or triggered, and their schedules start no runs"

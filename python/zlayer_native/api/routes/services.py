@@ -19,12 +19,12 @@ from zlayer_native.api.messages.answers import Created, Json
 from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
-from zlayer_native.api.messages.workloads import NoteParameters, read_workload
+from zlayer_native.api.messages.workloads import Forcing, NoteParameters, read_workload
 from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.services import ServiceOperations
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
-from zlayer_native.api.security import access, actor
+from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.api.security.auth import Scope
 from zlayer_native.client.library.service_watch import follow_services
 from zlayer_native.errors import VersionNotFound
@@ -241,7 +241,12 @@ class Services:
         name = service_name(request)
         service = read_workload(Service, name, body)
         change = ServiceOperations(
-            access.core(request), actor.name(request), name, query.dry_run, query.if_revision
+            access.core(request),
+            actor.name(request),
+            name,
+            query.dry_run,
+            query.if_revision,
+            member=accounts.member(request),
         )
         done = await change.apply(service, query.note())
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
@@ -258,7 +263,10 @@ class Services:
         For clients that already use this path; equivalent to `POST /api/v1/services/{name}/scale`.
         """
         change = ServiceOperations(
-            access.core(request), actor.name(request), _checked(body.service)
+            access.core(request),
+            actor.name(request),
+            _checked(body.service),
+            member=accounts.member(request),
         )
         return Json(await change.scale(body.replicas))
 
@@ -295,18 +303,27 @@ class Services:
         """Resume an update that is paused or on hold."""
         return await self._plain(request, "resume")
 
-    async def remove(self, request: Request) -> Json[ServiceChanged]:
+    async def remove(self, request: Request, query: Forcing) -> Json[ServiceChanged]:
         """Stop all replicas, then delete the service."""
-        return await self._plain(request, "remove")
+        return await self._plain(request, "remove", query.force)
 
-    async def _plain(self, request: Request, verb: PlainVerb) -> Json[ServiceChanged]:
+    async def _plain(
+        self, request: Request, verb: PlainVerb, force: bool = False
+    ) -> Json[ServiceChanged]:
         if await request.body() not in (b"", b"{}"):
             raise parsing.invalid_field("body", f"{verb} takes no request body")
-        return Json(await self._as_caller(request).change(verb))
+        return Json(await self._as_caller(request, force=force).change(verb))
 
-    def _as_caller(self, request: Request, dry_run: bool = False) -> ServiceOperations:
+    def _as_caller(
+        self, request: Request, dry_run: bool = False, force: bool = False
+    ) -> ServiceOperations:
         return ServiceOperations(
-            access.core(request), actor.name(request), service_name(request), dry_run
+            access.core(request),
+            actor.name(request),
+            service_name(request),
+            dry_run,
+            force=access.may_force(request, force),
+            member=accounts.member(request),
         )
 
 

@@ -19,7 +19,7 @@ from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
 from zlayer_native.api.routes.service_logs import LogsParameters
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.api.routes.volumes import Volumes
-from zlayer_native.api.security import access, actor, needed_grants
+from zlayer_native.api.security import access, accounts, actor, needed_grants
 from zlayer_native.api.security.auth import Scope
 from zlayer_native.api.sockets import Socket, Sockets
 from zlayer_native.errors import InvalidRequest
@@ -141,5 +141,6 @@ class Streams(Handlers):
         if not (query.replica and kind in _OF_ONE_REPLICA):
             access.check_whole_cluster(socket.request)
         replica = query.replica and qualify(access.project(socket.request), query.replica)
-        with await open_stream(self._core, query.node, kind, caller, replica) as stream:
+        lanes = await accounts.check_entry(socket.request, query.replica) if replica else None
+        with await open_stream(self._core, query.node, kind, caller, replica, lanes) as stream:
             await socket.relay(stream)

@@ -19,7 +19,7 @@ from zlayer_native.api.operations.volumes import (
     VolumesAnswer,
     VolumeSummary,
 )
-from zlayer_native.api.security import access, actor
+from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.api.sockets import Socket
 from zlayer_native.system.supervision import first_of
 
@@ -98,6 +98,7 @@ class Volumes(Handlers):
     async def remove(self, request: Request, query: VolumeRemoval) -> Json[VolumeRemoved]:
         """Delete a volume and its data. Fails with `volume_in_use` while a replica has it."""
         name, operations = request.path_params["volume"], self._operations(request)
+        await accounts.check_volume(request, name)
         return Json(await operations.remove(name, force=query.force, node=query.node))
 
     async def adopt(self, request: Request, body: VolumeAdoption) -> Json[VolumeAdopted]:
@@ -128,6 +129,7 @@ class Volumes(Handlers):
         async def write(chunk: bytes) -> None:
             await socket.send_frame({"fd": 1}, chunk)
 
+        await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
         await _answer(socket, operations.export(name, write, socket.send_frame, stop=query.stop))
 
@@ -138,6 +140,7 @@ class Volumes(Handlers):
             while "eof" not in (frame := await socket.receive_frame())[0]:
                 yield frame[1]
 
+        await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
         tell = socket.send_frame
         done = await operations.import_(name, chunks(), tell, node=query.node, size=query.size)

@@ -62,6 +62,8 @@ class ApiToken:
     grants: tuple[str, ...] = ()
     #: The project that it is limited to; None for the whole cluster.
     project: str | None = None
+    #: The account that its work runs as; None for its project's.
+    user: str | None = None
     #: Whether the caller is a browser's session, which stands for this token.
     is_session: bool = False
 

@@ -59,5 +59,6 @@ class Callers:
             sha256=sha256,
             expires_s=None if expires_ms is None else expires_ms // 1000,
             project=found.get("project"),
+            user=found.get("user"),
             grants=tuple(found["grants"]),
         )

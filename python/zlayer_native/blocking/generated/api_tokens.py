@@ -31,11 +31,12 @@ class ClusterApiTokens(ProcessBound):
         scope: Literal["none", "monitor", "read", "operate", "admin"] = "none",
         allow: Sequence[str] = (),
         project: str | None = None,
+        user: str | None = None,
         ttl: Duration | None = None,
     ) -> NewApiToken:
         """Create a token, and return its secret."""
         return self._loop.run(
-            self._inner.create(name, scope=scope, allow=allow, project=project, ttl=ttl)
+            self._inner.create(name, scope=scope, allow=allow, project=project, user=user, ttl=ttl)
         )
 
     def list(self) -> Sequence[ApiToken]:

@@ -83,9 +83,9 @@ class ClusterServices(ProcessBound):
         """Move replicas to other nodes where that spreads the service more evenly."""
         return self._loop.run(self._inner.rebalance(name, max_moves, dry_run=dry_run))
 
-    def remove(self, name: str) -> ServiceChange:
+    def remove(self, name: str, *, force: bool = False) -> ServiceChange:
         """Stop all replicas of a service, then delete it and its versions."""
-        return self._loop.run(self._inner.remove(name))
+        return self._loop.run(self._inner.remove(name, force=force))
 
     def list(self, *, all_projects: bool = False) -> Sequence[ServiceSummary]:
         """Return the project's services, sorted by name."""

@@ -16,7 +16,7 @@ from zlayer_native.model.jobs.spec import job_declaration_of, job_to_spec
 from zlayer_native.model.services.spec import normalized
 
 #: Keys that the servers complete, from the project or a registry. Only they know if one differs.
-_COMPLETED = ("user", "select", "priority", "image")
+_COMPLETED = ("user", "select", "priority", "image", "place", "resources", "timeout")
 
 
 async def differences(

@@ -132,9 +132,13 @@ class ClusterServices(ProcessBound):
         """Move replicas to other nodes where that spreads the service more evenly."""
         return await self._change(name, "rebalance", max_moves=max_moves, dry_run=dry_run)
 
-    async def remove(self, name: str) -> ServiceChange:
-        """Stop all replicas of a service, then delete it and its versions."""
-        return await self._change(name, "remove")
+    async def remove(self, name: str, *, force: bool = False) -> ServiceChange:
+        """Stop all replicas of a service, then delete it and its versions.
+
+        Outside the project `default`, this raises `NotOwner` if another owner's run waits for the
+        service, unless `force` is set.
+        """
+        return await self._change(name, "remove", force=force)
 
     async def list(self, *, all_projects: bool = False) -> Sequence[ServiceSummary]:
         """Return the project's services, sorted by name.

@@ -29,6 +29,7 @@ class ApiToken:
         previous_expires_ms: when the secret from before a rotation expires; None if there is none.
         server_id: for the admin secret in a server's data directory, the id of that server.
         project: the project that it is limited to; None for the whole cluster.
+        user: the account that its work runs as; None for its project's.
     """
 
     name: str
@@ -39,6 +40,7 @@ class ApiToken:
     previous_expires_ms: int | None
     server_id: int | None
     project: str | None = None
+    user: str | None = None
 
 
 @public
@@ -68,6 +70,7 @@ class ClusterApiTokens(Group):
         scope: Literal["none", "monitor", "read", "operate", "admin"] = "none",
         allow: Sequence[str] = (),
         project: str | None = None,
+        user: str | None = None,
         ttl: Duration | None = None,
     ) -> NewApiToken:
         """Create a token, and return its secret.
@@ -77,6 +80,7 @@ class ClusterApiTokens(Group):
             scope: what it may do; each scope includes those before it.
             allow: grants beside the scope, such as `kv:rw:app/`.
             project: limit it to this project; by default to that of the connection, if any.
+            user: run its work as this account, in place of the project's.
             ttl: how long the secret is valid: seconds, or text such as `90d`. None is for ever.
 
         Raises:
@@ -91,6 +95,8 @@ class ClusterApiTokens(Group):
             limit := (self._backend.api.project or None) if project is None else project
         ) is not None:
             wanted["project"] = limit
+        if user is not None:
+            wanted["user"] = user
         return made_of(NewApiToken, await self._ask(Api.post, API_TOKENS, wanted))
 
     async def list(self) -> Sequence[ApiToken]:

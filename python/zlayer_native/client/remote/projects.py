@@ -22,6 +22,10 @@ class ProjectSettings(TypedDict, total=False):
     allow_paths: Sequence[str]
     select: str
     sandbox: bool
+    max_time_ms: int | None
+    defaults: Mapping[str, float | str | None]
+    owner_quota: Mapping[str, float | str | None]
+    no_services: bool
 
 
 @public
@@ -43,6 +47,10 @@ class Project:
         jobs: number of its jobs.
         tokens: names of its API tokens.
         notes: remarks for people, such as that its programs are not kept apart from others.
+        max_time_ms: the longest `timeout` of its jobs, which is also that of a job without one.
+        defaults: the `cpu` and `memory` that a task or replica reserves unless it names its own.
+        owner_quota: the most that each of its owners may reserve at a time, as in `quota`.
+        no_services: whether it may run only jobs.
     """
 
     name: str
@@ -57,6 +65,10 @@ class Project:
     jobs: int
     tokens: tuple[str, ...]
     notes: tuple[str, ...]
+    max_time_ms: int | None = None
+    defaults: Mapping[str, float] = field(default_factory=dict, hash=False)
+    owner_quota: Mapping[str, float] = field(default_factory=dict, hash=False)
+    no_services: bool = False
 
 
 @public

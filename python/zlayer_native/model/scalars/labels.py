@@ -25,6 +25,8 @@ KEY_EXPECTED = (
 VALUE_EXPECTED = "0-63 of A-Z a-z 0-9 - _ ."
 
 RESERVED_PREFIX = "zlayer.io/"
+#: The label that the cluster gives to a node with GPUs.
+GPU_MODEL = "zlayer.io/gpu-model"
 #: Labels of one node. The same limit holds in the control state.
 LABELS_MAX = 32
 

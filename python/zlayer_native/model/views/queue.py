@@ -30,6 +30,8 @@ class QueueEntry:
         waiting: tasks or replicas that have yet to start.
         created_ms: when it was submitted, in Unix milliseconds.
         reason: what it waits for.
+        command: its program and arguments, cut after 200 characters.
+        nodes: names of the first 32 nodes that it runs on.
     """
 
     position: int | None
@@ -44,11 +46,14 @@ class QueueEntry:
     waiting: int
     created_ms: int
     reason: str | None
+    command: str = ""
+    nodes: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> QueueEntry:
         """Create an instance from the core's view of an entry."""
-        return cls(**of_view(cls, {**view, "resources": amounts(view["resources"])}))
+        read = {"resources": amounts(view["resources"]), "nodes": tuple(view.get("nodes", ()))}
+        return cls(**of_view(cls, {"command": "", **view, **read}))
 
 
 @public

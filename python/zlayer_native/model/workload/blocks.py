@@ -70,16 +70,17 @@ class Place(Block):
     Attributes:
         affinity: `spread` over many nodes, `pack` onto few, or `pin`: a slot stays on its node and
             waits for that node, even after a drain or a failure, until the node is removed. Jobs
-            can't be pinned.
+            can't be pinned. Their default is `auto`: tasks with GPUs fill the fullest node that
+            fits, and other tasks prefer nodes without GPUs. With `over` it is `spread`.
         over: node label that defines the zones to spread over, such as `zone`.
         max_per_node: maximum number of replicas on a node; 0 means no limit.
         max_per_zone: maximum number of replicas in a zone; 0 means no limit.
         node: id of the only node that it may run on.
     """
 
-    affinity: Annotated[Literal["spread", "pack", "pin"], choice("spread", "pack", "pin")] = (
-        "spread"
-    )
+    affinity: Annotated[
+        Literal["spread", "pack", "pin", "auto"], choice("spread", "pack", "pin", "auto")
+    ] = "spread"
     over: LabelKey | None = None
     max_per_node: Rate = 0
     max_per_zone: Rate = 0

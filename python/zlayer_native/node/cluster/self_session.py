@@ -27,7 +27,7 @@ from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.machine.gpus import find_gpus
+from zlayer_native.system.machine.gpus import FoundGpus, find_gpus
 from zlayer_native.system.supervision import restarted, start
 
 _LEAVE_SECS = 1.0
@@ -126,7 +126,7 @@ async def _keep_session(
 ) -> None:
     """Keep a session and run its replicas, until this node is outside the cluster."""
     pair = await _first_certificate(authority, node_id, asyncio.sleep)
-    gpus = {} if services is None else await find_gpus()
+    gpus = FoundGpus() if services is None else await find_gpus()
     containers = "no_crun" if services is None else await find_support(folder.parent)
     session = Session.start(
         {
@@ -140,7 +140,13 @@ async def _keep_session(
             "version": VERSION,
             "inventory": None
             if services is None
-            else inventory(services.ports, gpus, address=services.advertise, containers=containers),
+            else inventory(
+                services.ports,
+                gpus,
+                address=services.advertise,
+                containers=containers,
+                gpu_model=gpus.model,
+            ),
         }
     )
     # Also when this is cancelled again while it ends, as by an event loop that closes.

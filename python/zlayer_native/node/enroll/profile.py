@@ -52,6 +52,7 @@ def inventory(
     *,
     address: str | None = None,
     containers: ContainerSupport = "no_crun",
+    gpu_model: str = "",
 ) -> Inventory:
     """Return what this machine has for replicas of services.
 
@@ -61,6 +62,7 @@ def inventory(
         attached: services that this program runs itself; none if the node starts processes.
         address: IP address of the replicas; None for the one that the connection comes from.
         containers: which of them it can run.
+        gpu_model: model of the GPUs; empty if it is not known.
     """
     return {
         "os": platform.system().lower(),
@@ -72,6 +74,7 @@ def inventory(
         "attached": sorted(attached),
         "address": address or "",
         "containers": containers,
+        "gpu_model": gpu_model,
     }
 
 

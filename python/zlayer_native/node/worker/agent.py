@@ -51,7 +51,7 @@ from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings, runnable
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.machine.gpus import Gpus, find_gpus
+from zlayer_native.system.machine.gpus import FoundGpus, find_gpus
 from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ class Agent:
         )
         self._guard_folder = GuardFolder(settings.data_dir)
         self._runner: ServiceRunner | None = None
-        self._gpus: Gpus = {}
+        self._gpus = FoundGpus()
         self._containers: ContainerSupport = "no_crun"
         self._keeps_replicas = False
         self._hurries = False
@@ -323,6 +323,7 @@ class Agent:
                 services.handlers,
                 address=services.advertise,
                 containers=self._containers,
+                gpu_model=self._gpus.model,
             ),
         }
 

@@ -16,7 +16,7 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.additions import Additions
-from zlayer_native.replicas.assigned import name_of, slot_of
+from zlayer_native.replicas.assigned import folder_of, name_of
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.lanes import keeps_changes
 from zlayer_native.replicas.storage.volumes import mounts_of
@@ -102,7 +102,7 @@ def contain(
 def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci.Mount]:
     """Paths are never taken from variables that the service could set."""
     declared = replica["spec"]
-    slot = work_folder(folder.absolute()) / slot_of(replica)
+    slot = work_folder(folder.absolute()) / folder_of(replica)
     has_slot = declared.get("image") or not declared["workdir"]
     mounts = [oci.pinned(os.path.realpath(slot), slot)] if has_slot else []
     copies = filter(None, (additions.folder, additions.packages))

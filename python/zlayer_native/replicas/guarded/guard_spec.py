@@ -15,7 +15,7 @@ from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import account_of, is_kept_apart
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import is_contained, name_of, slot_of, variables_of
+from zlayer_native.replicas.assigned import folder_of, is_contained, name_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
 from zlayer_native.replicas.status import NODE_FAULT
@@ -65,7 +65,7 @@ def guard_spec(
     is_image = bool(spec.get("image"))
     base = of_command | ({} if is_image else inherited.worker_variables()) | account.variables
     workdir = None if is_image else spec["workdir"]
-    own_folder = workdir or str(make_workdir(folder, slot_of(replica), account.ids))
+    own_folder = workdir or str(make_workdir(folder, folder_of(replica), account.ids))
     if account.root and not is_image:
         base["HOME"] = own_folder
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}

@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.replicas import workdir
-from zlayer_native.replicas.assigned import name_of, slot_of
+from zlayer_native.replicas.assigned import name_of, own_account_of, slot_of
+from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Record
 from zlayer_native.replicas.kept.store import KeptLane, Store
@@ -125,6 +126,7 @@ class KeptFiles:
             return
         first = tasks["tasks"][0]["first"] if tasks["tasks"] else 0
         known = {"ids": spec["user"], "version": replica["version"], "task": first}
+        known["own_account"] = own_account_of(replica)
         slot = str(workdir.work_folder(self._folder.absolute()) / slot_of(replica))
         is_copy = start is not None and bool(replica["spec"].get("artifact"))
         if replica["spec"].get("image") or not replica["spec"]["workdir"]:
@@ -135,11 +137,21 @@ class KeptFiles:
             await self._add(lane, kind="copy", path=start, start="", has_copy=True, **known)
 
     async def leave_earlier_runs(self, replica: NewReplica) -> None:
-        """Give a `run` that has taken the name of a kept one a folder of its own."""
+        """Give a folder of its own to a `run` with a kept one's name, and to another account.
+
+        Raises:
+            Unsupported: the folder has the files of another owner's account, and can't be moved.
+        """
         path = str(workdir.work_folder(self._folder.absolute()) / slot_of(replica))
         last, job = self.store.newest_of_slot(path), replica["spec"].get("job") or {}
-        if last and job.get("temporary") and last.version != replica["version"]:
+        if last is None:
+            return
+        is_foreign = last.own_account != own_account_of(replica)
+        if is_foreign or (job.get("temporary") and last.version != replica["version"]):
             await self.store.move_slot(path)
+        if is_foreign and last.own_account and self.store.newest_of_slot(path):
+            why = f"its folder has files of the account {last.own_account}: give it another name"
+            raise Unsupported(why)
 
     async def begin_task(self, name: str, **fields: Any) -> None:
         """Take note of a folder that was made for one task of the lane `name`."""

@@ -28,6 +28,7 @@ class Record:
         seen_as: the path by which the tasks knew `top`.
         ids: their account, if that is not this process's.
         version: of the job.
+        own_account: the name of that account if it was their owner's own; otherwise empty.
         task: the task that had it, or the first one.
         start: where below `top` they started; None if that was elsewhere.
         top: the folder in `path` that has the files; not empty for the changes to an image.
@@ -55,6 +56,7 @@ class Record:
     is_counted: bool = False
     disk: int = 0
     ended: float = 0
+    own_account: str = ""
 
     @property
     def name(self) -> str:

@@ -23,6 +23,8 @@ class Call(NamedTuple):
     driver: Driver
     #: Returns the assignment with a fence; None if there is none.
     assignment: Callable[[int], NewReplica | None]
+    #: Fences of the lanes whose left files the caller may read; None for all.
+    lanes: list[int] | None = None
 
     @property
     def fence(self) -> int:

@@ -95,6 +95,7 @@ async def _in_image(stream: Stream, call: Call, arguments: list[str]) -> None:
 
 async def _from_ended(stream: Stream, call: Call, request: Head, excluded: list[str]) -> None:
     job, task, fences = call.replica.rsplit(".", 2)[0], request["task"], request["fences"]
+    fences = [fence for fence in fences if call.lanes is None or fence in call.lanes]
     root, name, ids = await reading.find(call.processes.kept, (job, task, fences), request["left"])
     with root:
         await _run_program(stream, "kept", [json.dumps([root.fd, name, ids, excluded])], root.fd)

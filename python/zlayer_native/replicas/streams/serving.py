@@ -94,7 +94,7 @@ class StreamServer:
             opening, _ = await stream.receive()
         self._check(kind := opening["kind"])
         module = importlib.import_module(f"{__package__}.{_KINDS[kind]}")
-        call = Call(kind, opening["replica"], self._driver, self._assignment)
+        call = Call(kind, opening["replica"], self._driver, self._assignment, opening.get("lanes"))
         if call.replica:
             _log.info(
                 "a caller opened a stream", kind=kind, replica=call.replica, by=opening["caller"]

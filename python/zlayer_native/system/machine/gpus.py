@@ -6,6 +6,7 @@ import asyncio
 import importlib.util
 import json
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -28,7 +29,13 @@ Gpus: TypeAlias = Mapping[str, int | None]
 _log = get_logger("zlayer_native.machine.gpus")
 
 
-async def find_gpus(*, secs: float = _DRIVER_SECS) -> Gpus:
+class FoundGpus(dict[str, int | None]):
+    """`Gpus`, with their model as a label's value: `mixed` if they differ, empty if unknown."""
+
+    model = ""
+
+
+async def find_gpus(*, secs: float = _DRIVER_SECS) -> FoundGpus:
     """Return the GPUs that this process may use: all, or those of its `CUDA_VISIBLE_DEVICES`.
 
     Whatever is wrong with the driver is logged; GPUs that are not known are left out.
@@ -37,18 +44,27 @@ async def find_gpus(*, secs: float = _DRIVER_SECS) -> Gpus:
         secs: longest wait for the driver.
     """
     if not _has_extra():
-        return {}
+        return FoundGpus()
     try:
         answer = json.loads(await _ask(secs))
     except (ZLayerError, OSError, ValueError) as error:
         _log.warning("GPU detection failed, so services get no GPUs on this node", why=str(error))
-        return {}
+        return FoundGpus()
     for problem in answer["problems"]:
         _log.warning("NVML could not query some GPUs", why=problem)
     gpus, visible = answer["gpus"], os.environ.get("CUDA_VISIBLE_DEVICES")
-    if visible is None:
-        return {name: index for gpu in gpus for name, index in _devices(gpu).items()}
-    return {name: index for found in _visible(gpus, visible) for name, index in found.items()}
+    offered = map(_devices, gpus) if visible is None else _visible(gpus, visible)
+    found = FoundGpus(pair for devices in offered for pair in devices.items())
+    models = {_model(gpu) for gpu in gpus if found.keys() & _devices(gpu).keys()}
+    found.model = "mixed" if len(models) > 1 else "".join(models)
+    return found
+
+
+def _model(gpu: Mapping[str, Any]) -> str:
+    """Turn `NVIDIA A100 80GB PCIe` into `A100-80GB-PCIe`. An instance is not the whole model."""
+    words = re.findall(r"[A-Za-z0-9]+", gpu.get("name", "").removeprefix("NVIDIA "))
+    model = "-".join(words)[:59].rstrip("-")
+    return f"{model}-MIG" if model and gpu["instances"] is not None else model
 
 
 def _devices(gpu: Mapping[str, Any]) -> Gpus:

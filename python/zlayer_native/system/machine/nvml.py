@@ -6,13 +6,14 @@ in a process that nobody has to wait for.
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Iterator
 from typing import Any
 
 
 def main() -> None:
-    """Print `{"gpus": [{"index": 0, "uuid": …, "instances": […]}, …], "problems": […]}`."""
+    """Print `{"gpus": […], "problems": […]}`; `_describe` has the form of a GPU."""
     import pynvml
 
     gpus: list[dict[str, Any]] = []
@@ -32,10 +33,13 @@ def main() -> None:
 
 
 def _describe(nvml: Any, index: int) -> dict[str, Any]:
-    """Return a GPU's ids. `instances` is None unless it is divided (MIG)."""
+    """Return a GPU's ids and its model's name. `instances` is None unless it is divided (MIG)."""
     gpu = nvml.nvmlDeviceGetHandleByIndex(index)
     instances = list(_instances(nvml, gpu)) if _is_divided(nvml, gpu) else None
-    return {"index": index, "uuid": nvml.nvmlDeviceGetUUID(gpu), "instances": instances}
+    found = {"index": index, "uuid": nvml.nvmlDeviceGetUUID(gpu), "instances": instances}
+    with contextlib.suppress(Exception):  # A GPU without a name can be used all the same.
+        found["name"] = str(nvml.nvmlDeviceGetName(gpu))
+    return found
 
 
 def _is_divided(nvml: Any, gpu: Any) -> bool:

@@ -135,3 +135,21 @@ async def test_the_extra_is_missed_only_beside_a_driver(
         monkeypatch.setattr("zlayer_native.system.machine.gpus.CONTROL_DEVICE", device)
         assert await find_gpus() == {}
         assert ("zlayer-native[gpu]" in caplog.text) == is_told
+
+
+@pytest.mark.parametrize(
+    ("names", "visible", "model"),
+    [
+        (["NVIDIA A100 80GB PCIe"] * 2, "0,1", "A100-80GB-PCIe"),
+        (["Tesla T4", "NVIDIA L40S"], "0,1", "mixed"),
+        (["Tesla T4", "NVIDIA L40S"], "1", "L40S"),
+        ([], "0,1", ""),
+    ],
+)
+async def test_the_model_is_that_of_the_gpus_that_are_offered(
+    install: Install, monkeypatch: pytest.MonkeyPatch, names: list[str], visible: str, model: str
+) -> None:
+    install(f"GPUS = ['a', 'b']; nvmlDeviceGetName = dict(zip(GPUS, {names})).__getitem__")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    found = await find_gpus()
+    assert (found.model, len(found)) == (model, len(visible.split(",")))

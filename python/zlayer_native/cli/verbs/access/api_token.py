@@ -71,18 +71,27 @@ def create(
     ttl: _Ttl = "",
     out: _Out = None,
     form: options.Output = Format.TABLE,
+    user: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ACCOUNT",
+            help="Run its work as this account, in place of the project's. The account must exist"
+            " on the workers, which run as root.",
+        ),
+    ] = None,
 ) -> None:
     """Create an API token and print its secret.
 
     The secret is shown only once, and is valid on every server. If the API is open to other
     machines, the command that sets up a context on them is printed to standard error.
 
-    With --project, the token has its scope only within that project.
+    With --project, the token has its scope only within that project. With --user as well, only it
+    and admins can enter its work, copy files from it or start it again.
 
     Examples:
         zlayerd api-token create grafana --scope monitor --out grafana.token
         zlayerd api-token create --name app --allow kv:rw:app/ --ttl 90d
-        zlayerd api-token create ada --scope operate --project vision
+        zlayerd api-token create ada --scope operate --project vision --user ada
     """
     source = context.get_parameter_source("name_option")
     if name and source is not None and source.name == "COMMANDLINE":  # A variable gives way.
@@ -95,6 +104,8 @@ def create(
             param_hint="--scope",
         )
     wanted = {"name": name, "scope": scope, "grants": allow or [], **_ttl(ttl)}
+    if user is not None:
+        wanted["user"] = user
     with secret_sink(out) as sink, remote.connect() as api:
         made = api.post(API_TOKENS, wanted)
         _hand_over(made, sink, form, is_printed=out is None)
@@ -143,11 +154,12 @@ def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
         Cell(expires),
         Cell(text.since(item["created_ms"])),
         Cell(item.get("project")),
+        Cell(item.get("user")),
     ]
 
 
 _LISTING = Listing(
-    headers=("NAME", "SCOPE", "GRANTS", "SERVER", "EXPIRES", "MADE", "PROJECT"),
+    headers=("NAME", "SCOPE", "GRANTS", "SERVER", "EXPIRES", "MADE", "PROJECT", "USER"),
     row=_row,
     name="name",
     empty="no API tokens; make one with `zlayerd api-token create NAME --scope SCOPE`",
@@ -183,7 +195,8 @@ def rotate(
 def revoke(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
     """Revoke an API token: every server rejects its secrets from now on.
 
-    Its services, schedules and runs go on, and are named on standard error.
+    Its services, schedules and runs go on, and are named on standard error. A schedule that runs
+    as the token's own account starts no further run.
 
     Example:
         zlayerd api-token revoke grafana
@@ -206,7 +219,9 @@ def _owned(one: dict[str, Any], chosen: str) -> str:
         return f"service {name}"
     runs = ", ".join(map(str, one["runs"]))
     parts = [f"unfinished run{'s' * (len(one['runs']) > 1)} {runs}"] if runs else []
-    if one["next_run_ms"] is not None:
+    if one["next_run_ms"] is not None and one.get("user"):
+        parts.append(f"its schedule starts no further run as {one['user']}")
+    elif one["next_run_ms"] is not None:
         parts.append(f"next scheduled run {text.until(one['next_run_ms'])}")
     return f"job {name}: {'; '.join(parts)}"
 

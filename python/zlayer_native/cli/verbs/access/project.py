@@ -14,6 +14,7 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paths import PROJECTS, project_path
 from zlayer_native.model.scalars.sizes import size_text
+from zlayer_native.model.scalars.units import duration_text
 
 app = options.new_app("Create and manage the projects that share a cluster.", group=True)
 
@@ -62,6 +63,35 @@ _Sandbox = Annotated[
     bool | None,
     typer.Option("--sandbox/--no-sandbox", help="Require a sandbox or an image for its programs."),
 ]
+_MaxTime = Annotated[
+    str | None,
+    typer.Option(
+        metavar="DURATION",
+        help="Longest timeout of its jobs, such as 2d; a job without a timeout gets this one.",
+    ),
+]
+_Default = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="AMOUNTS",
+        help="What a task or replica reserves unless it names its own, such as cpu=1,memory=2GiB;"
+        " repeatable.",
+    ),
+]
+_OwnerQuota = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="LIMITS",
+        help="The most that each owner may reserve at a time, such as gpu=2; repeatable.",
+    ),
+]
+_Services = Annotated[
+    bool | None,
+    typer.Option(
+        "--services/--no-services",
+        help="Allow services, which come before all jobs in the queue; a new project does.",
+    ),
+]
 
 _CREATE = """Create a project: its own services, jobs and secrets, with limits on what they may do.
 
@@ -70,11 +100,13 @@ Give people access with `zlayerd api-token create NAME --scope operate --project
 Examples:
     zlayerd project create staging
     zlayerd project create vision --user vision --quota gpu=4,cpu=64 --weight 2
+    zlayerd project create lab --max-time 2d --default cpu=1,memory=2GiB --owner-quota gpu=2
 """
 _UPDATE = """Change settings of a project; the others stay as they are.
 
 The value `none` removes a setting or one limit of the quota. --allow-path replaces the whole list.
 Nothing that runs is stopped: it keeps its account, paths and nodes until it is applied again.
+A schedule that does not meet the new settings starts no runs until then.
 
 Examples:
     zlayerd project update vision --quota gpu=8,cpu=none
@@ -95,17 +127,25 @@ def put(
     allow_path: _Paths = None,
     select: _Select = None,
     sandbox: _Sandbox = None,
+    max_time: _MaxTime = None,
+    default: _Default = None,
+    owner_quota: _OwnerQuota = None,
+    services: _Services = None,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Create or update a project: both verbs take the same options."""
     settings = (
         ("user", user, None if user == _NONE else user),
-        ("quota", quota, _limits(quota or [])),
+        ("quota", quota, _limits(quota, "--quota")),
         ("weight", weight, weight),
         ("max_priority", max_priority, _number(max_priority or "")),
         ("allow_paths", allow_path, [] if allow_path == [_NONE] else allow_path),
         ("select", select, "" if select == _NONE else select),
         ("sandbox", sandbox, sandbox),
+        ("max_time_ms", max_time, _milliseconds(max_time)),
+        ("defaults", default, _limits(default, "--default")),
+        ("owner_quota", owner_quota, _limits(owner_quota, "--owner-quota")),
+        ("no_services", services, not services),
     )
     body = {key: value for key, given, value in settings if given is not None}
     is_new = context.command.name == "create"
@@ -121,16 +161,24 @@ def put(
         output.note(f"{name}: {note}")
 
 
-def _limits(given: list[str]) -> dict[str, object]:
+def _milliseconds(max_time: str | None) -> int | None:
+    if max_time is None or max_time == _NONE:
+        return None
+    if not (seconds := options.seconds(max_time, "--max-time")):
+        raise typer.BadParameter("expected at least 1s, or none", param_hint="--max-time")
+    return seconds * 1000
+
+
+def _limits(given: list[str] | None, option: str) -> dict[str, object]:
     limits: dict[str, object] = {}
-    for part in (part for each in given for part in each.split(",")):
+    for part in (part for each in given or () for part in each.split(",")):
         kind, _, amount = (word.strip() for word in part.partition("="))
         if not (kind and amount) or kind in limits:
             why = f"expected each resource once, such as gpu=4,cpu=none; got {part!r}"
-            raise typer.BadParameter(why, param_hint="--quota")
+            raise typer.BadParameter(why, param_hint=option)
         if kind == "memory" and amount.isdigit() and amount != "0":
             why = f"memory needs a unit, such as {amount}GiB"
-            raise typer.BadParameter(why, param_hint="--quota")
+            raise typer.BadParameter(why, param_hint=option)
         limits[kind] = _number(amount)
     return limits
 
@@ -180,20 +228,26 @@ def rm(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None
         output.outcome(form, api.delete(project_path(name)), name, f"removed {name}")
 
 
+def _amounts(amounts: dict[str, Any]) -> Cell:
+    shown = (f"{kind}={size_text(n) if kind == 'memory' else n}" for kind, n in amounts.items())
+    return Cell(",".join(shown))
+
+
 def _cells(item: dict[str, Any]) -> dict[str, Cell]:
-    limits = (
-        f"{kind}={size_text(amount) if kind == 'memory' else amount}"
-        for kind, amount in item["quota"].items()
-    )
+    max_time = item.get("max_time_ms")  # A server before 0.3.0 has no policy.
     return {
         "name": Cell(item["name"]),
         "user": Cell(item["user"]),
-        "quota": Cell(",".join(limits)),
+        "quota": _amounts(item["quota"]),
+        "owner quota": _amounts(item.get("owner_quota", {})),
+        "defaults": _amounts(item.get("defaults", {})),
+        "max time": Cell(max_time and duration_text(max_time)),
         "weight": Cell(item["weight"]),
         "max priority": Cell(item["max_priority"]),
         "paths": Cell(", ".join(item["allow_paths"])),
         "select": Cell(item["select"]),
         "sandbox": Cell("required" if item["sandbox"] else "optional"),
+        "may run": Cell("only jobs" if item.get("no_services") else "services and jobs"),
         "services": Cell(item["services"]),
         "jobs": Cell(item["jobs"]),
         "tokens": Cell(", ".join(item["tokens"])),

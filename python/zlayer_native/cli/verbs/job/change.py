@@ -1,4 +1,4 @@
-"""`zlayerd job apply`, `trigger`, `retry`, `cancel` and `rm`."""
+"""`zlayerd job apply`, `trigger`, `retry` and `rm`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,6 @@ from zlayer_native.cli.verbs.job.lookup import (
 )
 from zlayer_native.cli.verbs.service.file import unsplit
 from zlayer_native.client.http.client import Api
-from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
@@ -147,54 +146,6 @@ def retry(
         display.change(form, answer, f"{name}: run {answer['run']} continues")
         if wait:
             waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
-
-
-def cancel(
-    remote: ChangingRemote,
-    name: Name,
-    run: Annotated[
-        int | None,
-        typer.Option(metavar="N", min=1, help="Number of the run; all unfinished runs by default."),
-    ] = None,
-    wait: Annotated[
-        bool, typer.Option("--wait", help="Wait until the tasks have stopped.")
-    ] = False,
-    force: _Force = False,
-    timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
-) -> None:
-    """Cancel runs of a job, and stop their tasks. The job and its schedule are kept.
-
-    Example:
-        zlayerd job cancel shards --wait
-    """
-    limit = time_limit(timeout)
-    with remote.connect() as api:
-        try:
-            answer = api.post(f"{path_of(name)}/cancel", given(run=run), _forced(force))
-        except ApiError as error:
-            if error.code == "not_owner" and run is None:
-                error.add_note(
-                    f"--run N cancels only one; `zlayerd job ls {name}` shows the owners"
-                )
-            job, _, index = name.rpartition(".")
-            if error.code == "job_not_found" and job and index.isdecimal():
-                error.add_note(f"one task can't be cancelled; `zlayerd job cancel {job}` stops all")
-            raise
-        kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
-        display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
-        for one in kept if wait else ():
-            if one["state"] == "cancelling" and run in (None, one["run"]):
-                ended = waiting.wait_for_end(api, name, one["run"], limit)["run"]
-                output.note(f"{name}: run {ended['run']} {ended['state']}")
-
-
-def _cancelled(answer: dict[str, Any], kept: list[dict[str, Any]]) -> str:
-    meant = answer.get("cancelled") or [answer["run"]]  # Releases before 0.2.0 name only one.
-    states = {one["run"]: one["state"] for one in reversed(kept) if one["run"] in meant}
-    if (state := states.get(answer["run"])) in ("succeeded", "failed"):
-        return f"no run to cancel: run {answer['run']} has already {state}"
-    return ", ".join(f"run {run} {state}" for run, state in states.items()) or "no run to cancel"
 
 
 def remove(

@@ -13,7 +13,8 @@ import typer
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Format, watching
 from zlayer_native.cli.verbs.job import display, waiting
-from zlayer_native.cli.verbs.job.change import apply, cancel, remove, retry, trigger
+from zlayer_native.cli.verbs.job.cancelling import cancel
+from zlayer_native.cli.verbs.job.change import apply, remove, retry, trigger
 from zlayer_native.cli.verbs.job.logs import logs
 from zlayer_native.cli.verbs.job.lookup import (
     Name,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Annotated, Any
 
@@ -18,6 +18,8 @@ from zlayer_native.model.text import text
 app = options.new_app()
 
 _HEADERS = ("POS", "PROJECT", "OWNER", "NAME", "PRIORITY", "RESOURCES", "RUNNING", "WAITING", "AGE")
+#: Nodes of an entry, and characters of its command, that are shown without `-o wide`.
+_NODES_SHOWN, _COMMAND_SHOWN = 2, 24
 
 
 def _row(one: Mapping[str, Any], now_ms: int, wide: bool) -> list[Cell]:
@@ -29,16 +31,26 @@ def _row(one: Mapping[str, Any], now_ms: int, wide: bool) -> list[Cell]:
         Cell(one["waiting"], "yellow" * bool(one["waiting"])),
         Cell(text.span(max(0, now_ms - one["created_ms"]))),
         *(Cell(one[key]) for key in ("run", "preemptible") * wide),
+        Cell(_nodes(one.get("nodes", ()), wide)),
+        Cell(_cut(one.get("command", ""), wide)),
         advice_cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
     ]
+
+
+def _nodes(names: Sequence[str], wide: bool) -> str:
+    return ",".join(names if wide or len(names) <= _NODES_SHOWN else [*names[:_NODES_SHOWN], "…"])
+
+
+def _cut(command: str, wide: bool) -> str:
+    return command if wide or len(command) <= _COMMAND_SHOWN else f"{command[:_COMMAND_SHOWN]}…"
 
 
 def _draw(view: Mapping[str, Any], wide: bool) -> None:
     items = view["items"]
     output.table(
-        (*_HEADERS, *("RUN", "PREEMPTIBLE") * wide, "WHY"),
+        (*_HEADERS, *("RUN", "PREEMPTIBLE") * wide, "NODE", "COMMAND", "WHY"),
         [_row(one, view["now_ms"], wide) for one in items],
-        gives_way=() if wide else ("PRIORITY", "AGE"),
+        gives_way=() if wide else ("PRIORITY", "AGE", "COMMAND", "NODE"),
     )
     if (more := view["total"] - len(items)) > 0:
         output.note(f"and {more} more; see --all, --waiting and --owner")

@@ -197,6 +197,9 @@ def remove(
         ),
     ] = "5m",
     form: options.Output = Format.TABLE,
+    force: Annotated[
+        bool, typer.Option("--force", help="Also if runs of other owners wait for it.")
+    ] = False,
 ) -> None:
     """Stop all replicas of a service, then delete the service and its versions.
 
@@ -210,7 +213,7 @@ def remove(
         if not yes:
             running = api.get(path)["running"]
             confirm(f"Remove service {name} and stop its {running} replicas?")
-        answer = api.delete(path)
+        answer = api.delete(path, {"force": "true"} if force else None)
         output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
         if not output.is_document(form):
             # Older servers also give advice on updates here.

@@ -1,0 +1,132 @@
+"""`zlayerd job cancel`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Any, NamedTuple
+
+import typer
+
+from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.cli.output import Format
+from zlayer_native.cli.verbs.job import display, waiting
+from zlayer_native.cli.verbs.job.lookup import WaitTimeout, given, path_of, time_limit
+from zlayer_native.client.http.client import Api
+from zlayer_native.errors import ApiError
+from zlayer_native.model.jobs.queue import joined, page_windows
+from zlayer_native.model.scalars.projects import DEFAULT
+
+
+class _Target(NamedTuple):
+    """A run of a job, or without a number all its unfinished runs."""
+
+    name: str
+    run: int | None
+
+
+def cancel(
+    remote: ChangingRemote,
+    name: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[NAME]...", autocompletion=suggestions.jobs, help="Names of the jobs."
+        ),
+    ] = None,
+    run: Annotated[
+        int | None,
+        typer.Option(metavar="N", min=1, help="Number of the run; all unfinished runs by default."),
+    ] = None,
+    owner: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TOKEN",
+            help="Only the runs of the token with this name; without NAME, all in the project.",
+        ),
+    ] = None,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until the tasks have stopped.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
+    ] = False,
+    timeout: WaitTimeout = None,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Cancel runs of jobs, and stop their tasks. The jobs and their schedules are kept.
+
+    If one can't be cancelled, the others still are, and the command then fails.
+
+    Examples:
+        zlayerd job cancel shards --wait
+        zlayerd job cancel prep train
+        zlayerd job cancel --owner ada --project lab
+    """
+    names, limit = [*dict.fromkeys(name or ())], time_limit(timeout)
+    if not (names or owner) or owner == "":
+        raise typer.BadParameter("expected the names of jobs, or --owner with a token's name")
+    if run is not None and (len(names) != 1 or owner):
+        raise typer.BadParameter("--run goes with one NAME, and without --owner")
+    with remote.connect() as api:
+        targets = [*_owned(api, owner, names)] if owner else [_Target(one, run) for one in names]
+        stopping: list[_Target] = []
+        errors: list[ApiError] = []
+        for target in targets:
+            try:
+                stopping += _cancel(api, target, force, form)
+            except ApiError as error:
+                errors.append(error)
+        for job, number in stopping if wait else ():
+            ended = waiting.wait_for_end(api, job, number, limit)["run"]
+            output.note(f"{job}: run {ended['run']} {ended['state']}")
+    for failure in errors[:-1]:
+        output.note(str(failure))
+    if errors:
+        raise errors[-1]
+
+
+def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
+    """Yield an owner's unfinished runs. Those that wait come first, so that they never start."""
+    for name in names:  # A mistyped name is an error, not a job without runs.
+        api.get(path_of(name), {"max_lanes": 0})
+    pages: list[Any] = []
+    for window in page_windows(pages, None):
+        page = api.get("/api/v1/queue", {"owner": owner, **window})
+        pages.append(page)
+    queue = joined(pages)
+    # Without a project, the queue covers all that the token may see.
+    project = queue["projects"][0]["project"] if len(queue["projects"]) == 1 else DEFAULT
+    runs = [one for one in queue["items"] if one["run"] and (not names or one["name"] in names)]
+    if others := sorted({one["project"] for one in runs} - {project}):
+        output.note(f"{owner} also has runs in {', '.join(others)}: choose one with --project")
+    if not (runs := [one for one in runs if one["project"] == project]):
+        output.note(f"{owner} has no run to cancel in the project {project}")
+    for one in sorted(reversed(runs), key=lambda one: bool(one["running"])):
+        yield _Target(one["name"], one["run"])
+
+
+def _cancel(api: Api, target: _Target, force: bool, form: Format) -> list[_Target]:
+    """Cancel, and return the runs whose tasks have yet to stop."""
+    name, run = target
+    query = {"force": "true"} if force else {}
+    try:
+        answer = api.post(f"{path_of(name)}/cancel", given(run=run), query)
+    except ApiError as error:
+        if error.code == "not_owner" and run is None:
+            error.add_note(f"--run N cancels only one; `zlayerd job ls {name}` shows the owners")
+        job, _, index = name.rpartition(".")
+        if error.code == "job_not_found" and job and index.isdecimal():
+            error.add_note(f"one task can't be cancelled; `zlayerd job cancel {job}` stops all")
+        raise
+    kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
+    display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
+    numbers = (one["run"] for one in kept if one["state"] == "cancelling")
+    return [_Target(name, number) for number in numbers if run in (None, number)]
+
+
+def _cancelled(answer: dict[str, Any], kept: list[dict[str, Any]]) -> str:
+    meant = answer.get("cancelled") or [answer["run"]]  # Releases before 0.2.0 name only one.
+    states = {one["run"]: one["state"] for one in reversed(kept) if one["run"] in meant}
+    if (state := states.get(answer["run"])) in ("succeeded", "failed"):
+        return f"no run to cancel: run {answer['run']} has already {state}"
+    return ", ".join(f"run {run} {state}" for run, state in states.items()) or "no run to cancel"
