@@ -82,5 +82,5 @@ def _unavailable(why: str) -> Json[NodeChecks]:
 
 def _checked(sent: dict[str, Any]) -> NodeCheck:
     name, detail, fix = (str(sent[key])[:_TEXT_MAX] for key in ("name", "detail", "fix"))
-    status = sent["status"] if sent["status"] in ("ok", "warning") else "failed"
+    status: Any = sent["status"] if sent["status"] in ("ok", "warning") else "failed"
     return {"name": name, "status": status, "detail": detail, "fix": fix}

@@ -91,7 +91,8 @@ def _check_folder(target: Target) -> None:
 
 def _check_ports(target: Target, *, is_running: bool) -> None:
     config, cluster = target.config, target.config.cluster
-    peers = [one for one in getattr(cluster, "peers", ()) if one.id == cluster.node_id]
+    node_id = getattr(cluster, "node_id", None)
+    peers = [one for one in getattr(cluster, "peers", ()) if one.id == node_id]
     own = target.state.joined or next(iter(peers), None)
     raft = getattr(cluster, "raft_bind", None) or target.joins_at or getattr(own, "raft_addr", None)
     addresses = [*Placement.of(config).listening, getattr(cluster, "worker_grpc_addr", None), raft]

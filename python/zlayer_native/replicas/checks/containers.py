@@ -63,10 +63,10 @@ def _explained(subject: Subject, why: str) -> tuple[str, str]:
             fix = subject.and_restart(f"echo {name}={value} > {file}", f"sysctl -p {file}")
             return f"user namespaces are turned off by {name}; {why}", fix
     if is_kept_by_apparmor():
-        fix = [command("zlayerd", "setup", subject.role)]
+        steps = [command("zlayerd", "setup", subject.role)]
         if subject.unit:  # The guard gets the profile only when it starts.
-            fix += [command("systemctl", verb, subject.unit) for verb in ("stop", "start")]
-        return f"AppArmor keeps this account from user namespaces; {why}", " && ".join(fix)
+            steps += [command("systemctl", verb, subject.unit) for verb in ("stop", "start")]
+        return f"AppArmor keeps this account from user namespaces; {why}", " && ".join(steps)
     return why, ""
 
 
