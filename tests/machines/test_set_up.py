@@ -47,7 +47,8 @@ def site(tmp_path_factory) -> Iterator[Site]:
         for guest in both:
             set_up_worker(guest, both[0])
         operator.wait_ready(*SYSTEMS)
-        image = registry.push("box:1", busybox(), User="app")
+        # By its digest: an emulated worker misses the deadline for looking a tag up.
+        image = f"{registry.push('box:1', busybox(), User='app')}@{registry.digests['box:1']}"
         yield Site({guest.name: guest for guest in both}, operator, image)
 
 
