@@ -14,7 +14,7 @@ import pytest
 from tests.clusters import MODES, configs
 from tests.patience import PATIENCE
 from zlayer_native import blocking
-from zlayer_native.errors import LockLost, LockTimeout, NotSupported, RevisionMismatch
+from zlayer_native.errors import LockLost, LockTimeout, NodeNotFound, NotSupported, RevisionMismatch
 
 
 @pytest.fixture
@@ -73,6 +73,20 @@ def test_it_is_its_own_leader_and_node(cluster: blocking.Cluster) -> None:
         event = next(events)
         states[event.node.id] = event.node.state  # type: ignore[union-attr]
     assert [node.name for node in cluster.nodes()] == ["node-1"]
+    assert cluster.node("node-1").id == 1
+    with pytest.raises(NodeNotFound):
+        cluster.node("node-2")
+
+
+def test_a_service_with_an_artifact(cluster: blocking.Cluster, tmp_path: Path) -> None:
+    (app := tmp_path / "app").mkdir()
+    (app / "web.yaml").write_text("{name: web, artifact: ., exec: [a], replicas: 0}")
+    (applied,) = cluster.apply(app)
+    assert cluster.services.diff(app / "web.yaml") == ""
+    assert cluster.services.apply(app / "web.yaml").version == applied.version
+    before = cluster.services.get("web").revision
+    cluster.services.rebalance("web", dry_run=True)
+    assert cluster.services.get("web").revision == before
 
 
 def test_values(cluster: blocking.Cluster) -> None:

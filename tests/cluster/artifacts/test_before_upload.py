@@ -67,3 +67,17 @@ def test_a_terabyte_is_refused_unread_and_named(
     with pytest.raises(subprocess.CalledProcessError) as raised:
         cluster.zlayerd(*arguments(verb, app))
     assert f"max_size allows 1048576; largest in {app}: .env (1.0TiB)" in raised.value.stderr
+
+
+def test_an_unchanged_apply_uploads_what_the_cluster_has_lost(
+    cluster: TemporaryCluster, app: Path
+) -> None:
+    apply = ("apply", "-f", str(app.with_name("service")))
+    cluster.zlayerd(*apply)
+    (stored,) = (cluster.folder / "server/artifacts").glob("[0-9a-f]" * 64)
+    stored.unlink()
+    assert "a-service: unchanged" in cluster.zlayerd(*apply)
+    assert stored.is_file()
+    (app / "more").touch()
+    cluster.zlayerd(*arguments("run", app, "--detach"))
+    assert len([*stored.parent.glob("[0-9a-f]" * 64)]) == 2

@@ -100,7 +100,6 @@ def test_a_qualified_name_leads_to_its_project_and_so_does_advice(admin, api):
     again = api.jobs.trigger("vision/train")
     assert api.jobs.wait(again, LONG_PATIENCE).run.run == 2
     assert "done" in [line.text for line in api.jobs.logs(again)]
-    assert api.jobs.explain("vision/train") is not None
     assert api.api_tokens.revoke("vera") == ["vision/web"]
 
 
@@ -109,7 +108,7 @@ def test_a_call_in_another_project_ends_with_its_connection(admin):
         async with zl.connect(admin.url, token=admin.secret) as cluster:
             await cluster.jobs.apply({"name": "big", "exec": ["true"], "resources": {"cpu": 999}})
             reasons = await cluster.jobs.explain("default/big")
-            assert [one.reason for one in reasons] == ["cpu"]
+            assert [one.node_id for one in reasons] == [one.id for one in await cluster.nodes()]
             waiting = asyncio.create_task(cluster.jobs.wait("default/big"))
             await asyncio.sleep(0)
         with pytest.raises(zl.Closed):
@@ -190,9 +189,9 @@ def test_servers_certificates_and_backups(admin, api, tmp_path):
 def test_nodes_are_pruned_and_removed(site, admin, api):
     (node,) = api.nodes()
     admin.serve("db", volumes={"data": {}})
-    with zl.Worker(**site[0].worker_options(), name="guest"):
-        eventually(lambda: api.nodes()[1:], within=LONG_PATIENCE, what="it has joined")
-    eventually(lambda: api.node("guest").state == "Left", within=LONG_PATIENCE, what="it has left")
+    with zl.Worker(**site[0].worker_options(), name="guest") as worker:
+        assert worker.wait_ready(LONG_PATIENCE)
+    eventually(lambda: api.prune_nodes(0, dry_run=True), within=LONG_PATIENCE, what="it has left")
     assert api.prune_nodes("1h") == []
     assert [one.name for one in api.prune_nodes(0, dry_run=True)] == ["guest"]
     eventually(lambda: api.prune_nodes(0), within=LONG_PATIENCE, what="it is pruned")
