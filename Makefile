@@ -62,6 +62,16 @@ test-application-setup: test-programs-setup $(VENV)/.run-installed ## Also get P
 	mkdir -p target/programs/npm && cp examples/application/shop/front/package*.json target/programs/npm
 	cd target/programs/npm && npm ci --silent --no-audit --no-update-notifier --cache cache && npm config get registry > registry
 
+# Only tests/programs/test_windows.py needs these. Dask needs the same minor version of Python at both ends.
+.PHONY: test-windows-setup
+test-windows-setup: $(VENV)/.run-installed ## Get Wine and Python for Windows, and install the wheel for Windows there
+	@tools/system_packages.sh wine
+	@tools/wine_python.sh $$($(BIN)/python -c 'import sysconfig; print(sysconfig.get_python_version())')
+	rm -rf target/wine/wheel target/wine/packages
+	$(BIN)/python tools/client_wheel.py windows-amd64 target/wine/wheel
+	$(BIN)/uv pip install --quiet --python $(BIN)/python --python-platform windows --only-binary :all: \
+	  --constraint requirements/dev.lock --target target/wine/packages pytest "$$(echo target/wine/wheel/*.whl)[dask]"
+
 # Only the slow tests of docs/guides/engines.md need these.
 .PHONY: test-engines-setup
 test-engines-setup: target/engines/.installed ## Put PyTorch, Dask and Ray into an environment of their own; it takes 4.5 GiB
@@ -182,6 +192,8 @@ lint-rust:
 	  '$(CARGO) clippy --quiet --locked --keep-going --workspace --all-targets -- -D warnings' \
 	  '$(CARGO) check --quiet --locked -p zlayer-sim --profile sim'
 
+MYPY_CLIENT := $(BIN)/mypy --config-file tools/mypy_client.ini
+
 # These need nothing compiled.
 lint-sources: $(VENV)/.dev-installed
 	@$(EACH) \
@@ -194,7 +206,9 @@ lint-sources: $(VENV)/.dev-installed
 	  '$(BIN)/buf lint' \
 	  '$(BIN)/buf format --diff --exit-code' \
 	  '$(BIN)/buf breaking --against $(PROTOS_BASELINE)' \
-	  '$(BIN)/mypy'
+	  '$(BIN)/mypy' \
+	  '$(MYPY_CLIENT) --platform win32 --cache-dir .mypy_cache/win32' \
+	  '$(MYPY_CLIENT) --platform darwin --cache-dir .mypy_cache/darwin'
 
 lint-built: build $(VENV)/.dev-installed
 	@$(EACH) \
@@ -219,7 +233,7 @@ protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
 .PHONY: bridge
-bridge: build $(VENV)/.dev-installed ## Regenerate Python's types of the bridge from the Rust types, the blocking classes, and the keywords of Service and Job
+bridge: build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, and the keywords of Service and Job
 	$(BIN)/python tools/gen_bridge.py
 	$(BIN)/python tools/gen_blocking.py
 	$(BIN)/python tools/gen_keys.py

@@ -14,6 +14,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import PurePath
 
+import client_wheel
 import stages
 
 _BIN = f"{os.environ.get('VENV', '.venv')}/bin"
@@ -41,6 +42,7 @@ SLOW_TESTS = {
     "slow-tutorial": SlowTests(_below("programs", "test_application.py"), _APPLICATION),
     "slow-programs": SlowTests(("tests/programs",), _APPLICATION),
     "slow-engines": SlowTests(_below("programs", "test_engines.py"), "test-engines-setup"),
+    "slow-windows": SlowTests(_below("programs", "test_windows.py"), "test-windows-setup"),
     "slow-guides": SlowTests(("tests/examples",)),
     "slow-life": SlowTests(_below("cluster", "life", "membership", "certificates", "secrets")),
     "slow-services": SlowTests(_below("cluster", "services", "artifacts", "containers")),
@@ -105,6 +107,7 @@ def commands(profile: str = "release") -> dict[str, str]:
         )
     for platform in _PLATFORMS:
         found[f"wheel-{platform}"] = f"make wheels PLATFORMS={platform}"
+    found["wheel-clients"] = f"make wheels PLATFORMS='{' '.join(client_wheel.TAGS)}'"
     found["instructions"] = "make bench-instructions"
     return found
 

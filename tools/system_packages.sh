@@ -7,12 +7,13 @@
 #                                             Only Podman has systemd units; unpack_program.sh gets the servers.
 #   tools/system_packages.sh application      what the test of the application tutorial needs besides
 #   tools/system_packages.sh machines         what tests/machines needs besides: QEMU, and the tools that build its disks
+#   tools/system_packages.sh wine             what the test of the client for Windows needs besides
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
 set -euo pipefail
 
-purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines [PYTHON]}
+purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines|wine [PYTHON]}
 python=${2:-python3}
 
 missing=()
@@ -94,8 +95,12 @@ machines)
   command_needs strip binutils
   need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg
   ;;
+wine)
+  need wine64 test -x /usr/lib/wine/wine64
+  command_needs ld binutils
+  ;;
 *)
-  echo "system_packages.sh: expected build, tests, programs, application or machines, not $purpose" >&2
+  echo "system_packages.sh: expected build, tests, programs, application, machines or wine, not $purpose" >&2
   exit 2
   ;;
 esac

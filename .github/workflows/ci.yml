@@ -45,6 +45,7 @@ jobs:
           - slow-tutorial
           - slow-programs
           - slow-engines
+          - slow-windows
           - slow-guides
           - slow-life
           - slow-services
@@ -66,6 +67,7 @@ jobs:
           - wheel-manylinux-aarch64
           - wheel-musllinux-x86_64
           - wheel-musllinux-aarch64
+          - wheel-clients
           - instructions
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -74,7 +76,7 @@ jobs:
           fetch-depth: 0 # The earlier releases are built from the history.
       - if: matrix.part == 'instructions'
         run: sudo apt-get update --quiet && sudo apt-get install --yes --quiet valgrind
-      # tools/conda_program.sh installs Traefik with the runner's own /usr/bin/conda.
+      # tools/conda_program.sh installs Traefik, and tools/wine_python.sh Python, with the runner's own /usr/bin/conda.
       - run: sudo --preserve-env env "PATH=$PATH" make release-check PARTS="$PART"
         env:
           PART: ${{ matrix.part }}
@@ -116,6 +118,28 @@ jobs:
         env:
           PART: ${{ matrix.part }}
           UV_PYTHON: ${{ matrix.python }}
+
+  # These runners have no Linux for a cluster. The part slow-windows has one, under Wine.
+  client:
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    permissions:
+      contents: read
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, windows-2025, windows-11-arm]
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
+      - run: uv venv --python 3.13 && uv pip install . pytest
+      - run: uv run --no-project zlayerd version
+      - run: uv run --no-project pytest -q --noconftest --override-ini addopts= --override-ini filterwarnings= tests/boundary/test_other_systems.py
 
   crates:
     runs-on: ubuntu-24.04
