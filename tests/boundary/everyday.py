@@ -99,7 +99,7 @@ def program() -> None:
         cluster.values.put("key", BYTES)
         assert cluster.values.get("key").value == BYTES
     for name in ("Cluster", "Worker"):
-        assert f"{name} needs Linux" in refusal(ImportError, lambda name=name: getattr(zl, name))
+        assert f"{name}` needs Linux" in refusal(ImportError, lambda name=name: getattr(zl, name))
 
 
 def refusal(kind: type[Exception], call) -> str:

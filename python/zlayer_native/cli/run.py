@@ -95,7 +95,7 @@ def _run_verb() -> Any:
 
         die_with_parent()
     if verb in LINUX_VERBS:
-        optional_core.require(f"`zlayerd {verb}`")
+        optional_core.require(f"zlayerd {verb}")
     if verb == "worker":
         with without("ssl"):  # The core has the connections; 3 MB.
             import asyncio  # noqa: F401

@@ -7,7 +7,7 @@ otherwise need a server: of selectors, and of the contents of a backup. This is 
 from __future__ import annotations
 
 import functools
-import importlib
+import importlib.util
 import sys
 from typing import Any
 
@@ -16,16 +16,13 @@ from zlayer_native.errors import NotSupported
 
 @functools.cache
 def has_core() -> bool:
-    """Whether the extension is installed; this loads it."""
+    """Whether the extension is installed. This does not load it: help has to stay quick."""
     if sys.platform != "linux":
         return False
     try:
-        importlib.import_module("zlayer_native._bridge")
-    except ModuleNotFoundError as error:
-        if error.name != "zlayer_native._native":
-            raise
+        return importlib.util.find_spec("zlayer_native._native") is not None
+    except ModuleNotFoundError:  # From a finder that hides it.
         return False
-    return True
 
 
 def bridge(module: str) -> Any | None:
@@ -40,8 +37,8 @@ def require(what: str) -> None:
 
 
 def needs_linux(what: str) -> str:
-    """Return the sentence for something that only works with the core."""
+    """Return the sentence for a command or a name that only works with the core."""
     return (
-        f"{what} needs Linux, with the compiled core: this installation has only the client, which"
-        " works with a cluster that runs elsewhere"
+        f"`{what}` needs Linux, with the compiled core: this installation has only the client,"
+        " which works with a cluster that runs elsewhere"
     )

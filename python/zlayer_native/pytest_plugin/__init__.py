@@ -38,7 +38,7 @@ def zlayer_cluster(request: pytest.FixtureRequest) -> Iterator[TemporaryCluster]
     """
     from zlayer_native.model import optional_core
 
-    optional_core.require("the fixture zlayer_cluster")
+    optional_core.require("zlayer_cluster")
     from zlayer_native.pytest_plugin.cluster import TemporaryCluster
 
     options: dict[str, Any] = {}

@@ -232,7 +232,7 @@ def recover(
     Example:
         zlayerd raft recover --data-dir /var/lib/zlayerd --yes-i-lose-what-others-have
     """
-    optional_core.require("`zlayerd raft recover`")
+    optional_core.require("zlayerd raft recover")
     from zlayer_native.cli.verbs.raft.recovery import recover_server
 
     server = StoppedServer.find(config, data_dir, node_id)

@@ -243,7 +243,7 @@ def restore(
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd --same-cluster
     """
-    optional_core.require("`zlayerd raft snapshot restore`")
+    optional_core.require("zlayerd raft snapshot restore")
     if same_cluster and cluster_id is not None:
         raise ConfigError("--cluster-id is for a new cluster; --same-cluster keeps its id")
     if same_cluster and (keys is not None or without_secrets):
