@@ -80,6 +80,9 @@ class FakeCore(FakeValues):
     def project_count(self) -> int:
         return 1
 
+    def member_access(self, name: str, fence: int | None, token: str, user: str | None) -> bytes:
+        return b'{"exists": true, "refusal": null, "lanes": []}'
+
     def owned_work(self, owner: str) -> bytes:
         return b'{"items": [], "total": 0}'
 

@@ -227,5 +227,7 @@ def _notes(view: ProjectView) -> Iterator[str]:
         )
     if view["outdated"]:
         names = ", ".join(view["outdated"])
-        yield f"these keep the earlier settings until they are applied again: {names}"
-        yield "until then they can't be restarted or triggered, and their schedules start no runs"
+        yield (
+            "these keep the earlier settings, and their schedules start no runs, until they are"
+            f" applied again: {names}"
+        )

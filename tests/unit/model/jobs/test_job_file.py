@@ -70,6 +70,7 @@ def test_what_is_shown_can_be_declared_again() -> None:
         backoff={"delay": "250ms"},
         schedule="@daily",
         resources={"cpu": "500m"},
+        place={"affinity": "pack"},
     )
     spec = job_to_spec(job)
     assert (spec["kind"], spec["restart"]["delay_ms"]) == ("job", 250)
@@ -95,3 +96,20 @@ def test_the_page_has_every_key_and_its_default(tmp_path: Path) -> None:
     assert documented("Jobs") == defaults(Job)
     (example,) = read_jobs(written(tmp_path, PAGE.partition("```yaml\n")[2].partition("```")[0]))
     assert advise(example) == []
+
+
+@pytest.mark.parametrize(
+    ("place", "affinity"),
+    [
+        ({}, "auto"),
+        ({"max_per_node": 1}, "auto"),
+        ({"affinity": "spread"}, "spread"),
+        ({"over": "zone"}, "spread"),
+    ],
+)
+def test_a_job_keeps_gpus_usable_unless_it_says_how_to_spread(
+    place: dict[str, object], affinity: str
+) -> None:
+    spec = job_to_spec(Job(name="a", exec=["a"], place=place))
+    assert spec["place"]["affinity"] == affinity
+    assert job_to_spec(Job(**job_declaration_of("a", spec))) == spec

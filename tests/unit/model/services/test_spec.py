@@ -147,5 +147,5 @@ def test_the_spec_has_every_field_of_the_core() -> None:
         body = (RUST / path).read_text().partition(f"pub struct {struct} {{")[2].partition("\n}")[0]
         known = set(re.findall(r"^    pub (\w+):", body, re.MULTILINE))
         # The core fills these in itself.
-        own = {"attached", "feature_level", "exact_requirements", "project", "container"}
+        own = {"attached", "feature_level", "exact_requirements", "project", "owner", "container"}
         assert known - own == set(fields), struct
