@@ -13,6 +13,9 @@ use crate::placement::ServiceId;
 /// Level that brought needs.
 pub const NEEDS_LEVEL: FeatureLevel = 5;
 
+/// Level that brought [`NeedsStep::Revive`].
+pub const REVIVAL_LEVEL: FeatureLevel = 6;
+
 /// Most needs of a service or job. Chosen: each of its runs records them all.
 pub const NEEDS_MAX: usize = 64;
 
@@ -124,4 +127,20 @@ pub enum NeedsStep {
     Address(String, Address),
     /// Replicas are replaced, since the needed service with this name has moved.
     Restart(String),
+    /// The run with this number is reopened if it has ended, and revives the runs that were cancelled for it.
+    Revive(u64),
+}
+
+impl NeedsStep {
+    /// Return the lowest active level at which the step may enter the log.
+    pub fn min_level(&self) -> FeatureLevel {
+        match self {
+            Self::RunAgain
+            | Self::Run(..)
+            | Self::Version(_)
+            | Self::Address(..)
+            | Self::Restart(_) => NEEDS_LEVEL,
+            Self::Revive(_) => REVIVAL_LEVEL,
+        }
+    }
 }

@@ -19,6 +19,8 @@ const NOT_FOR_THE_GUARD: &[&str] = &[
     "temporary",
     "keep_results_for_ms",
     "outputs",
+    "checkpoint",
+    "only",
 ];
 
 /// The least share of a core that the kernel enforces, in thousandths.

@@ -74,8 +74,9 @@ pub(crate) fn outcome_of(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
     let usage = wire.usage.map(|v1::TaskUsage { cpu_ms, peak_bytes, slowest_ms, slowest_task }| {
         Usage { cpu_ms, peak_bytes, slowest_ms, slowest_task }
     });
-    let output = (count == 1 && is_sha256(&wire.output_sha256))
-        .then(|| Output { sha256: wire.output_sha256.clone(), size: wire.output_bytes });
+    let archive = |sha256: &str, size| {
+        (count == 1 && is_sha256(sha256)).then(|| Output { sha256: sha256.to_owned(), size })
+    };
     (count > 0 && fits).then_some(TaskOutcome {
         fence,
         seq,
@@ -84,12 +85,23 @@ pub(crate) fn outcome_of(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
         end,
         busy_ms,
         usage,
-        output,
+        output: archive(&wire.output_sha256, wire.output_bytes),
+        checkpoint: archive(&wire.checkpoint_sha256, wire.checkpoint_bytes),
     })
 }
 
 fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
-    let &TaskOutcome { fence, seq, first, count, ref end, busy_ms, usage, ref output } = outcome;
+    let &TaskOutcome {
+        fence,
+        seq,
+        first,
+        count,
+        ref end,
+        busy_ms,
+        usage,
+        ref output,
+        ref checkpoint,
+    } = outcome;
     let (end, code, detail) = match end {
         TaskEnd::Succeeded => (v1::TaskEnd::Succeeded, 0, ""),
         TaskEnd::Exit(code) => (v1::TaskEnd::Exit, *code, ""),
@@ -110,6 +122,8 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
     });
     let (output_sha256, output_bytes) =
         output.as_ref().map(|one| (one.sha256.clone(), one.size)).unwrap_or_default();
+    let (checkpoint_sha256, checkpoint_bytes) =
+        checkpoint.as_ref().map(|one| (one.sha256.clone(), one.size)).unwrap_or_default();
     v1::TaskOutcome {
         fence,
         seq,
@@ -122,6 +136,8 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         usage,
         output_sha256,
         output_bytes,
+        checkpoint_sha256,
+        checkpoint_bytes,
     }
 }
 
@@ -174,7 +190,15 @@ mod tests {
     fn outcome(fence: u64, seq: u64, end: TaskEnd) -> TaskOutcome {
         let usage = Some(Usage { cpu_ms: 20, peak_bytes: 9, slowest_ms: 25, slowest_task: 7 });
         let output = Some(Output { sha256: "a".repeat(64), size: 1 }).filter(|_| !end.is_failure());
-        TaskOutcome { busy_ms: 30, usage, output, ..TaskOutcome::new(fence, seq, 7, 1, end) }
+        let checkpoint =
+            Some(Output { sha256: "b".repeat(64), size: 2 }).filter(|_| end.is_failure());
+        TaskOutcome {
+            busy_ms: 30,
+            usage,
+            output,
+            checkpoint,
+            ..TaskOutcome::new(fence, seq, 7, 1, end)
+        }
     }
 
     #[test]

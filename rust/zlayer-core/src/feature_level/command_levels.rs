@@ -7,6 +7,7 @@ use crate::command::Command;
 use crate::desired::DesiredState;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
+use crate::needs::NeedsStep;
 use crate::record::TokenRole;
 use crate::service::{ServiceVerb, VOLUME_IDENTITY_LEVEL};
 
@@ -120,7 +121,7 @@ impl Command {
             Self::NoteInventory { .. } => ("note_inventory", 2),
             Self::ChangeService { verb, step, .. } => {
                 let of_job = step.job.iter().map(JobStep::min_level);
-                let of_job = of_job.chain(step.needs.first().map(|_| crate::needs::NEEDS_LEVEL));
+                let of_job = of_job.chain(step.needs.iter().map(NeedsStep::min_level));
                 let of_job = of_job.chain(step.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL));
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }

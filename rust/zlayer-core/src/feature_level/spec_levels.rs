@@ -23,7 +23,7 @@
 use crate::desired::{DesiredItem, DesiredState};
 use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, RESULTS_LEVEL};
 use crate::level_range::FeatureLevel;
-use crate::needs::NEEDS_LEVEL;
+use crate::needs::{NEEDS_LEVEL, REVIVAL_LEVEL};
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
@@ -252,6 +252,7 @@ impl DesiredState {
         let specs = versions.map(|version| &version.spec).chain(superseded);
         let runs = record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
         let of_runs = runs.filter_map(|run| match run.results {
+            _ if run.revives => Some(REVIVAL_LEVEL),
             Some(_) => Some(RESULTS_LEVEL),
             None => run.history.as_ref().map(|_| HISTORY_LEVEL),
         });

@@ -38,6 +38,9 @@ pub struct History {
     /// The outputs of each task's latest attempt that ran to an end of its own.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<u32, Arc<Output>>,
+    /// The latest checkpoint of each task that has stored one and has not succeeded. This field needs [`super::RESUME_LEVEL`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub checkpoints: BTreeMap<u32, Arc<Output>>,
 }
 
 /// The failures of a run on one node.
@@ -71,6 +74,11 @@ impl fmt::Display for Trouble {
 }
 
 impl History {
+    /// Return what the servers store for the run: outputs and checkpoints.
+    pub fn archives(&self) -> impl Iterator<Item = &Output> {
+        self.outputs.values().chain(self.checkpoints.values()).map(AsRef::as_ref)
+    }
+
     /// Note what tasks have used, and what they leave. Of an outcome that is partly recorded already, they are a part.
     pub fn add_results(&mut self, tasks: Tasks, outcome: &TaskOutcome) {
         if let Some(usage) = outcome.usage {
@@ -93,6 +101,11 @@ impl History {
 
     pub(super) fn add_success(&mut self, tasks: Tasks, node: NodeId) {
         self.pasts.set(tasks, None);
+        let saved: Vec<u32> =
+            self.checkpoints.range(tasks.first..=tasks.last()).map(|(at, _)| *at).collect();
+        for index in saved {
+            self.checkpoints.remove(&index);
+        }
         self.succeeded_on.insert(node);
         self.troubles.remove(&node);
     }

@@ -44,6 +44,16 @@ impl IndexSet {
     }
 }
 
+impl FromIterator<(u32, u32)> for IndexSet {
+    fn from_iter<T: IntoIterator<Item = (u32, u32)>>(ranges: T) -> Self {
+        let mut set = Self::default();
+        for (first, last) in ranges {
+            set.insert(first, last);
+        }
+        set
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -17,6 +17,7 @@ mod failures;
 mod history;
 mod index_set;
 mod lane;
+mod only;
 mod outcome;
 mod past;
 mod pending;
@@ -33,6 +34,7 @@ pub use failures::{FailedAttempt, FailureGroup};
 pub use history::{HISTORY_LEVEL, History, Trouble};
 pub use index_set::IndexSet;
 pub use lane::{GangMember, LANE_TASKS_MAX, Lane, TaskRange};
+pub use only::Only;
 pub use outcome::{Output, TaskEnd, TaskOutcome, Usage};
 pub use past::{Past, Pasts};
 pub use pending::{Pending, Tasks};
@@ -40,6 +42,8 @@ pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
 pub use results::{FileSample, LEFT_NAMES_MAX, LaneFiles, LeftFiles, RESULTS_LEVEL, Results};
 pub use retry::RetryPolicy;
 pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
-pub use spec::{COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX};
+pub use spec::{
+    COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX, RESUME_LEVEL,
+};
 pub use step::{Firing, JobStep, NewLane, OWNERS_LEVEL};
 pub use verb::JobVerb;

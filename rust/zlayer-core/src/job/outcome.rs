@@ -81,12 +81,25 @@ pub struct TaskOutcome {
     /// The outputs of a single task; they are on a majority of the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<Output>,
+    /// The checkpoint that a single task has left, stored like its outputs. This field needs [`super::RESUME_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<Output>,
 }
 
 impl TaskOutcome {
     /// Make the outcome of tasks of which nothing is known but their end.
     pub const fn new(fence: u64, seq: u64, first: u32, count: u32, end: TaskEnd) -> Self {
-        Self { fence, seq, first, count, end, busy_ms: 0, usage: None, output: None }
+        Self {
+            fence,
+            seq,
+            first,
+            count,
+            end,
+            busy_ms: 0,
+            usage: None,
+            output: None,
+            checkpoint: None,
+        }
     }
 }
 
@@ -116,7 +129,7 @@ impl Usage {
     }
 }
 
-/// The outputs of one task: a tar archive in the store of artifacts.
+/// The outputs or the checkpoint of one task: a tar archive in the store of artifacts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StoredOutput"))]
 #[serde(deny_unknown_fields)]

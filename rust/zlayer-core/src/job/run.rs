@@ -79,6 +79,9 @@ pub struct RunRecord {
     /// What is known of its results; none if nothing is, and below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
+    /// It was retried, so the runs that were cancelled for it come back. This field needs [`crate::needs::REVIVAL_LEVEL`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revives: bool,
 }
 
 /// The lane that an outcome comes from.
@@ -166,10 +169,10 @@ impl fmt::Display for Halt {
 }
 
 impl RunRecord {
-    /// Whether its owner would miss it: it is meant to go on, or has outputs or files on nodes.
+    /// Whether its owner would miss it: it is meant to go on, or has outputs, checkpoints or files on nodes.
     pub fn is_wanted(&self) -> bool {
-        let has_outputs = self.history.as_ref().is_some_and(|history| !history.outputs.is_empty());
-        has_outputs || self.has_left_files() || self.ended_ms.is_none() && self.halt.is_none()
+        let has_archives = self.history.iter().flat_map(History::archives).next().is_some();
+        has_archives || self.has_left_files() || self.ended_ms.is_none() && self.halt.is_none()
     }
 
     /// Make a run that has not begun.
@@ -196,6 +199,7 @@ impl RunRecord {
             needs: None,
             needed_outputs: BTreeMap::new(),
             results: None,
+            revives: false,
         }
     }
 
@@ -409,6 +413,7 @@ impl RunRecord {
         }
         if let Some(history) = self.history.as_mut().filter(|_| self.succeeded == self.count) {
             history.succeeded_on.clear();
+            history.checkpoints.clear(); // Those of a gang, which succeeds as a whole.
         }
     }
 

@@ -8,6 +8,7 @@ use std::ops::{Not, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use super::only::Only;
 use super::outcome::Output;
 use crate::level_range::FeatureLevel;
 use crate::schedule::{Overlap, Schedule};
@@ -18,11 +19,14 @@ pub const COUNT_MAX: u32 = 10_000_000;
 /// Most tasks of a run at a time. Chosen: every entry about a job copies the record with all its lanes.
 pub const PARALLEL_MAX: u32 = 2_000;
 
-/// Most tasks of a run with outputs: its record has a hash for each.
+/// Most tasks of a run with outputs or checkpoints: its record has a hash for each.
 pub const OUTPUT_TASKS_MAX: u32 = 10_000;
 
-/// Most patterns of outputs, and most bytes of one.
+/// Most patterns of outputs or of a checkpoint, and most bytes of one.
 const OUTPUTS_MAX: (usize, usize) = (64, 1_024);
+
+/// Feature level that brought checkpoints, and runs of only some tasks.
+pub const RESUME_LEVEL: FeatureLevel = 6;
 
 /// Name of the port that each member of a gang is granted; that of rank 0 is `MASTER_PORT`.
 pub const MASTER_PORT: &str = "master";
@@ -75,6 +79,12 @@ pub struct JobSpec {
     /// Files that are kept of each task: paths or patterns, relative to where it starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
+    /// Files that are stored when an attempt does not succeed, and that the task's next attempt starts with; written like `outputs`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub checkpoint: Vec<String>,
+    /// Run only these tasks, and take the results of the others from the newest run. It is part of a request, and of no version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub only: Option<Only>,
 }
 
 /// How a needed run has to end, if not with success.
@@ -108,6 +118,8 @@ impl Default for JobSpec {
             each: None,
             interactive: false,
             outputs: Vec::new(),
+            checkpoint: Vec::new(),
+            only: None,
         }
     }
 }
@@ -118,7 +130,7 @@ impl JobSpec {
         let most = match self {
             Self { interactive: true, .. } => 1,
             Self { gang: true, .. } => PARALLEL_MAX,
-            Self { outputs, .. } if !outputs.is_empty() => OUTPUT_TASKS_MAX,
+            _ if self.archives_per_task() > 0 => OUTPUT_TASKS_MAX,
             _ => COUNT_MAX,
         };
         vec![
@@ -151,9 +163,14 @@ impl JobSpec {
             each,
             interactive,
             outputs,
+            checkpoint,
+            only,
         } = self;
         if !needs_end.is_empty() {
             return 6;
+        }
+        if !checkpoint.is_empty() || only.is_some() {
+            return RESUME_LEVEL;
         }
         if *preemptible || *wait_for_reader || each.is_some() || *interactive || !outputs.is_empty()
         {
@@ -187,20 +204,22 @@ impl JobSpec {
         if self.keep_results_for_ms.is_some() && !self.temporary {
             return invalid("keep_results_for_ms", "only for a temporary job: use keep_for");
         }
-        let (most, bytes_max) = OUTPUTS_MAX;
-        if self.outputs.len() > most {
-            return invalid("outputs", &format!("at most {most} paths or patterns"));
-        }
-        let leaves = |path: &&String| {
-            let is_outside = path.starts_with('/') || path.split('/').any(|part| part == "..");
-            is_outside || path.is_empty() || path.len() > bytes_max || path.contains('\0')
-        };
-        if let Some(path) = self.outputs.iter().find(leaves) {
-            let rule = "a path below the folder in which the task starts, without `..`";
+        check_paths(&self.outputs).or_else(|why| invalid("outputs", &why))?;
+        check_paths(&self.checkpoint).or_else(|why| invalid("checkpoint", &why))?;
+        if self.interactive && !self.checkpoint.is_empty() {
             return invalid(
-                "outputs",
-                &format!("{rule}, of 1 to {bytes_max} bytes; got {path:.80?}"),
+                "checkpoint",
+                "an interactive task is never started again: use outputs",
             );
+        }
+        if let Some(only) = &self.only {
+            if self.gang {
+                return invalid(
+                    "only",
+                    "the tasks of a gang can only run together: run all of them",
+                );
+            }
+            only.check(self.count).or_else(|why| invalid("only", &why))?;
         }
         match &self.schedule {
             Some(_) if self.interactive => invalid("interactive", "not for a job with a schedule"),
@@ -212,6 +231,11 @@ impl JobSpec {
         }
     }
 
+    /// Return how many archives the servers may keep for one task: its outputs, and its checkpoint.
+    pub fn archives_per_task(&self) -> u32 {
+        u32::from(!self.outputs.is_empty()) + u32::from(!self.checkpoint.is_empty())
+    }
+
     /// Return the number of lanes without which a run can't start.
     pub fn lanes_needed(&self) -> u32 {
         if self.gang { self.count } else { 1 }
@@ -221,4 +245,19 @@ impl JobSpec {
     pub fn allows_overlap(&self) -> bool {
         self.schedule.as_ref().is_some_and(|schedule| schedule.overlap == Overlap::Allow)
     }
+}
+
+fn check_paths(paths: &[String]) -> Result<(), String> {
+    let (most, bytes_max) = OUTPUTS_MAX;
+    if paths.len() > most {
+        return Err(format!("at most {most} paths or patterns"));
+    }
+    let leaves = |path: &&String| {
+        let is_outside = path.starts_with('/') || path.split('/').any(|part| part == "..");
+        is_outside || path.is_empty() || path.len() > bytes_max || path.contains('\0')
+    };
+    paths.iter().find(leaves).map_or(Ok(()), |path| {
+        let rule = "a path below the folder in which the task starts, without `..`";
+        Err(format!("{rule}, of 1 to {bytes_max} bytes; got {path:.80?}"))
+    })
 }

@@ -6,6 +6,7 @@ use super::history::HISTORY_LEVEL;
 use super::lane::GangMember;
 use super::outcome::TaskOutcome;
 use super::results::{LeftFiles, RESULTS_LEVEL};
+use super::spec::RESUME_LEVEL;
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
@@ -68,6 +69,9 @@ impl JobStep {
         }
         if !self.left.is_empty() {
             return RESULTS_LEVEL;
+        }
+        if self.outcomes.iter().any(|(_, one)| one.checkpoint.is_some()) {
+            return RESUME_LEVEL;
         }
         let is_old = !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
         let is_old = is_old && self.outcomes.iter().all(|(_, one)| one.usage.is_none());

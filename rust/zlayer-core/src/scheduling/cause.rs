@@ -13,7 +13,8 @@ pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
         | ReplicaCause::Unsupported
         | ReplicaCause::PortTaken(_)
         | ReplicaCause::OutputsWait
-        | ReplicaCause::NeedsGone => Cause::Node,
+        | ReplicaCause::NeedsGone
+        | ReplicaCause::CheckpointGone => Cause::Node,
     }
 }
 
@@ -26,7 +27,8 @@ pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -
         ReplicaCause::Version
         | ReplicaCause::Node
         | ReplicaCause::OutputsWait
-        | ReplicaCause::NeedsGone => false,
+        | ReplicaCause::NeedsGone
+        | ReplicaCause::CheckpointGone => false,
     }
 }
 

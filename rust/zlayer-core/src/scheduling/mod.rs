@@ -30,6 +30,7 @@ mod project_rules;
 mod queue;
 mod report;
 mod resting;
+mod revival;
 mod stopped_tasks;
 mod volume_reasons;
 mod volumes;
@@ -45,6 +46,7 @@ pub use obstacles::{Obstacle, Shortage, Wanted};
 pub use planner::Planner;
 pub use queue::{Listed, MIN_RUN_MS, ProjectTotals, Queued};
 pub use report::{DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor};
+pub use revival::{cancelled_for, revives_runs};
 
 #[cfg(test)]
 mod job_tests;

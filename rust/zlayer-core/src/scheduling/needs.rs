@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::fleet_state::FleetState;
+use super::revival;
 use crate::command::Refusal;
-use crate::job::{JobRecord, NeededEnd, RunRecord, RunState};
+use crate::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
 use crate::needs::NeedsState::{Failed, Met, Waiting};
 use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
 use crate::qualified_name::{DEFAULT, project_of, sibling};
@@ -46,6 +47,10 @@ impl NeedsLook<'_> {
                 Arc::make_mut(service).follow_needs(&step, self.time, by).map(|()| steps.push(step))
             })
         };
+        // One at a time: each takes room among the unfinished runs.
+        while let Some(number) = self.next_revival(service) {
+            take(service, vec![NeedsStep::Revive(number)])?;
+        }
         if self.applied_by.is_some() && self.is_stale(service) {
             take(service, vec![NeedsStep::RunAgain])?;
         }
@@ -69,6 +74,17 @@ impl NeedsLook<'_> {
             take(service, vec![NeedsStep::Restart(name)])?;
         }
         Ok(steps)
+    }
+
+    /// Return a run that was cancelled for a run which has been retried since, if none of its needs would cancel it again.
+    fn next_revival(&self, service: &ServiceRecord) -> Option<u64> {
+        let mut cancelled = revival::candidates(self.state, service);
+        let (number, _) = cancelled.find(|(_, run)| {
+            let judged = |old| self.judge(service, run.version, old, Some(run));
+            revival::is_called_back(self.state, run)
+                && run.needs.as_deref().is_some_and(|old| judged(old).failure().is_none())
+        })?;
+        service.job.as_ref()?.has_room().then_some(number)
     }
 
     /// Whether a needed job has run since the newest run of this one was made.
@@ -226,6 +242,23 @@ impl NeedsLook<'_> {
     }
 }
 
+/// Mark the run that a verb has just retried, so that the runs which were cancelled for it come back.
+pub(super) fn mark_retried(
+    state: &State,
+    service: &mut Arc<ServiceRecord>,
+    verb: Option<&ServiceVerb>,
+    time: UnixMs,
+) -> Result<Option<NeedsStep>, ServiceError> {
+    let (Some(ServiceVerb::Job(JobVerb::Retry { run })), Some(job)) = (verb, &service.job) else {
+        return Ok(None);
+    };
+    if !revival::revives_runs(state) {
+        return Ok(None);
+    }
+    let step = NeedsStep::Revive(run.unwrap_or(job.last_run));
+    Arc::make_mut(service).follow_needs(&step, time, "").map(|()| Some(step))
+}
+
 /// Refuse the retry of a run that a failed need would cancel again at once.
 pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Refusal> {
     let job = after.job.as_ref()?;
@@ -235,8 +268,12 @@ pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Re
 }
 
 /// Return the qualified names of those whose changes concern a service or job.
-pub(super) fn watched(service: &ServiceRecord) -> impl Iterator<Item = String> {
-    names_in_use(service).into_iter().map(|name| sibling(&service.name, &name))
+pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<Item = String> {
+    let mut names = names_in_use(service);
+    let cancelled = revival::candidates(state, service);
+    let awaited = cancelled.flat_map(|(_, run)| revival::awaited(state, run));
+    names.extend(awaited.map(|(name, ..)| name.clone()));
+    names.into_iter().map(|name| sibling(&service.name, &name))
 }
 
 /// Return the needs of the versions that may get replicas.

@@ -23,7 +23,7 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
         job.wait_for_reader = job.wait_for_reader && are_all_new();
         job.keep_results_for_ms.take_if(|_| !keeps_results(state));
     }
-    let note = spec.note.take();
+    let (note, only) = (spec.note.take(), spec.take_only());
     let known = state.service(&request.name);
     let current = known.and_then(|known| known.spec(known.declared()).ok());
     // First as it is stored. An unchanged file must not become a new version.
@@ -41,6 +41,9 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
             let is_possible = spec.place.over.is_empty() && keeps_results(state);
             spec.place.affinity = if is_possible { Affinity::Auto } else { Affinity::Spread };
         }
+    }
+    if let Some(job) = &mut spec.job {
+        job.only = only;
     }
     // A commit alone is no reason to refuse a version. Workers never get it, but in mode `static` all nodes do.
     let is_readable =

@@ -12,7 +12,7 @@ use super::dependants::Dependants;
 use super::early_reports::EarlyReports;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
-use super::needs::{NeedsLook, watched};
+use super::needs::{NeedsLook, mark_retried, watched};
 use super::next_look::next_look;
 use super::queue::Queue;
 use super::report::NodeReport;
@@ -255,7 +255,8 @@ impl Planner {
                     self.due.insert(name);
                     continue;
                 }
-                watched(service).for_each(|needed| self.dependants.add(state, needed, &name));
+                watched(state, service)
+                    .for_each(|needed| self.dependants.add(state, needed, &name));
                 // Only a request can be refused.
                 drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
             } else {
@@ -352,7 +353,10 @@ impl Planner {
         let (time, applied_by) =
             (state.stamp().max(self.time(now)), applied.map(|one| &*one.actor));
         let look = NeedsLook { state, fleet: &self.fleet, now, time, applied_by };
-        let needs = look.decide(&mut service).map_err(|e| service_refusal(&service.name, e))?;
+        let verb = request.as_ref().map(|request| &request.verb);
+        let needs = mark_retried(state, &mut service, verb, time)
+            .and_then(|mark| Ok(mark.into_iter().chain(look.decide(&mut service)?).collect()))
+            .map_err(|e| service_refusal(&service.name, e))?;
         let is_suspended = service.job_spec().is_some_and(|job| job.schedule.is_some())
             && self.fleet.view.has_owners_level
             && state.outdated(&service, service.rollout.target()).is_some();

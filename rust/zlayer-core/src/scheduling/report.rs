@@ -39,7 +39,10 @@ impl NodeReport {
     pub fn drop_results(&mut self) {
         self.left.clear();
         for cause in self.replicas.iter_mut().filter_map(|replica| replica.cause.as_mut()) {
-            if matches!(cause, ReplicaCause::OutputsWait | ReplicaCause::NeedsGone) {
+            if matches!(
+                cause,
+                ReplicaCause::OutputsWait | ReplicaCause::NeedsGone | ReplicaCause::CheckpointGone
+            ) {
                 *cause = ReplicaCause::Node;
             }
         }
@@ -97,6 +100,8 @@ pub enum ReplicaCause {
     OutputsWait,
     /// No server has the outputs that a lane's tasks need.
     NeedsGone,
+    /// No server has the checkpoint of a lane's next task.
+    CheckpointGone,
 }
 
 /// Where a replica is in its life.

@@ -9,6 +9,7 @@ mod fencing;
 mod files;
 mod image;
 mod note;
+mod partial_runs;
 mod process;
 mod record;
 mod requirements;
@@ -30,6 +31,7 @@ pub use fencing::Fencing;
 pub use files::{ReplicaFile, SecretUse};
 pub use image::Image;
 pub use note::VersionNote;
+pub(crate) use partial_runs::no_earlier_run;
 pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn, Scheme};
 pub use record::{
     FORMER_KEPT, FormerReplica, Intent, REPLICAS_MAX, ReplicaRecord, ServiceRecord, SlotRecord,

@@ -145,6 +145,7 @@ pub struct FormerReplica {
 impl VersionRecord {
     /// Make a version. The control state chooses the values of its secrets.
     pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
+        spec.take_only();
         Self { note: spec.note.take(), spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new() }
     }
 }

@@ -9,11 +9,11 @@ use super::record::ServiceRecord;
 impl ServiceRecord {
     /// Return until when the results of an ended run keep it; none if it has none, or its version does not ask for that.
     ///
-    /// Files on nodes count as long as they are there. Outputs count until `keep_for` after they were fetched.
+    /// Files on nodes and checkpoints count as long as they are there. Outputs count until `keep_for` after they were fetched.
     pub fn results_kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
         let spec = self.spec(run.version).ok()?.job.as_deref()?;
         let latest = run.ended_ms?.0.saturating_add(spec.keep_results_for_ms?);
-        if run.has_left_files() {
+        if run.has_left_files() || run.history.iter().any(|one| !one.checkpoints.is_empty()) {
             return Some(UnixMs(latest));
         }
         run.history.as_ref().filter(|history| !history.outputs.is_empty())?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::job::{
-    Firing, GangAttempt, Halt, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
+    Firing, GangAttempt, Halt, History, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
     LanePlace, LaneTrace, NewLane, Output, RunRecord, TaskEnd, TaskOutcome, UNFINISHED_RUNS_MAX,
 };
 use crate::qualified_name::local_name;
@@ -49,7 +49,8 @@ impl ServiceRecord {
             || self.lanes().any(|(_, replica, _)| replica.fence == fence)
     }
 
-    /// Return the hash and the size of what the servers store for it: the artifacts of its versions, and the outputs of its runs.
+    /// Return the hash and the size of what the servers store for it: the artifacts of its versions, and the outputs and
+    /// checkpoints of its runs.
     pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
         let named = self.versions.values().flat_map(|version| version.spec.stored());
         let outputs = self.outputs().chain(self.needed_outputs());
@@ -73,10 +74,43 @@ impl ServiceRecord {
         }
     }
 
-    /// Return the outputs of all its runs.
+    /// Return the outputs and the checkpoints of all its runs.
     pub fn outputs(&self) -> impl Iterator<Item = &Output> {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
-        runs.flat_map(|run| &run.history).flat_map(|one| one.outputs.values().map(AsRef::as_ref))
+        runs.flat_map(|run| &run.history).flat_map(History::archives)
+    }
+
+    /// Return the checkpoints of the tasks that a lane has, each with its task's sequence number in the lane.
+    pub fn checkpoints_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (u64, &'a Output)> {
+        let history = self.job.as_ref().and_then(|job| job.runs.get(&lane.run)?.history.as_ref());
+        history.into_iter().flat_map(|history| {
+            lane.tasks.iter().flat_map(|range| {
+                let saved = history.checkpoints.range(range.first..range.first + range.count);
+                saved.map(|(index, one)| (range.seq + u64::from(index - range.first), one.as_ref()))
+            })
+        })
+    }
+
+    /// Reopen a run that a failed need has cancelled, and have the runs that were cancelled for it follow. Of a run that has just
+    /// been retried, only the latter is left to do.
+    pub(super) fn revive(&mut self, number: u64, at_ms: UnixMs) -> Result<(), ServiceError> {
+        let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) else {
+            return invalid("step", format!("there is no run {number}"));
+        };
+        if run.ended_ms.is_some() {
+            // A retry would take the newest runs of its needs; this one goes on waiting for the same.
+            let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();
+            for (name, one) in &mut bound {
+                one.is_met &= run.needed_outputs.contains_key(name);
+            }
+            let spec = self.versions.get(&run.version).map(|version| &version.spec);
+            run.reopen(spec.map_or(0, |spec| spec.retry_policy().retries), at_ms);
+            if let Some(needs) = &mut run.needs {
+                needs.bound = bound;
+            }
+        }
+        run.revives = true;
+        Ok(())
     }
 
     /// Follow a new declaration: it replaces the runs that have not begun, and runs once unless it has a schedule.
@@ -184,6 +218,10 @@ impl ServiceRecord {
             }
             if outcome.end.has_run() || outcome.output.is_some() {
                 run.history.iter_mut().for_each(|history| history.add_results(tasks, outcome));
+            }
+            // An attempt that has stored none leaves the earlier one in place.
+            if let (Some(history), Some(checkpoint)) = (&mut run.history, &outcome.checkpoint) {
+                history.checkpoints.insert(tasks.first, Arc::new(checkpoint.clone()));
             }
             run.record(tasks, &outcome.end, place, &policy, at_ms);
         }

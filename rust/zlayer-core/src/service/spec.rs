@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::grant::{GRANTS_MAX, Grant};
-use crate::job::{JobSpec, MASTER_PORT, RetryPolicy};
+use crate::job::{JobSpec, MASTER_PORT, Only, RetryPolicy};
 use crate::labels::{NAME_RULE, is_name};
 use crate::needs::{NEEDS_MAX, variable_name};
 use crate::placement::{Affinity, Demand, PortDemand};
@@ -308,6 +308,16 @@ impl Spec {
         }
     }
 
+    /// Return the tasks to which a request limits the run of this declaration.
+    pub fn only(&self) -> Option<&Only> {
+        self.job.as_ref()?.only.as_ref()
+    }
+
+    /// Remove that limit, which is no part of a version, and return it.
+    pub(crate) fn take_only(&mut self) -> Option<Only> {
+        self.job.as_mut()?.only.take()
+    }
+
     /// Return how often and when a failed task is tried again.
     pub fn retry_policy(&self) -> RetryPolicy {
         let Restart { delay_ms, factor_thousandths, max_delay_ms, .. } = self.restart;
@@ -359,6 +369,11 @@ impl Spec {
         }
         if self.place.affinity == Affinity::Auto && !self.is_job() {
             return invalid("place.affinity", "auto is only for jobs: use spread or pack");
+        }
+        if self.workdir.is_some() && self.job.iter().any(|job| !job.checkpoint.is_empty()) {
+            let why =
+                "can't be used with workdir, whose files it would overwrite: remove one of the two";
+            return invalid("job.checkpoint", why);
         }
         let checked = self.job.as_deref().map_or(Ok(()), JobSpec::check);
         checked.or_else(|(field, why)| invalid(&format!("job.{field}"), why))

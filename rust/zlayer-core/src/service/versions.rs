@@ -87,6 +87,8 @@ impl ServiceRecord {
         }
         match verb {
             ServiceVerb::Apply { replicas, spec } => {
+                let earlier =
+                    spec.only().map(|only| self.run_to_carry_over(spec, only)).transpose()?;
                 let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
                 self.intent = Intent::Run;
                 let (before, former) = (self.rollout.target(), self.job_spec().cloned());
@@ -100,6 +102,9 @@ impl ServiceRecord {
                 }
                 if self.rollout.target() != before {
                     self.follow_declaration(former.as_ref(), at_ms, by)?;
+                }
+                if let Some((only, (number, run))) = spec.only().zip(earlier) {
+                    self.run_only(only, (number, &run), at_ms, by)?;
                 }
                 return self.scale(replicas.unwrap_or(self.wanted));
             }

@@ -86,6 +86,7 @@ impl ServiceRecord {
     ) -> Result<(), ServiceError> {
         match step {
             NeedsStep::RunAgain => self.carry_out_on_job(JobVerb::Trigger, at_ms, by)?,
+            NeedsStep::Revive(number) => self.revive(*number, at_ms)?,
             NeedsStep::Run(number, needs) => {
                 let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(*number)) else {
                     return invalid("step", format!("there is no run {number}"));

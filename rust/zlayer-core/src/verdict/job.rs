@@ -16,6 +16,8 @@ const OVERDUE_MS: u64 = 60_000;
 pub enum HoldUp {
     /// A task has ended, and its outputs can't be stored.
     OutputsWait,
+    /// No server has the checkpoint of a task.
+    CheckpointGone,
     /// No server has the outputs that the tasks need.
     NeedsGone,
 }
@@ -28,6 +30,7 @@ impl HoldUp {
             let found = match planner.fleet().statuses.get(&replica.fence)?.cause? {
                 ReplicaCause::OutputsWait => Self::OutputsWait,
                 ReplicaCause::NeedsGone => Self::NeedsGone,
+                ReplicaCause::CheckpointGone => Self::CheckpointGone,
                 _ => return None,
             };
             Some((found, replica.fence))
@@ -97,6 +100,9 @@ impl RunFacts {
             _ if self.never_fits => Verdict::notice(Down, "it can never fit on the present nodes"),
             _ if self.hold_up == Some(HoldUp::NeedsGone) => {
                 Verdict::notice(Degraded, "outputs that it needs are gone")
+            }
+            _ if self.hold_up == Some(HoldUp::CheckpointGone) => {
+                Verdict::notice(Degraded, "a checkpoint is gone")
             }
             _ if self.hold_up.is_some() => Verdict::notice(Degraded, "its outputs can't be stored"),
             _ if self.failed > 0 => Verdict::notice(Degraded, failures()),
@@ -194,6 +200,7 @@ impl JobFacts {
         match health {
             Down => "can never fit",
             _ if hold_up == Some(HoldUp::NeedsGone) => "needs outputs that are gone",
+            _ if hold_up == Some(HoldUp::CheckpointGone) => "needs a checkpoint that is gone",
             _ if hold_up.is_some() => "can't store its outputs",
             Failed => "failed its last run",
             _ => "does not keep its schedule",

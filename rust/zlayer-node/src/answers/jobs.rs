@@ -101,6 +101,9 @@ pub(crate) struct RunSummary {
     /// Number of tasks whose outputs are stored.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) outputs: usize,
+    /// Number of tasks that have a stored checkpoint; absent if none has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) checkpoints: Option<usize>,
     /// The files that its tasks have left on their nodes, other than those outputs; absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) left: Option<LeftView>,
@@ -238,6 +241,10 @@ pub(crate) struct JobDetails {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
     pub(crate) stored: BTreeMap<u32, Arc<Output>>,
+    /// Its stored checkpoints, in the same form; only if the outputs were asked for.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
+    pub(crate) stored_checkpoints: BTreeMap<u32, Arc<Output>>,
 }
 
 /// Full details of a job and one of its runs.

@@ -113,6 +113,18 @@ pub(crate) struct ServiceChanged {
     /// For a job, the runs that the change cancelled. A new version cancels those that had not started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) cancelled: Vec<u64>,
+    /// For a retry, the runs of other jobs that were cancelled for this one and are queued again; only the first 1,000.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) revived: Vec<RevivedRun>,
+}
+
+/// A run that a retry has brought back.
+#[derive(Clone, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct RevivedRun {
+    /// Name of its job, which is in the same project.
+    pub(crate) job: String,
+    pub(crate) run: u64,
 }
 
 /// A summary of a service.

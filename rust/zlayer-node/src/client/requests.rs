@@ -72,6 +72,8 @@ pub enum WantedMaterial {
     Needs(u32),
     /// The folders that projects may use, after this one.
     AllowedPaths(String),
+    /// The checkpoint of the lane's task with this sequence number.
+    Checkpoint(u64),
 }
 
 impl Calls {
@@ -106,6 +108,7 @@ impl Calls {
                     WantedMaterial::SuccessorSecret(name) => Wanted::SuccessorSecret(name),
                     WantedMaterial::Needs(skipped) => Wanted::Needs(skipped),
                     WantedMaterial::AllowedPaths(after) => Wanted::AllowedPaths(after),
+                    WantedMaterial::Checkpoint(seq) => Wanted::Checkpoint(seq),
                     WantedMaterial::Identity => Wanted::Identity(true),
                 });
                 let read = self.call(Repeat::Idempotent, |mut client| {

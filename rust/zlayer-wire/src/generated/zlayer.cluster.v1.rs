@@ -136,6 +136,13 @@ pub struct TaskOutcome {
     /// Size of that archive, in bytes.
     #[prost(uint64, tag = "11")]
     pub output_bytes: u64,
+    /// If `count` is 1 and the job declares a checkpoint: SHA-256 of its tar archive, which is uploaded like the outputs. Empty:
+    /// this attempt has stored none, and the task keeps the one that it has. From feature level 6.
+    #[prost(string, tag = "12")]
+    pub checkpoint_sha256: ::prost::alloc::string::String,
+    /// Size of that archive, in bytes.
+    #[prost(uint64, tag = "13")]
+    pub checkpoint_bytes: u64,
 }
 /// What the tasks of an outcome used. Sent by the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -685,6 +692,8 @@ pub enum ReplicaCause {
     OutputsWait = 5,
     /// Of a lane: no server has the outputs that its tasks need.
     NeedsGone = 6,
+    /// Of a lane: no server has the checkpoint of its next task.
+    CheckpointGone = 7,
 }
 impl ReplicaCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -700,6 +709,7 @@ impl ReplicaCause {
             Self::PortTaken => "REPLICA_CAUSE_PORT_TAKEN",
             Self::OutputsWait => "REPLICA_CAUSE_OUTPUTS_WAIT",
             Self::NeedsGone => "REPLICA_CAUSE_NEEDS_GONE",
+            Self::CheckpointGone => "REPLICA_CAUSE_CHECKPOINT_GONE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -712,6 +722,7 @@ impl ReplicaCause {
             "REPLICA_CAUSE_PORT_TAKEN" => Some(Self::PortTaken),
             "REPLICA_CAUSE_OUTPUTS_WAIT" => Some(Self::OutputsWait),
             "REPLICA_CAUSE_NEEDS_GONE" => Some(Self::NeedsGone),
+            "REPLICA_CAUSE_CHECKPOINT_GONE" => Some(Self::CheckpointGone),
             _ => None,
         }
     }
@@ -1853,7 +1864,7 @@ pub struct GetReplicaMaterialRequest {
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// The requested item.
-    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4, 5, 6, 7")]
     pub wanted: ::core::option::Option<get_replica_material_request::Wanted>,
 }
 /// Nested message and enum types in `GetReplicaMaterialRequest`.
@@ -1880,6 +1891,10 @@ pub mod get_replica_material_request {
         /// with `paths` and `more`. `paths` maps each folder to whether a project without an account of its own may use it.
         #[prost(string, tag = "6")]
         AllowedPaths(::prost::alloc::string::String),
+        /// The checkpoint of the lane's task with this sequence number. The content is JSON: an object with `sha256` and `size`, or
+        /// null if the task has none.
+        #[prost(uint64, tag = "7")]
+        Checkpoint(u64),
     }
 }
 /// A replica's secret or identity. The worker must not log it or write it to disk.

@@ -130,7 +130,10 @@ fn collect_outcomes(
         }
         let mut record = |after: &mut ServiceRecord, outcome: &TaskOutcome| {
             let usage = outcome.usage.filter(|_| view.keeps_history);
-            let outcome = &TaskOutcome { usage, ..outcome.clone() };
+            let job = service.spec(replica.version).ok().and_then(|spec| spec.job.as_ref());
+            let is_declared = job.is_some_and(|job| !job.checkpoint.is_empty());
+            let checkpoint = outcome.checkpoint.clone().filter(|_| is_declared);
+            let outcome = &TaskOutcome { usage, checkpoint, ..outcome.clone() };
             after.record_outcome(slot, outcome, around.time);
             step.outcomes.push((slot, outcome.clone()));
         };

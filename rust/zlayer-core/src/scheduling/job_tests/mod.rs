@@ -17,6 +17,7 @@ mod queue;
 mod reasons;
 mod requirements;
 mod results;
+mod resuming;
 mod retention;
 mod rig;
 mod runs;

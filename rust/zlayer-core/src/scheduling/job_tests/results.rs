@@ -155,6 +155,7 @@ fn outputs_that_wait_or_are_gone_are_an_alarm_for_as_long_as_that_lasts() {
     let node = rig.run("train").traces[0].node;
     for (cause, health, reason) in [
         (Some(ReplicaCause::OutputsWait), HealthState::Degraded, "can't be stored"),
+        (Some(ReplicaCause::CheckpointGone), HealthState::Degraded, "checkpoint is gone"),
         (Some(ReplicaCause::NeedsGone), HealthState::Degraded, "are gone"),
         (None, HealthState::Ok, ""),
     ] {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::assignment::Assignment;
-use crate::job::{GangMember, Lane, TaskEnd, TaskOutcome};
+use crate::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome};
 use crate::record::NodeId;
 use crate::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::state::State;
@@ -19,6 +19,8 @@ pub(super) struct Start {
     pub(super) fence: u64,
     pub(super) at: u64,
     pub(super) gang: Option<GangMember>,
+    /// The checkpoint that it starts with.
+    pub(super) checkpoint: Option<Output>,
 }
 
 /// How long a task runs, and how it ends.
@@ -41,6 +43,8 @@ pub(super) struct Worker {
     pub(super) refusal: Option<ReplicaStatus>,
     /// It reports a task that it stops as succeeded.
     pub(super) takes_stop_for_success: bool,
+    /// It reports the outputs and the checkpoint of each attempt. Their hash is the lane's fence, and their size the task's index.
+    pub(super) stores: bool,
 }
 
 impl Worker {
@@ -63,10 +67,22 @@ impl Worker {
             }
             let own = self.lanes.entry(fence).or_default();
             if let Some(lane) = &item.lane {
-                let job = &state.service_by_id(item.service).unwrap().name;
-                own.advance(item, lane, now, &mut |task, attempt| {
-                    let (job, run, gang) = (job.clone(), lane.run, lane.gang.clone());
-                    starts.push(Start { job, run, task, attempt, node, fence, at: now, gang });
+                let service = state.service_by_id(item.service).unwrap();
+                own.advance(item, lane, now, &mut |seq, task, attempt| {
+                    let (job, run, gang) = (service.name.clone(), lane.run, lane.gang.clone());
+                    let saved = service.checkpoints_of(lane).find(|(of, _)| *of == seq);
+                    let checkpoint = saved.map(|(_, one)| one.clone());
+                    starts.push(Start {
+                        job,
+                        run,
+                        task,
+                        attempt,
+                        node,
+                        fence,
+                        at: now,
+                        gang,
+                        checkpoint,
+                    });
                     program(starts.last().unwrap())
                 });
             }
@@ -76,6 +92,14 @@ impl Worker {
                 own.outcomes.push(TaskOutcome { end, ..task });
             }
             own.has_ended |= item.stopping;
+            for outcome in
+                own.outcomes.iter_mut().filter(|one| self.stores && one.end != TaskEnd::Returned)
+            {
+                let archive =
+                    Some(Output { sha256: format!("{fence:064x}"), size: outcome.first.into() });
+                outcome.checkpoint = archive.clone().filter(|_| outcome.end != TaskEnd::Succeeded);
+                outcome.output = archive;
+            }
             report.outcomes.extend(own.outcomes.iter().cloned());
             let state = if own.has_ended { ReplicaState::Ended } else { ReplicaState::Healthy };
             report.replicas.push(ReplicaStatus { fence, ..status(state, "") });
@@ -95,7 +119,7 @@ impl RunningLane {
         item: &Assignment,
         lane: &Lane,
         now: u64,
-        start: &mut dyn FnMut(u32, u32) -> (u64, TaskEnd),
+        start: &mut dyn FnMut(u64, u32, u32) -> (u64, TaskEnd),
     ) {
         self.outcomes.retain(|outcome| lane.awaits(outcome));
         self.outcomes.extend(self.running.take_if(|(_, end)| *end <= now).map(|(done, _)| done));
@@ -114,7 +138,7 @@ impl RunningLane {
                 } else if self.running.is_some() {
                     return;
                 } else {
-                    let (busy_ms, end) = start(first, range.attempt);
+                    let (busy_ms, end) = start(seq, first, range.attempt);
                     let outcome = TaskOutcome { end, busy_ms, ..returned.clone() };
                     match busy_ms {
                         0 => self.outcomes.push(outcome),

@@ -58,8 +58,10 @@ impl Planner {
     /// Keep what a worker says of its healthy lanes, such as a limit that is not enforced: a lane may be gone before anybody looks.
     pub(super) fn note_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         let healthy = report.replicas.iter().filter(|one| one.state == ReplicaState::Healthy);
-        // That one passes, and is the run's message meanwhile.
-        let lasting = healthy.filter(|one| one.cause != Some(ReplicaCause::OutputsWait));
+        // These pass, and are the run's message meanwhile.
+        let lasting = healthy.filter(|one| {
+            !matches!(one.cause, Some(ReplicaCause::OutputsWait | ReplicaCause::CheckpointGone))
+        });
         for status in lasting.filter(|one| !one.detail.is_empty()) {
             let mut items = state.assignments(node).into_iter().flat_map(|all| all.items());
             let Some(item) = items.find(|item| item.fence == status.fence) else { continue };

@@ -16,7 +16,7 @@ use crate::record::{Inventory, Liveness, NodeId};
 use crate::rollout::{Phase, Rollout};
 use crate::service::{
     Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceStep, ServiceVerb, Spec,
-    VersionRecord,
+    VersionRecord, no_earlier_run,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -105,6 +105,9 @@ impl State {
             });
         };
         self.existing_project(project_of(name))?;
+        if spec.only().is_some() {
+            return Err(refusal(name, no_earlier_run(name)));
+        }
         if self.services.len() >= SERVICES_MAX {
             return Err(Refusal::LimitReached {
                 what: "services".into(),

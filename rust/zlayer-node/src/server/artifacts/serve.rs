@@ -1,5 +1,6 @@
 //! Answers the transfers that workers and other servers open.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
@@ -128,13 +129,23 @@ impl Artifacts {
         }
     }
 
-    /// Check that a worker has this lane of a job with outputs, and that the job's quota has room.
+    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job's quota has room.
     fn admit_output(&self, node: NodeId, fence: u64, size: u64) -> Result<(), ArtifactError> {
         let used = self.common.state.with_state(|state| {
             let lane = state.assignments(node)?.items().find(|item| item.fence == fence)?;
             let job = state.service_by_id(lane.service)?;
             let declared = job.spec(lane.version).ok()?.job.as_ref()?;
-            (!declared.outputs.is_empty()).then(|| job.outputs().map(|one| one.size).sum::<u64>())
+            // Runs share the outputs that carry over, and a task's next checkpoint replaces its last.
+            let mut sizes: BTreeMap<_, _> =
+                job.outputs().map(|one| (&one.sha256, one.size)).collect();
+            let tasks = lane.lane.as_ref()?;
+            let running = tasks.tasks.first().map(|range| range.seq);
+            if let Some((_, last)) =
+                job.checkpoints_of(tasks).find(|(seq, _)| Some(*seq) == running)
+            {
+                sizes.remove(&last.sha256);
+            }
+            (declared.archives_per_task() > 0).then(|| sizes.values().sum::<u64>())
         });
         let (used, most) = (used.ok_or_else(not_assigned)?, self.options.outputs_bytes_max);
         if used.saturating_add(size) <= most {
@@ -160,7 +171,8 @@ impl Artifacts {
     }
 }
 
-/// Whether a replica on this node runs a version with this file, is about to be replaced by one, or needs this output.
+/// Whether a replica on this node runs a version with this file, is about to be replaced by one, or needs this output or
+/// checkpoint.
 fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
     state.assignments(node).into_iter().flat_map(|all| all.items()).any(|item| {
         let Some(service) = state.service_by_id(item.service) else { return false };
@@ -168,6 +180,11 @@ fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
         let mut specs = versions.filter_map(|version| service.spec(version).ok());
         specs.any(|spec| spec.stored().any(|(hash, _)| hash == sha256))
             || service.needed_outputs().any(|output| output.sha256 == sha256)
+            || item
+                .lane
+                .iter()
+                .flat_map(|lane| service.checkpoints_of(lane))
+                .any(|(_, one)| one.sha256 == sha256)
     })
 }
 

@@ -46,6 +46,11 @@ pub(super) async fn answer(
         let page = |state: &State| allowed_paths(state, node_id, fence, after).ok_or_else(refused);
         return read(caller, page).await;
     }
+    if let Wanted::Checkpoint(seq) = wanted {
+        let refused = || Refusal::NotAssigned { node_id, fence };
+        return read(caller, |state| checkpoint(state, node_id, fence, seq).ok_or_else(refused))
+            .await;
+    }
     let order = read(caller, |state| order(state, node_id, fence, &wanted)).await?;
     let produced = caller.until_end(sessions.material_requests.ask(node_id, fence, order)).await?;
     produced.ok_or_else(|| of_error(&ProposeError::Overloaded.into()))?.map_err(unavailable)
@@ -74,6 +79,18 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
     let outputs: Vec<_> = rest.by_ref().take(OUTPUTS_PER_PAGE).collect();
     let (variables, more) = (service.address_variables(item.version), rest.next().is_some());
     serde_json::to_vec(&json!({"variables": variables, "outputs": outputs, "more": more})).ok()
+}
+
+/// Return the checkpoint of a lane's task, or null. A state in which the lane has that task also has the end of its last attempt,
+/// so a server that lags never answers with an older checkpoint, or with none.
+fn checkpoint(state: &State, node_id: NodeId, fence: u64, seq: u64) -> Option<Vec<u8>> {
+    let item = state.assignments(node_id)?.items().find(|item| item.fence == fence)?;
+    let lane = item.lane.as_ref()?;
+    lane.tasks
+        .iter()
+        .find(|range| (range.seq..range.seq + u64::from(range.count)).contains(&seq))?;
+    let mut saved = state.service_by_id(item.service)?.checkpoints_of(lane);
+    serde_json::to_vec(&saved.find(|(of, _)| *of == seq).map(|(_, one)| one)).ok()
 }
 
 /// Return a page of the folders in which the replicas of any project may have made links.
@@ -107,7 +124,10 @@ fn order(
     let version = version.ok_or_else(refused)?;
     match wanted {
         Wanted::Identity(_) if !version.spec.allow.is_empty() => Ok(MaterialOrder::Identity),
-        Wanted::Identity(_) | Wanted::Needs(_) | Wanted::AllowedPaths(_) => Err(refused()),
+        Wanted::Identity(_)
+        | Wanted::Needs(_)
+        | Wanted::AllowedPaths(_)
+        | Wanted::Checkpoint(_) => Err(refused()),
         Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {
             let name = &sibling(&service.name, name);
             let id = version.secrets.get(name).ok_or_else(refused)?;

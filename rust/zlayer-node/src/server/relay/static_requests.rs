@@ -252,9 +252,10 @@ fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refus
     let ControlRequest::Admin(AdminRequest::ChangeService(change)) = request else { return None };
     let ServiceVerb::Apply { spec, .. } = &change.verb else { return None };
     let job = spec.job.as_deref()?;
-    if !job.outputs.is_empty() && job.count.saturating_mul(job.keep_runs) > OUTPUTS_MAX {
+    if job.count.saturating_mul(job.keep_runs).saturating_mul(job.archives_per_task()) > OUTPUTS_MAX
+    {
         let why = format!(
-            "in mode static, count times keep_runs is at most {OUTPUTS_MAX} for a job with outputs"
+            "in mode static, count times keep_runs is at most {OUTPUTS_MAX} for a job with outputs or a checkpoint, and half of that with both"
         );
         return Some(Refusal::Invalid { field: "job.count".into(), why });
     }

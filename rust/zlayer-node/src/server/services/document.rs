@@ -54,6 +54,7 @@ pub(super) fn change(
         partial: Vec::new(),
         run: None,
         cancelled: Vec::new(),
+        revived: Vec::new(),
     }
 }
 

@@ -16,7 +16,7 @@ use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::state_of;
 use super::reasons;
-use super::{run_ends, run_results};
+use super::{resuming, run_ends, run_results};
 use crate::answers::jobs::{
     AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
     RunSummary, TaskState, TaskView,
@@ -150,6 +150,9 @@ impl<'a> JobDocument<'a> {
             reasons: reasons.unwrap_or_default(),
             nodes: nodes.unwrap_or_default(),
             stored: history.map(|history| history.outputs.clone()).unwrap_or_default(),
+            stored_checkpoints: history
+                .map(|history| history.checkpoints.clone())
+                .unwrap_or_default(),
         };
         Some(JobView {
             details,
@@ -173,11 +176,13 @@ impl<'a> JobDocument<'a> {
             _ => None,
         };
         let number = number.unwrap_or(self.job.last_run);
-        let is_planned = spec.schedule.is_some() && matches!(verb, ServiceVerb::Apply { .. });
+        let is_planned = spec.schedule.is_some()
+            && matches!(verb, ServiceVerb::Apply { spec, .. } if spec.only().is_none());
         let run = self.job.runs.get(&number).filter(|_| !is_planned);
         answer.run = run.map(|_| number);
         (answer.cancelled, answer.notes) = run_ends::cancelled_runs(state, self.service, request);
         answer.notes.extend(run_ends::hidden_run(state, self.service, request));
+        resuming::describe(state, self.service, verb, answer);
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
         let starts_run = !matches!(
             verb,
@@ -233,6 +238,11 @@ impl<'a> JobDocument<'a> {
             busy_ms: run.measured.1,
             usage: run.history.as_ref().and_then(|history| history.usage),
             outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
+            checkpoints: run
+                .history
+                .as_ref()
+                .map(|one| one.checkpoints.len())
+                .filter(|count| *count > 0),
             left: run_results::left(run, names),
             kept_until_ms: self.service.kept_until(run),
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),

@@ -18,6 +18,7 @@ pub(super) mod queue_queries;
 mod quota;
 mod reasons;
 mod remarks;
+mod resuming;
 mod run_ends;
 mod run_results;
 pub(super) mod scheduler;

@@ -48,6 +48,11 @@ pub(super) fn hold_up(
         return Some(Explanation::new(text).advising(cancel));
     }
     let trigger = |name: &str| Advice::new(AdviceVerb::JobTrigger, name);
+    if hold_up == HoldUp::CheckpointGone {
+        let trigger = trigger(&service.name);
+        let text = format!("{detail}; to start over without it, run {cancel}, then {trigger}");
+        return Some(Explanation { text, advice: vec![cancel, trigger] });
+    }
     let needed = run.needed_outputs.iter().filter(|(_, outputs)| !outputs.is_empty());
     let mut advice = vec![cancel];
     advice.extend(needed.map(|(name, _)| trigger(&sibling(&service.name, name))));

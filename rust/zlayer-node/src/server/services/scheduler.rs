@@ -12,6 +12,7 @@ use zlayer_core::state::{EVENTS_KEPT_MIN, events_kept};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
+use super::resuming::confirm_revivals;
 use super::state::Services;
 use crate::requests::{AdminError, AdminResponse, ServiceQuery, ServiceRequest, ServicesQuery};
 
@@ -259,6 +260,7 @@ async fn decide_and_commit(
                 document.revision = revision;
                 document.partial =
                     services.sessions.mode.spread(&services.common, &decision.command).await;
+                confirm_revivals(services, &mut document).await;
                 return Ok(AdminResponse::document(&document));
             }
             // A node that was lost is back.

@@ -91,6 +91,8 @@ class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaC
     """Of a lane: the outputs of its task can't be stored yet."""
     REPLICA_CAUSE_NEEDS_GONE: _ReplicaCause.ValueType  # 6
     """Of a lane: no server has the outputs that its tasks need."""
+    REPLICA_CAUSE_CHECKPOINT_GONE: _ReplicaCause.ValueType  # 7
+    """Of a lane: no server has the checkpoint of its next task."""
 
 class ReplicaCause(_ReplicaCause, metaclass=_ReplicaCauseEnumTypeWrapper):
     """Why a replica is not running, according to its worker."""
@@ -109,6 +111,8 @@ REPLICA_CAUSE_OUTPUTS_WAIT: ReplicaCause.ValueType  # 5
 """Of a lane: the outputs of its task can't be stored yet."""
 REPLICA_CAUSE_NEEDS_GONE: ReplicaCause.ValueType  # 6
 """Of a lane: no server has the outputs that its tasks need."""
+REPLICA_CAUSE_CHECKPOINT_GONE: ReplicaCause.ValueType  # 7
+"""Of a lane: no server has the checkpoint of its next task."""
 Global___ReplicaCause: _TypeAlias = ReplicaCause  # noqa: Y015
 
 class _Preparation:
@@ -406,6 +410,8 @@ class TaskOutcome(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     OUTPUT_SHA256_FIELD_NUMBER: _builtins.int
     OUTPUT_BYTES_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_SHA256_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_BYTES_FIELD_NUMBER: _builtins.int
     fence: _builtins.int
     """Fence of the lane."""
     seq: _builtins.int
@@ -428,6 +434,12 @@ class TaskOutcome(_message.Message):
     """
     output_bytes: _builtins.int
     """Size of that archive, in bytes."""
+    checkpoint_sha256: _builtins.str
+    """If `count` is 1 and the job declares a checkpoint: SHA-256 of its tar archive, which is uploaded like the outputs. Empty:
+    this attempt has stored none, and the task keeps the one that it has. From feature level 6.
+    """
+    checkpoint_bytes: _builtins.int
+    """Size of that archive, in bytes."""
     @_builtins.property
     def usage(self) -> Global___TaskUsage:
         """What they used. Optional."""
@@ -446,10 +458,12 @@ class TaskOutcome(_message.Message):
         usage: Global___TaskUsage | None = ...,
         output_sha256: _builtins.str = ...,
         output_bytes: _builtins.int = ...,
+        checkpoint_sha256: _builtins.str = ...,
+        checkpoint_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["busy_ms", b"busy_ms", "code", b"code", "count", b"count", "detail", b"detail", "end", b"end", "fence", b"fence", "first", b"first", "output_bytes", b"output_bytes", "output_sha256", b"output_sha256", "seq", b"seq", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["busy_ms", b"busy_ms", "checkpoint_bytes", b"checkpoint_bytes", "checkpoint_sha256", b"checkpoint_sha256", "code", b"code", "count", b"count", "detail", b"detail", "end", b"end", "fence", b"fence", "first", b"first", "output_bytes", b"output_bytes", "output_sha256", b"output_sha256", "seq", b"seq", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

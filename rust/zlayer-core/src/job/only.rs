@@ -1,0 +1,101 @@
+//! A run that repeats only some tasks of an earlier one, and takes over the results of the others.
+
+use serde::{Deserialize, Serialize};
+
+use super::failures::{self, FailedAttempt};
+use super::history::History;
+use super::index_set::IndexSet;
+use super::outcome::TaskEnd;
+use super::past::Pasts;
+use super::pending::{Pending, Tasks};
+use super::run::RunRecord;
+use crate::time::UnixMs;
+
+/// Most ranges of [`Only::Tasks`]. Chosen: a run keeps track of as many ranges of failed tasks.
+pub(super) const ONLY_RANGES_MAX: usize = 10_000;
+
+/// The tasks that a declaration runs. JSON form: `"failed"`, or `{"tasks": [[166, 166], [180, 186]]}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Only {
+    /// Those that did not succeed in the newest run.
+    Failed,
+    /// These ranges, each with its first and last index.
+    Tasks(Vec<[u32; 2]>),
+}
+
+impl Only {
+    /// Check the indexes against the number of tasks.
+    pub(super) fn check(&self, count: u32) -> Result<(), String> {
+        let Self::Tasks(ranges) = self else { return Ok(()) };
+        if ranges.is_empty() || ranges.len() > ONLY_RANGES_MAX {
+            return Err(format!("1 to {ONLY_RANGES_MAX} indexes or ranges, got {}", ranges.len()));
+        }
+        ranges.iter().try_for_each(|&[first, last]| {
+            if first > last {
+                Err(format!("the range {first}-{last} is backwards: write {last}-{first}"))
+            } else if last >= count {
+                let highest = count.saturating_sub(1);
+                Err(format!("there is no task {last}: the job has tasks 0 to {highest}"))
+            } else {
+                Ok(())
+            }
+        })
+    }
+
+    /// Return the tasks that it stands for after this run, which has ended.
+    pub fn tasks_after(&self, earlier: &RunRecord) -> IndexSet {
+        match self {
+            Self::Tasks(ranges) => ranges.iter().map(|&[first, last]| (first, last)).collect(),
+            Self::Failed => {
+                let failed = earlier.failures.iter().flat_map(|group| group.tasks.ranges());
+                let unfinished = earlier.pending.all().map(|tasks| (tasks.first, tasks.last()));
+                failed.copied().chain(unfinished).collect()
+            }
+        }
+    }
+}
+
+impl RunRecord {
+    /// Limit a new run to the `chosen` tasks. The others have the outcomes and the outputs that they have in `earlier`, which has
+    /// ended and has as many tasks. Those that never finished there count as failed.
+    ///
+    /// Checkpoints stay behind: other code has written them.
+    pub fn carry_over(&mut self, earlier: &Self, chosen: &IndexSet) {
+        let range =
+            |&(first, last): &(u32, u32)| Tasks { first, count: last - first + 1, attempt: 1 };
+        self.pending = Pending::new(0);
+        for tasks in chosen.ranges().iter().map(range) {
+            self.pending.put_back(tasks, UnixMs(0));
+        }
+        self.failures.clone_from(&earlier.failures);
+        for tasks in earlier.pending.all() {
+            let (end, task) = (TaskEnd::Returned, tasks.first);
+            failures::add(
+                &mut self.failures,
+                tasks,
+                &FailedAttempt { end, task, attempt: 0, node: 0 },
+            );
+        }
+        for group in &mut self.failures {
+            for &(first, last) in chosen.ranges() {
+                group.tasks.remove(first, last);
+            }
+        }
+        let none = Pasts::default();
+        let history = earlier.history.as_ref();
+        failures::tidy(&mut self.failures, history.map_or(&none, |history| &history.pasts));
+        self.succeeded = self.count - chosen.count() - self.failed();
+        let mut outputs = history.map(|history| history.outputs.clone()).unwrap_or_default();
+        outputs.retain(|index, _| !chosen.contains(*index));
+        self.history = Some(History { outputs, ..History::default() });
+    }
+
+    /// List the lanes of an earlier run as its own, so that their logs and files stay as long as this run does.
+    pub fn adopt_lanes(&mut self, earlier: &Self) {
+        self.traces.clone_from(&earlier.traces);
+        self.results.clone_from(&earlier.results);
+        self.results.iter_mut().for_each(|results| results.fetched_ms = None);
+    }
+}
