@@ -97,6 +97,9 @@ class Driver(Protocol):
     async def stop_all(self) -> None:
         """Stop every replica, and wait for their ends. What can't be ended keeps its status."""
 
+    async def wait_until_stored(self) -> None:
+        """Wait until the servers have the checkpoints and outputs of the tasks that have ended."""
+
     async def close(self) -> None:
         """Let go of the replicas without ending them."""
 

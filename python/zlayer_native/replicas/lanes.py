@@ -54,10 +54,11 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
 def keeps_changes(replica: NewReplica) -> bool:
     """Return whether what a task changes in its image outlives its container.
 
-    That takes a new folder and a round trip for each task, which an array pays only for outputs.
+    That takes a new folder and a round trip for each task, so an array does without it unless
+    its files are stored.
     """
     job = replica["spec"].get("job") or {}
-    return bool(job.get("outputs") or job.get("count") == 1 or job.get("gang"))
+    return any(map(job.get, ("outputs", "checkpoint", "gang"))) or job.get("count") == 1
 
 
 def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Protocol
 
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     from zlayer_native.replicas.supplying.preparer import Preparer
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
-from zlayer_native.system.supervision import start
+from zlayer_native.system.supervision import first_of, start
 
 #: Seconds between two steps while something is to be tried again, or the driver has to know of the
 #: lease. Chosen: a tenth of the shortest default TTL.
@@ -50,6 +51,8 @@ _LOOK_SECS = 0.2
 _ANNOUNCE_SECS, _ANNOUNCE_LOOK_SECS = 1.0, 0.02
 #: Seconds that a stop waits for the last outcomes of tasks to be recorded. Chosen: an election.
 _RECORD_SECS = 3.0
+#: Seconds that a stop waits for their checkpoints and outputs, and of those without a server.
+_STORE_SECS, _STORE_ALONE_SECS = 120.0, 10.0
 
 _log = get_logger(__name__)
 
@@ -151,6 +154,7 @@ class ServiceRunner:
         if self._preparer is not None:
             await self._preparer.close()
         await self._driver.stop_all()
+        await self._wait_until_stored()
         if self._preparer is not None:
             self._preparer.keep_only(set(), self._driver.live_names().keys())
         # Told with the goodbye that nothing is left, the cluster waits for nothing.
@@ -158,6 +162,19 @@ class ServiceRunner:
         if (plan := self._session.plan(sorted(self._driver.statuses()))) is not None:
             self._report(plan)
             await self._wait_until_recorded()
+
+    async def _wait_until_stored(self) -> None:
+        """Wait for the files of the stopped tasks to be stored, while a server is within reach."""
+
+        async def give_up() -> bool:
+            began = heard = time.monotonic()
+            while (now := time.monotonic()) < min(began + _STORE_SECS, heard + _STORE_ALONE_SECS):
+                heard = now if self._session.state()["state"] == "connected" else heard
+                await asyncio.sleep(_LOOK_SECS)
+            _log.warning("stopping before the checkpoints and outputs of all tasks are stored")
+            return True
+
+        await first_of(self._driver.wait_until_stored(), give_up())
 
     async def _wait_until_recorded(self) -> None:
         """Wait for the cluster to record the last outcomes, before this node leaves it."""

@@ -1,4 +1,4 @@
-"""The outputs of one task, on their way from its folder to the servers."""
+"""The outputs or the checkpoint of one task, on their way from its folder to the servers."""
 
 from __future__ import annotations
 
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 PACK_SECS, STORE_SECS = 3600, 86_400
 #: Seconds that are left for storing once the lane has been stopped.
 STOPPED_SECS = 120
+#: The same for a checkpoint, which may stand for days of work.
+CHECKPOINT_STOPPED_SECS = 600
 #: Seconds between two tries: at first, and at most.
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
 #: Seconds for which other trouble than a full disk is not reported: it may be an election.
@@ -39,6 +41,9 @@ class Storing:
         on_trouble: takes the reason why it does not get on.
         write_log: appends a line to the log of its lane.
     """
+
+    #: The field of the outcome that names the archive, and what the log calls it.
+    _field, _noun = "output", "outputs"
 
     def __init__(
         self,
@@ -72,7 +77,7 @@ class Storing:
         while True:
             try:
                 if not (packed := packed or await self._pack(arguments)):
-                    return {}
+                    return await self._found_nothing()
                 output = {"sha256": packed["sha256"], "size": packed["size"]}
                 if session is not None:
                     await session.keep_output(packed["sha256"], packed["size"], self._file, fence)
@@ -97,7 +102,9 @@ class Storing:
             pause = min(2 * pause, _RETRY_SECS_MAX)
         for line in packed["left_out"]:
             await self._say(line)
-        return {"output": output} | (await self._failed(why) if (why := packed["problem"]) else {})
+        return {self._field: output} | (
+            await self._failed(why) if (why := packed["problem"]) else {}
+        )
 
     async def _pack(self, arguments: Mapping[str, Any]) -> Any:
         own = {"file": self._file, "fence": self._outcome["fence"]}
@@ -108,9 +115,15 @@ class Storing:
         except TimeoutError:
             raise Failure(f"packing took more than {PACK_SECS // 60} minutes", "version") from None
 
+    async def _found_nothing(self) -> dict[str, Any]:
+        return {}
+
+    def _secs_after_stop(self) -> float:
+        return STOPPED_SECS
+
     async def _after_stop(self) -> dict[str, Any]:
         await self._stopped.wait()
-        await asyncio.sleep(STOPPED_SECS)
+        await asyncio.sleep(self._secs_after_stop())
         return await self._given_up()
 
     async def _given_up(self) -> dict[str, Any]:
@@ -124,7 +137,67 @@ class Storing:
         return {"end": {"no_output": why[:200]}} if self._has_succeeded else {}
 
     async def _say(self, text: str) -> None:
-        await self._write_log(f"outputs of task {self._outcome['first']}: {text}")
+        await self._write_log(f"{self._noun} of task {self._outcome['first']}: {text}")
+
+
+class StoringCheckpoint(Storing):
+    """The same for its checkpoint. No trouble with that changes how the task has ended."""
+
+    _field = _noun = "checkpoint"
+
+    async def run(  # noqa: D102 - see Storing
+        self, session: Session | None, arguments: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        self._has_succeeded = False
+        stored = await super().run(session, {**arguments, "is_checkpoint": True})
+        if not stored:
+            start = "with the earlier one" if arguments["replaces"] else "without one"
+            await self._say(f"none was stored, so the next attempt starts {start}")
+        return stored
+
+    async def _found_nothing(self) -> dict[str, Any]:
+        await self._say("the task has left no such file")
+        return {}
+
+    def _secs_after_stop(self) -> float:
+        return CHECKPOINT_STOPPED_SECS
+
+
+async def store_files(
+    session: Session | None,
+    outcome: TaskOutcome,
+    facts: Mapping[str, Any],
+    max_bytes: int,
+    arguments: tuple[Path, asyncio.Event, Callable[[str], None], Callable[[str], Awaitable[None]]],
+) -> dict[str, Any]:
+    """Store the outputs and the checkpoint of a task; return what to change in its outcome.
+
+    `facts` are those of its lane, and `arguments` the further ones of `Storing`.
+    """
+    place = {
+        "folder": facts["folder"],
+        "below": facts.get("below", ""),
+        "ids": facts["ids"],
+        "is_contained": facts.get("is_contained", False),
+        "max_bytes": max_bytes,
+    }
+
+    async def checkpoint() -> dict[str, Any]:
+        if "checkpoint" not in facts:
+            return {}
+        own = {"patterns": facts["checkpoint"], "replaces": facts.get("has_resumed", False)}
+        return await StoringCheckpoint(outcome, *arguments).run(session, place | own)
+
+    # The checkpoint goes first, since time may be short. A gang may fail after this member.
+    is_needed = outcome["end"] != "succeeded" or facts.get("is_gang")
+    changes = await checkpoint() if is_needed else {}
+    if facts["outputs"]:
+        artifact = facts["artifact"] if facts["is_own"] else None
+        own = {"patterns": facts["outputs"], "artifact": artifact}
+        changes |= await Storing(outcome, *arguments).run(session, place | own)
+    if not is_needed and "end" in changes:  # It has failed for lack of its outputs.
+        changes |= await checkpoint()
+    return changes
 
 
 def _kind_of(error: Exception) -> str:

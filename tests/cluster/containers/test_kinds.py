@@ -163,6 +163,13 @@ def test_tasks_have_outputs_and_an_empty_tmpdir(
     assert said == "1"
 
 
+def test_a_task_goes_on_from_its_checkpoint(rig: Rig, kind: str, keys: Keys) -> None:
+    script = "mkdir -p run/ckpt && touch new run/new && echo x >>run/ckpt/log && cat run/ckpt/log"
+    script += ' && [ "$(wc -l <run/ckpt/log)" = 2 ]'
+    more = {"checkpoint": ["run/ckpt/"], "retries": 1, "backoff": {"delay": "1ms"}}
+    assert rig.job(f"resumed-{kind}", script, **more, **keys)["run"]["state"] == "succeeded"
+
+
 def test_what_a_task_leaves_is_named_and_can_be_copied(
     rig: Rig, kind: str, keys: Keys, tmp_path: Path
 ) -> None:

@@ -10,9 +10,10 @@ from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.services import NO_MEMBER, Member, ServiceOperations, noted
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
-from zlayer_native.model.generated.services import ReasonCount, Verb
+from zlayer_native.model.generated.services import ReasonCount, RevivedRun, Verb
 from zlayer_native.model.generated.spec import VersionNote
 from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.jobs.only import only_to_spec
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.services.advice import advise
 
@@ -33,6 +34,8 @@ class JobChanged(TypedDict):
     run: int | None
     #: Numbers of the queued runs that a new version cancelled; `notes` says whose they were.
     cancelled: NotRequired[list[int]]
+    #: Of a retry: the runs that were cancelled for this one, and are queued again.
+    revived: NotRequired[list[RevivedRun]]
     #: Why tasks of that run cannot be placed.
     reasons: list[ReasonCount]
     #: Human-readable notes.
@@ -53,10 +56,18 @@ class JobOperations:
     force: bool = False
     member: Member = NO_MEMBER
 
-    async def apply(self, job: Job, note: VersionNote | None = None) -> JobChanged:
-        """Create or update the job; the result's notes include advice on the declaration."""
+    async def apply(
+        self, job: Job, note: VersionNote | None = None, only: str | None = None
+    ) -> JobChanged:
+        """Create or update the job; the result's notes include advice on the declaration.
+
+        `only`, as from `only_text`, limits its run to some tasks.
+        """
+        spec = noted(job_to_spec(job), note)
+        if only is not None and (own := spec.get("job")):
+            own["only"] = only_to_spec(only)
         try:
-            done = await self._change({"apply": {"spec": noted(job_to_spec(job), note)}})
+            done = await self._change({"apply": {"spec": spec}})
         except InvalidRequest as error:  # In the file, the keys of the spec's `job` are at the top.
             raise InvalidRequest(str(error).removeprefix("job."), code=error.code) from None
         return {**done, "notes": [*done["notes"], *advise(job)]}
@@ -103,6 +114,8 @@ class JobOperations:
             "notes": done["notes"],
             "partial": done.get("partial", []),
         }
+        if revived := done.get("revived"):
+            changed["revived"] = revived
         return {**changed, "up_to_date": True} if done.get("up_to_date") else changed
 
 

@@ -96,9 +96,12 @@ class LocalBackend:
         note: VersionNote | None = None,
         *,
         force: bool = False,
+        only: str | None = None,
     ) -> Any:
         kind = JobOperations if isinstance(declared, Job) else ServiceOperations
         operations = kind(self._core, owner(), declared.name, dry_run, if_revision, force=force)
+        if isinstance(operations, JobOperations):
+            return await operations.apply(declared, note, only)
         return await operations.apply(declared, note)
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:

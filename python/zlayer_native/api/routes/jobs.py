@@ -23,6 +23,7 @@ from zlayer_native.api.operations.logs.cursors import PATTERN
 from zlayer_native.api.operations.logs.run_output import read_run_output
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.model.generated.jobs import JobDetails, JobsPage
+from zlayer_native.model.jobs import only as only_tasks
 from zlayer_native.model.jobs.declaration import COUNT_MAX, Job
 from zlayer_native.model.jobs.runs import WAIT_MS_MAX
 from zlayer_native.model.jobs.spec import job_declaration_of
@@ -67,7 +68,8 @@ class JobParameters(RunParameters):
     why: fields.Switch = False
     #: Maximum number of lanes to list; running lanes come first.
     max_lanes: Annotated[int, fields.Whole(0, _LANES_MAX)] = 100
-    #: Include `stored`: the artifact with the outputs of each task, a tar archive.
+    #: Include `stored`: the artifact with the outputs of each task, a tar archive. Checkpoints
+    #: are in `stored_checkpoints`.
     outputs: fields.Switch = False
 
 
@@ -94,6 +96,13 @@ class JobApplyParameters(Forcing, NoteParameters):
     dry_run: fields.Switch = False
     #: Apply only if the job has this revision; 0 means that the job must not exist.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
+    #: Start a run of only these tasks: `failed`, or indexes and ranges such as `166,180-186`. The
+    #: outcomes and outputs of the others carry over from the newest run.
+    only: Annotated[
+        str | None,
+        Field(pattern=only_tasks.PATTERN, max_length=only_tasks.CHARACTERS_MAX),
+        fields.Expected(only_tasks.EXPECTED),
+    ] = None
 
 
 class ChosenRun(parsing.Body):
@@ -183,7 +192,7 @@ class Jobs:
             force=access.may_force(request, query.force),
             member=accounts.member(request),
         )
-        done = await change.apply(job, query.note())
+        done = await change.apply(job, query.note(), query.only)
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
 
     async def trigger(self, request: Request) -> Json[JobChanged]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from typing import NamedTuple
 
-from zlayer_native.client.apply import checks
+from zlayer_native.client.apply import checks, choosing
 from zlayer_native.client.apply.backend import ApplyBackend, find
 from zlayer_native.client.apply.diff import diff_lines
 from zlayer_native.client.apply.parts import How, Part, error_of
@@ -68,6 +68,7 @@ async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
 
     The change is atomic, so it needs no check beforehand.
     """
+    part.only = how.only
     if local_folder(part) or (part.kind == "services" and part.workload.image):
         part.current = await find(backend, part.kind, part.name)
     await Shipper(backend).prepare(part)
@@ -93,6 +94,9 @@ async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> li
     shipper, earlier, problems = Shipper(backend), set[str](), []
     for part in parts:
         part.current = await find(backend, part.kind, part.name)
+    if how.only is not None:
+        parts = choosing.limited(parts, how.only)
+    for part in parts:
         await shipper.prepare(part)
         if problem := await checks.plan(backend, part, how, earlier):
             problems.append(problem)
@@ -125,7 +129,7 @@ async def _store(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None
 
 async def _send(backend: ApplyBackend, part: Part, how: How) -> Document:
     answer: Document = await backend.apply(
-        part.workload, how.dry_run, how.if_revision, part.note, force=how.force
+        part.workload, how.dry_run, how.if_revision, part.note, force=how.force, only=part.only
     )
     return answer
 

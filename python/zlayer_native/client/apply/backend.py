@@ -25,8 +25,9 @@ class ApplyBackend(Backend, Protocol):
         note: VersionNote | None = None,
         *,
         force: bool = False,
+        only: str | None = None,
     ) -> Any:
-        """Create or update a service or job."""
+        """Create or update a service or job; `only` limits the run of a job to some tasks."""
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         """Change a service or job, such as by `scale` or `remove`."""

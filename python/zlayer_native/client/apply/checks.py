@@ -82,6 +82,8 @@ async def plan(
             if code_of(error) not in ("invalid", "invalid_request") or " " in key:
                 error.add_note(f"{part.origin}: {part.name} was not accepted; nothing has changed")
                 raise
+            if key == "only":  # It is no key of the file.
+                raise
             holder = re.search(r" leads to service (\S+): ", text)
             if text.startswith("a cycle") and "needs" not in postponed:
                 # The files reverse an order. That cycle is gone by the time of this part's turn.
@@ -102,7 +104,7 @@ async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str
     while True:
         declared = part.workload.model_copy(update=keys)
         part.planned = await backend.apply(
-            declared, True, how.if_revision, part.note, force=how.force
+            declared, True, how.if_revision, part.note, force=how.force, only=part.only
         )
         is_same = part.current and part.planned["version"] == part.current["version"]
         if part.if_changed is None or is_same:

@@ -47,6 +47,8 @@ class Part:
     #: Real paths of the files that this verb leaves out of the artifact.
     left_out: frozenset[str] = frozenset()
     note: VersionNote | None = None
+    #: Of a job: the tasks to which its run is limited, as from `only_text`.
+    only: str | None = None
     #: What the cluster has under its name; None if nothing.
     current: Document | None = None
     #: This verb's own shipment, while `shipment` has the artifact as another verb has packed it.
@@ -94,6 +96,7 @@ class How:
         if_revision: the revision that the service or job must have; 0 if it must not exist.
         converges: as `zlayerd apply` does, send nothing for a part that is up to date, and retry
             an unchanged job whose last run did not succeed.
+        only: run only these tasks, as from `only_text`; `choosing` says of which job.
         on_packed: gets the name of each part that has a local artifact, before any upload.
         store: uploads a file for a part, in place of the backend's `store`.
     """
@@ -102,6 +105,7 @@ class How:
     force: bool = False
     if_revision: int | None = None
     converges: bool = False
+    only: str | None = None
     on_packed: Callable[[str, Packed], None] = lambda *_: None
     store: Callable[[str, Packed], Awaitable[object]] | None = None
 

@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 import hashlib
 import posixpath
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from zlayer_native.client.following.backend import Backend, Document, code_of
+from zlayer_native.client.inside import results_in_artifacts
 from zlayer_native.errors import ApiError, ArtifactError, Refused, ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.system.archives import listing, packing
@@ -51,13 +53,15 @@ def _more(paths: list[Path]) -> str:
 class _Remarks:
     """What a person would not expect of the outputs of a run."""
 
-    def __init__(self, job: Document) -> None:
-        self._patterns: list[str] = job["spec"].get("outputs", [])
+    def __init__(self, job: Document, key: str) -> None:
+        self._patterns: list[str] = job["spec"].get(key, [])
         if job["run"]["version"] != job["version"]:  # That run may have had others.
             self._patterns = []
         self._unmatched, self._unwritten = {*self._patterns}, set[str]()
         self._kept: list[Path] = []
         self._left_out: LeftOut = {}
+        #: Real paths of the files that are written.
+        self.written: list[Path] = []
 
     def review(self, files: Path, unpacked: archives.Unpacked, folder: Path) -> None:
         """Note a task's files. One that it did not change replaces none, which may be newer."""
@@ -74,6 +78,8 @@ class _Remarks:
                 if (folder / name).is_file():
                     self._kept += [] if packing.is_same_file(new, old, name) else [folder / name]
                     new.delete(name)
+            found = (one for one in new.walk() if not stat.S_ISDIR(one.status.st_mode))
+            self.written += [old.path / one.name for one in found]
 
     def texts(self) -> Iterator[str]:
         """Yield the warnings."""
@@ -86,25 +92,39 @@ class _Remarks:
 
 
 async def fetch(
-    backend: Backend, name: str, to: Path, task: int | None, run: int | None
+    backend: Backend,
+    name: str,
+    to: Path,
+    task: int | None,
+    run: int | None,
+    *,
+    checkpoint: bool = False,
+    artifact: Path | None = None,
 ) -> Fetched:
     """Write the outputs of a run to `to/INDEX/`, or those of one task to `to`.
+
+    With `checkpoint`, the checkpoints are written instead. `artifact` is the local path of the
+    run's artifact, if the caller knows that.
 
     Raises:
         Refused: there are none, or they can't be written.
     """
     job = await backend.show("jobs", name, run=run, task=task, outputs=True, max_lanes=0)
-    stored = {int(index): one for index, one in job.get("stored", {}).items()}
+    key, field = ("checkpoint", "stored_checkpoints") if checkpoint else ("outputs", "stored")
+    stored = {int(index): one for index, one in job.get(field, {}).items()}
     wanted = sorted(index for index in stored if task in (None, index))
+    which = name if task is None else f"task {task} of {name}"
+    if checkpoint and not wanted:
+        why = "the key `checkpoint` names its files, and it is kept until the task has succeeded"
+        raise Refused(f"{which} has no stored checkpoint: {why}", code="no_outputs")
     if not wanted:
         why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
         if not job["spec"].get("outputs"):
             why = "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
         if (job["run"] or {}).get("left", {}).get("files"):
             why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
-        which = name if task is None else f"task {task} of {name}"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
-    waiting, remarks = iter(wanted), _Remarks(job)
+    waiting, remarks = iter(wanted), _Remarks(job, key)
 
     async def download() -> None:
         for index in waiting:
@@ -116,12 +136,17 @@ async def fetch(
                     code_of(error) == "artifact_missing"
                     or getattr(error, "reason", "") == "missing"
                 ):
-                    error.args = (f"no server has the outputs of {name}.{index} any more",)
+                    error.args = (f"no server has the {key} of {name}.{index} any more",)
                     _advise(error, f"`zlayerd job trigger {name}` makes them again")
                 raise
 
     await all_of(*(download() for _ in range(_DOWNLOADS_MAX)))
-    warnings = [f"{name}: {one}" for one in remarks.texts()]
+    uploaded = await asyncio.to_thread(
+        results_in_artifacts.warning, {*remarks.written}, to, job["spec"], artifact
+    )
+    warnings = [f"{name}: {one}" for one in (uploaded, *remarks.texts()) if one]
+    if checkpoint:
+        return Fetched(job, wanted, warnings)
     if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
         warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{_more(stale)}")
     if len(wanted) == len(stored) and job["spec"].get("keep_results_for"):

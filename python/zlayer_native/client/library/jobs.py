@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ from zlayer_native.client.library.workloads import applied, listed
 from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.jobs.only import only_text
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
@@ -50,6 +51,7 @@ class ClusterJobs(ProcessBound):
         dry_run: bool = False,
         if_revision: int | None = None,
         force: bool = False,
+        only: str | Iterable[int] | None = None,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule.
 
@@ -63,16 +65,19 @@ class ClusterJobs(ProcessBound):
             dry_run: change nothing; the result shows what would happen.
             if_revision: required current revision; 0 means that the job must not exist yet.
             force: let a changed job cancel queued runs of other owners.
+            only: start a run of just these tasks: `"failed"`, some indexes, or a text such as
+                `"166,180-186"`. The results of the others carry over from the newest run.
 
         Raises:
             ConfigError: the declaration is invalid; the message has a line for each problem.
-            InvalidRequest: its schedule is not valid, or a service has the same name.
+            InvalidRequest: its schedule or `only` is not valid, or a service has the same name.
             NotOwner: it would cancel another owner's run, and `force` is not set.
             RevisionMismatch: the job has a different revision.
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
+        tasks = None if only is None else only_text(only)
         change = JobChange.of(
-            await applied(self._backend, Job, job, dry_run, if_revision, force=force)
+            await applied(self._backend, Job, job, dry_run, if_revision, force=force, only=tasks)
         )
         if change.cancelled and not dry_run:
             _log.warning(
@@ -92,7 +97,11 @@ class ClusterJobs(ProcessBound):
         return await self._change(name, "cancel", run=run, force=force)
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
-        """Retry the tasks that did not succeed in a run, by default the newest run."""
+        """Retry the tasks that did not succeed in a run, by default the newest run.
+
+        They start with their checkpoints. The runs of other jobs that were cancelled for this one
+        are queued again, and the result has them in `revived`.
+        """
         return await self._change(name, "retry", run=run)
 
     async def remove(self, name: str, *, force: bool = False) -> JobChange:
@@ -193,6 +202,7 @@ class ClusterJobs(ProcessBound):
         task: int | None = None,
         *,
         run: int | None = None,
+        checkpoint: bool = False,
     ) -> Sequence[int]:
         """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some.
 
@@ -204,6 +214,7 @@ class ClusterJobs(ProcessBound):
             to: a folder; it is created if necessary.
             task: only the outputs of this task, directly into `to`.
             run: number of the run; by default the newest.
+            checkpoint: download the tasks' checkpoints instead.
 
         Raises:
             Refused: no outputs are stored, or they can't be written.
@@ -213,10 +224,10 @@ class ClusterJobs(ProcessBound):
         name, run = _run_of(name, run)
         backend, (own,) = self._backend.locate(name)
         with backend.advising():
-            fetched = await fetch(backend, own, Path(to), task, run)
+            fetched = await fetch(backend, own, Path(to), task, run, checkpoint=checkpoint)
         for warning in fetched.warnings:
             _log.warning(warning)
-        if why := fetched.lack_of_success:
+        if not checkpoint and (why := fetched.lack_of_success):
             _log.warning(f"{name}: the outputs may be partial: {why}")
         return fetched.tasks
 

@@ -40,6 +40,7 @@ async def applied(
     if_revision: int | None,
     *,
     force: bool = False,
+    only: str | None = None,
 ) -> Document:
     """Read a service or job, and apply it. Warnings about its files are logged."""
 
@@ -48,5 +49,7 @@ async def applied(
             _log.warning(warning, **{model.noun: name})
 
     part = await in_thread(lambda: parts.of_one(given, model))
-    how = parts.How(dry_run=dry_run, force=force, if_revision=if_revision, on_packed=warn)
+    how = parts.How(
+        dry_run=dry_run, force=force, if_revision=if_revision, only=only, on_packed=warn
+    )
     return await apply_one(backend, part, how)

@@ -177,6 +177,7 @@ class RemoteBackend(HttpBackend):
         note: VersionNote | None = None,
         *,
         force: bool = False,
+        only: str | None = None,
     ) -> Any:
         # What is not set is left to the server, which may be of another version.
         body = declared.model_dump(mode="json", exclude_unset=True)
@@ -185,6 +186,7 @@ class RemoteBackend(HttpBackend):
                 "dry_run": dry_run,
                 "if_revision": if_revision,
                 "force": force and declared.noun == "job",
+                "only": only,
                 **(note or {}),
             }
         )

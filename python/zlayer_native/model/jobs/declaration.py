@@ -118,6 +118,8 @@ class Job(Workload):
             outputs that nobody has fetched. `zlayerd run --keep-for` sets it.
         outputs: files and folders that are kept of each task: paths or patterns, relative to where
             it starts.
+        checkpoint: files and folders, written like `outputs`, that are stored when an attempt fails
+            or is interrupted. The task's next attempt starts with them, on any node.
         interactive: the one task waits up to 30 s for a caller, and has its input and output.
             `zlayerd run -i` sets it.
         wait_for_reader: tasks wait while the caller that holds their output is behind. `zlayerd
@@ -144,6 +146,7 @@ class Job(Workload):
     temporary: Switch = False
     keep_results_for: Duration | None = None
     outputs: Annotated[tuple[Line, ...], BeforeValidator(as_list)] = ()
+    checkpoint: Annotated[tuple[Line, ...], BeforeValidator(as_list)] = ()
     interactive: Switch = False
     wait_for_reader: Switch = False
 
@@ -182,6 +185,9 @@ class Job(Workload):
             yield ("parallel",), field_error(told, "no such key with gang", sibling="gang")
         if isinstance(self.each, str | tuple) and self.count != 1:
             yield ("count",), field_error("each sets the number of tasks", "only one of them")
+        if self.checkpoint and self.workdir is not None:
+            why = "it would overwrite the files in workdir"
+            yield ("checkpoint",), field_error(why, "only one of them", sibling="workdir")
         if self.place.affinity == "pin":
             yield ("place", "affinity"), field_error("tasks can't be pinned", "spread or pack")
         if self.stop.unready_first != "0s":

@@ -31,6 +31,8 @@ class JobChange:
         notes: human-readable remarks, such as that a gang can never fit.
         partial: ids of the nodes that do not have the change yet; only in static mode.
         cancelled: numbers of the runs that it cancelled; a new version cancels queued ones.
+        revived: of a retry, the runs that were cancelled for this one and are queued again, each
+            as the name of its job and its number.
     """
 
     name: str
@@ -42,11 +44,13 @@ class JobChange:
     notes: tuple[str, ...]
     partial: tuple[int, ...]
     cancelled: tuple[int, ...] = ()
+    revived: tuple[tuple[str, int], ...] = ()
 
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> JobChange:
         """Create an instance from the answer to a change."""
         lists = {key: tuple(answer.get(key, ())) for key in ("notes", "partial", "cancelled")}
+        lists["revived"] = tuple((one["job"], one["run"]) for one in answer.get("revived", ()))
         return cls(**of_view(cls, {**answer, **lists, "reasons": reasons_of(answer["reasons"])}))
 
 
@@ -78,6 +82,7 @@ class JobRun:
         cpu_ms: sum of their CPU time; None if no worker has reported it.
         peak_bytes: peak resident memory of their largest process; None likewise.
         left_files: number of files that its tasks have left on their nodes, beside their outputs.
+        checkpoints: number of its tasks that have a stored checkpoint.
         kept_until_ms: when it is deleted; None unless it has ended and its job is temporary.
     """
 
@@ -103,6 +108,7 @@ class JobRun:
     cpu_ms: int | None = field(default=None, compare=False, kw_only=True)
     peak_bytes: int | None = field(default=None, compare=False, kw_only=True)
     left_files: int = field(default=0, compare=False, kw_only=True)
+    checkpoints: int = field(default=0, compare=False, kw_only=True)
     kept_until_ms: int | None = field(default=None, compare=False, kw_only=True)
 
     @classmethod
@@ -110,6 +116,7 @@ class JobRun:
         """Create an instance from the core's view of a run."""
         given = {**view, "verdict": Verdict.of(view), "notes": tuple(view.get("notes", ()))}
         unknown = {"busy_ms": 0, "cpu_ms": None, "peak_bytes": None, "kept_until_ms": None}
+        given["checkpoints"] = view.get("checkpoints") or 0
         given["left_files"] = (view.get("left") or {}).get("files", 0)
         return cls(**of_view(cls, {**unknown, **given, **(view.get("usage") or {})}))
 

@@ -76,6 +76,9 @@ class AttachedDriver:
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
         return []
 
+    async def wait_until_stored(self) -> None:
+        """Do nothing: a handler runs no tasks."""
+
     def left_files(self) -> list[LeftFiles]:  # noqa: D102 - see Driver
         return []
 

@@ -3,6 +3,7 @@
 * An interactive task waits for its caller.
 * A task with outputs gets a clean folder, and its outcome is held back until the servers have the
   files. The next task is handed to the guard only when the cluster has recorded that outcome.
+* A task with a checkpoint is treated alike. Its folder gets the checkpoint before it starts.
 * The only task of a lane in an image gets a folder for its changes to the image, which is kept.
 
 `tasks/FENCE.json` has what the next process of this worker needs to go on.
@@ -16,7 +17,7 @@ import functools
 import json
 import os
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
@@ -52,6 +53,8 @@ class _Lane:
     facts: dict[str, Any]
     has_caller: bool = False
     work: asyncio.Task[None] | None = None
+    #: That work is for a task which has ended.
+    is_storing: bool = False
     #: The sequence number of the last task that was attended to, and its outcome's additions.
     done: tuple[int, dict[str, Any]] = field(default=(-1, {}))
     #: The `cause` and the `detail` of its status, while a step is tried again.
@@ -100,19 +103,30 @@ class AttendedLanes:
         spec: dict[str, Any],
         artifact: Path | None,
         place: tuple[str | None, str] | None = None,
+        layers: Sequence[str] = (),
     ) -> str | None:
         """Take note of a lane that is about to start. Its `spec` may get another folder.
 
-        `place` is where the outputs of a task in an image are: see `outputs_place`.
+        `place` is where the outputs of a task in an image are: see `outputs_place`. `layers` are
+        those of the image.
 
         Returns:
             The folder in which its tasks start, if they share one that the worker has made.
+
+        Raises:
+            ZLayerError: it has a checkpoint, and its tasks would start in a volume.
         """
         job, fence = replica["spec"].get("job") or {}, replica["fence"]
         own, outputs = replica["spec"]["workdir"] is None, job.get("outputs", [])
         if place is not None:
             own, artifact, spec["workdir"] = place[0] is None, None, place[0] or spec["workdir"]
-        is_fresh = own and bool(outputs or (place is not None and keeps_changes(replica)))
+        if (checkpoint := job.get("checkpoint", [])) and not own:
+            raise ZLayerError(
+                "checkpoint: the image's working directory is in a volume, whose files it would"
+                " overwrite: mount the volume elsewhere"
+            )
+        keeps = outputs or checkpoint or (place is not None and keeps_changes(replica))
+        is_fresh = own and bool(keeps)
         shared = spec["workdir"] if own and place is None and not is_fresh else None
         if not (outputs or job.get("interactive") or is_fresh):
             return shared
@@ -121,16 +135,37 @@ class AttendedLanes:
             self._folders.chmod(0o711)
             (self._folders / str(fence)).mkdir(0o700, exist_ok=True)
             spec["workdir"] = os.path.realpath(self._folders / str(fence))
+        if checkpoint and self._goes_on(replica):
+            return None
         facts = {"outputs": outputs, "folder": spec["workdir"], "is_own": own, "ids": spec["user"]}
         facts |= {"artifact": artifact and str(artifact), "since": time.time(), "clean_for": None}
         facts |= {"lane": name_of(replica), "version": replica["version"], "is_fresh": is_fresh}
         facts |= {"is_contained": is_contained(replica)}
         facts |= {"below": place[1]} if place else {}
+        if checkpoint:
+            facts |= {"checkpoint": checkpoint, "is_gang": job["gang"], "layers": [*layers]}
+            facts |= {"boot": _boot_id()}
         self._lanes[fence] = _Lane(facts | {"interactive": job.get("interactive", False)})
         self._save(fence)
         if job.get("interactive"):
             asyncio.get_running_loop().call_later(CALLER_SECS + 0.1, self._wake)
         return shared
+
+    def _goes_on(self, replica: NewReplica) -> bool:
+        """Note a task that has ended with its guard, so that its checkpoint is stored after all.
+
+        Not after a crash of the machine, which may have left files that look whole and are not.
+        """
+        lane, assigned = self._lanes.get(replica["fence"]), replica.get("lane")
+        task = assigned["tasks"][0] if assigned and assigned["tasks"] else None
+        if lane is None or task is None or lane.facts["clean_for"] != task["seq"]:
+            return False
+        if lane.facts.get("boot") != _boot_id():
+            return False
+        lane.facts["cut_short"] = {"seq": task["seq"], "first": task["first"]}
+        lane.stopped.clear()
+        self._save(replica["fence"])
+        return True
 
     def note_caller(self, fence: int) -> None:
         """Let an interactive task start."""
@@ -147,6 +182,11 @@ class AttendedLanes:
         """Whether a step is under way for a lane."""
         work = self._lanes[fence].work if fence in self._lanes else None
         return work is not None and not work.done()
+
+    async def wait_until_stored(self) -> None:
+        """Wait for the steps that store the files of tasks which have ended."""
+        if storing := [one.work for one in self._lanes.values() if one.work and one.is_storing]:
+            await asyncio.wait(storing)
 
     def trouble(self, fence: int) -> dict[str, Any]:
         """Return the fields of a lane's status that say why it does not get on; none if it does."""
@@ -165,7 +205,13 @@ class AttendedLanes:
 
     def _limited(self, assigned: AssignedLane, state: Mapping[str, Any] | None) -> AssignedLane:
         fence, tasks = assigned["fence"], assigned["lane"]["tasks"]
-        if (lane := self._lanes.get(fence)) is None or state is None or not tasks:
+        if (lane := self._lanes.get(fence)) is None:
+            return assigned
+        if cut_short := lane.facts.get("cut_short"):
+            if tasks and tasks[0]["seq"] == cut_short["seq"]:
+                return {"fence": fence, "lane": {**assigned["lane"], "tasks": []}}
+            del lane.facts["cut_short"]  # The cluster has recorded it.
+        if state is None or not tasks:
             return assigned
         facts, first = lane.facts, tasks[0]["seq"]
         may_start = True
@@ -185,7 +231,7 @@ class AttendedLanes:
     def completed(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
         """Return the outcomes that may be reported, with their outputs; attend to the others."""
         ready: list[Any] = []
-        for outcome in outcomes:
+        for outcome in (*outcomes, *self._cut_short(outcomes)):
             lane, end = self._lanes.get(outcome["fence"]), outcome["end"]
             if lane is None or any(
                 one in _WITHOUT_OUTPUTS for one in ([end] if isinstance(end, str) else end)
@@ -194,8 +240,17 @@ class AttendedLanes:
             elif lane.done[0] == outcome["seq"]:
                 ready.append({**outcome, **lane.done[1]})
             else:
-                self._begin(lane, functools.partial(self._finish, lane, outcome))
+                self._begin(lane, functools.partial(self._finish, lane, outcome), is_storing=True)
         return ready
+
+    def _cut_short(self, known: Sequence[TaskOutcome]) -> Iterator[TaskOutcome]:
+        """Yield the outcomes of the tasks that have ended with their guard."""
+        for fence, lane in self._lanes.items():
+            if (task := lane.facts.get("cut_short")) and not any(
+                (one["fence"], one["seq"]) == (fence, task["seq"]) for one in known
+            ):
+                ended = {"fence": fence, "count": 1, "end": "interrupted", "busy_ms": 0}
+                yield cast("TaskOutcome", task | ended)
 
     def close(self) -> None:
         """End the steps that are under way. The next process takes them again."""
@@ -203,15 +258,21 @@ class AttendedLanes:
             if lane.work is not None:
                 lane.work.cancel()
 
-    def _begin(self, lane: _Lane, step: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    def _begin(
+        self,
+        lane: _Lane,
+        step: Callable[[], Coroutine[Any, Any, None]],
+        *,
+        is_storing: bool = False,
+    ) -> None:
         async def work() -> None:
             try:
                 await step()
             finally:
-                lane.trouble = {}
+                lane.trouble, lane.is_storing = {}, False
 
         if lane.work is None or lane.work.done():
-            lane.work = spawn(work(), "zlayer-outputs")
+            lane.work, lane.is_storing = spawn(work(), "zlayer-outputs"), is_storing
             lane.work.add_done_callback(lambda work: work.cancelled() or self._wake())
 
     def _set_trouble(self, lane: _Lane, cause: ReplicaCause, detail: str) -> None:
@@ -220,6 +281,7 @@ class AttendedLanes:
 
     async def _clean(self, fence: int, task: TaskRange) -> None:
         """Make the folder of the next task, unless the lane is stopped first."""
+        from zlayer_native.replicas.guarded.checkpoints import CheckpointGone
         from zlayer_native.replicas.preparing.failure import Failure
 
         lane = self._lanes[fence]
@@ -229,20 +291,27 @@ class AttendedLanes:
             while True:
                 try:
                     await self._make_folder(fence, task)
+                except CheckpointGone as error:
+                    self._set_trouble(lane, "checkpoint_gone", str(error))
                 except (Failure, ZLayerError, OSError) as error:
-                    self._set_trouble(lane, "node", f"a task's folder: {error}; trying again")
-                    await asyncio.sleep(pause)
-                    pause = min(2 * pause, _RETRY_SECS_MAX)
+                    what = "folder or checkpoint" if "checkpoint" in lane.facts else "folder"
+                    self._set_trouble(lane, "node", f"a task's {what}: {error}; trying again")
                 else:
                     return True
+                await asyncio.sleep(pause)
+                pause = min(2 * pause, _RETRY_SECS_MAX)
 
         await first_of(until_done(), lane.stopped.wait())
 
     async def _make_folder(self, fence: int, task: TaskRange) -> None:
+        from zlayer_native.replicas.guarded import checkpoints
         from zlayer_native.replicas.preparing.helper import run_step
 
         facts = self._lanes[fence].facts
         folder, ids = Path(facts["folder"]), facts["ids"]
+        saved = None
+        if "checkpoint" in facts and self._session is not None:
+            saved = await checkpoints.download(self._session, self._files, fence, task)
         self._kept.end_task(fence)
         await asyncio.to_thread(workdir.delete_tree, folder)
         await asyncio.to_thread(folder.mkdir, 0o700)
@@ -250,6 +319,10 @@ class AttendedLanes:
             await run_step("clone", {"code": facts["artifact"], "target": folder, "ids": ids})
         elif ids is not None:
             os.chown(folder, ids["uid"], ids["gid"])
+        facts["has_resumed"] = saved is not None
+        if saved is not None:
+            await checkpoints.restore(saved, facts)
+            await self._write_log(fence, f"task {task['first']} starts with its checkpoint\n")
         if "lane" in facts:  # Not in those of 0.2.0.
             top, _, start = facts.get("below", "").partition("/")
             await self._kept.begin_task(
@@ -267,32 +340,22 @@ class AttendedLanes:
         self._save(fence)
 
     async def _finish(self, lane: _Lane, outcome: TaskOutcome) -> None:
-        additions = await self._store(lane, outcome) if lane.facts["outputs"] else {}
-        stored = lane.facts["outputs"] if "output" in additions else ()
-        await self._kept.count_task(outcome["fence"], stored)
+        facts, fence, additions = lane.facts, outcome["fence"], dict[str, Any]()
+        if facts["outputs"] or "checkpoint" in facts:
+            from zlayer_native.replicas.storing import store_files
+
+            arguments = (
+                self._files / f"{fence}.tar",
+                lane.stopped,
+                functools.partial(self._set_trouble, lane, "outputs_wait"),
+                lambda line: self._write_log(fence, f"{line}\n"),
+            )
+            additions = await store_files(self._session, outcome, facts, self._max_bytes, arguments)
+        stored = [*facts["outputs"]] if "output" in additions else []
+        # That of a gang's member is deleted from the servers if all of them succeed.
+        stored += facts["checkpoint"] if "checkpoint" in additions and not facts["is_gang"] else []
+        await self._kept.count_task(fence, stored)
         lane.done = (outcome["seq"], additions)
-
-    async def _store(self, lane: _Lane, outcome: TaskOutcome) -> dict[str, Any]:
-        from zlayer_native.replicas.storing import Storing
-
-        facts, fence = lane.facts, outcome["fence"]
-        storing = Storing(
-            outcome,
-            self._files / f"{fence}.tar",
-            lane.stopped,
-            functools.partial(self._set_trouble, lane, "outputs_wait"),
-            lambda line: self._write_log(fence, f"{line}\n"),
-        )
-        arguments = {
-            "folder": facts["folder"],
-            "below": facts.get("below", ""),
-            "patterns": facts["outputs"],
-            "ids": facts["ids"],
-            "artifact": facts["artifact"] if facts["is_own"] else None,
-            "is_contained": facts.get("is_contained", False),
-            "max_bytes": self._max_bytes,
-        }
-        return await storing.run(self._session, arguments)
 
     def _save(self, fence: int) -> None:
         self._files.mkdir(0o700, exist_ok=True)
@@ -307,8 +370,13 @@ class AttendedLanes:
         async def delete() -> None:
             if work is not None and work.cancel():
                 await asyncio.wait([work])
-            await asyncio.to_thread(workdir.remove_workdir, self._files.parent, f"tasks/{fence}")
+            for name in (f"tasks/{fence}", f"tasks/{fence}.checkpoint"):
+                await asyncio.to_thread(workdir.remove_workdir, self._files.parent, name)
             for file in self._files.glob(f"{fence}.*"):
                 file.unlink()
 
         spawn(delete(), "zlayer-outputs")
+
+
+def _boot_id() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()

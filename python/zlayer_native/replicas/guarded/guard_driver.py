@@ -203,9 +203,8 @@ class GuardDriver:
 
         if additions.account is None or (root := additions.account.root) is None:
             raise Unsupported("this worker runs no containers")
-        shared = self.attended.add(
-            replica, spec, additions.folder, outputs_place(replica, self.folder, root, additions)
-        )
+        place = outputs_place(replica, self.folder, root, additions)
+        shared = self.attended.add(replica, spec, additions.folder, place, root.layers)
         await self.kept.begin(replica, spec, shared)
         await asyncio.to_thread(
             contain, spec, replica, root, additions, folder=self.folder, gpus=self._gpus or {}
@@ -297,6 +296,10 @@ class GuardDriver:
             with contextlib.suppress(ZLayerError, OSError):
                 await end_guard(self.folder)
         self._states.clear()
+
+    async def wait_until_stored(self) -> None:  # noqa: D102 - see Driver
+        self.outcomes()
+        await self.attended.wait_until_stored()
 
     async def close(self) -> None:
         """End the connection to the guard. It and its replicas go on."""

@@ -26,6 +26,7 @@ _STEPS = {
     "copy": ("trees", "copying the artifact"),
     "clone": ("trees", "copying the artifact"),
     "collect": ("outputs", "packing the outputs"),
+    "restore": ("restoring", "unpacking the checkpoint"),
     "lay_out": ("task_files", "unpacking the needed outputs"),
     "index": ("task_files", "saving the inputs"),
     "measure": ("trees", "measuring the cache"),

@@ -1,4 +1,4 @@
-"""Packing the outputs of a task. Runs in the helper."""
+"""Packing the outputs or the checkpoint of a task. Runs in the helper."""
 
 from __future__ import annotations
 
@@ -29,12 +29,16 @@ def collect(
     below: str = "",
     artifact: str | None = None,
     is_contained: bool = False,
+    is_checkpoint: bool = False,
+    replaces: bool = False,
 ) -> dict[str, Any] | None:
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
     Returns None if there is nothing to store. The task started in `folder/below`, which
     was a copy of the folder `artifact` if there is one. `left_out` has a line for each odd entry
     that is not packed, and `problem` says which name without a wildcard is missing, if one is.
+
+    Empty folders are no checkpoint, and one that `replaces` another must have all its files.
 
     Raises:
         Failure: with the blame `version` if it is the task's fault.
@@ -62,6 +66,10 @@ def collect(
                 _raise_first(problems)
                 return None
             sha256 = packer.write(archive, shipped, fence)
+            if replaces:
+                _raise_first(packer.unread())
+            if is_checkpoint and not packer.has_files():
+                return None
         except Refused as error:
             raise Failure(str(error), "version") from None
         problems = packer.problems() if has_succeeded else []
@@ -127,6 +135,16 @@ class _Packer:
         if size > self._max_bytes:
             limit = f"this node's services.max_unpacked_size is {self._max_bytes}"
             raise Refused(f"they have {size} bytes, and {limit}")
+
+    def has_files(self) -> bool:
+        """Whether anything but folders has been packed."""
+        packed = (one for name, one in self.found.items() if name not in self.left_out)
+        return any(not stat.S_ISDIR(one.mode) for one in packed)
+
+    def unread(self) -> list[str]:
+        """Say which files and folders were left out. A link that leads outside is neither."""
+        left_out = (one for one in self.left_out.items() if not self._is_link(one[0]))
+        return [f"{name} can't be read: {why}" for name, why in left_out]
 
     def problems(self) -> list[str]:
         """Say which of the names without a wildcard the task has not delivered."""

@@ -82,6 +82,9 @@ pub struct RunRecord {
     /// It was retried, so the runs that were cancelled for it come back. This field needs [`crate::needs::REVIVAL_LEVEL`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revives: bool,
+    /// It came back in that way, and nobody has retried it since. Such a run also has `revives`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_revived: bool,
 }
 
 /// The lane that an outcome comes from.
@@ -200,6 +203,7 @@ impl RunRecord {
             needed_outputs: BTreeMap::new(),
             results: None,
             revives: false,
+            is_revived: false,
         }
     }
 
@@ -436,7 +440,7 @@ impl RunRecord {
             }
         }
         (self.created_ms, self.started_ms, self.ended_ms) = (at_ms, None, None);
-        (self.halt, self.unstarted) = (None, 0);
+        (self.halt, self.unstarted, self.is_revived) = (None, 0, false);
         self.results.iter_mut().for_each(|results| results.fetched_ms = None);
         if let Some(needs) = &mut self.needs {
             needs.bound.retain(|name, _| self.needed_outputs.contains_key(name));

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crate::advice::{Advice, AdviceVerb};
 use crate::job::{
     Firing, GangAttempt, Halt, History, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
-    LanePlace, LaneTrace, NewLane, Output, RunRecord, TaskEnd, TaskOutcome, UNFINISHED_RUNS_MAX,
+    LanePlace, LaneTrace, NewLane, Output, RunRecord, RunState, TaskEnd, TaskOutcome,
+    UNFINISHED_RUNS_MAX,
 };
 use crate::qualified_name::local_name;
 use crate::time::UnixMs;
@@ -97,7 +98,7 @@ impl ServiceRecord {
         let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) else {
             return invalid("step", format!("there is no run {number}"));
         };
-        if run.ended_ms.is_some() {
+        if run.ended_ms.is_some() && run.failed_need().is_some() {
             // A retry would take the newest runs of its needs; this one goes on waiting for the same.
             let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();
             for (name, one) in &mut bound {
@@ -108,6 +109,7 @@ impl ServiceRecord {
             if let Some(needs) = &mut run.needs {
                 needs.bound = bound;
             }
+            run.is_revived = true;
         }
         run.revives = true;
         Ok(())
@@ -164,6 +166,11 @@ impl ServiceRecord {
             JobVerb::Retry { run } => {
                 let number = run.unwrap_or(job.last_run);
                 let run = find_run(job, name, number)?;
+                // Scripts and earlier command lines retry each step of a pipeline themselves.
+                if run.is_revived && run.halt.is_none() && run.state() != RunState::Failed {
+                    job.run_mut(number).into_iter().for_each(|run| run.is_revived = false);
+                    return Ok(());
+                }
                 if run.ended_ms.is_none() {
                     let why = format!("run {number} of {name} has not ended: wait, or cancel it");
                     return invalid("run", why);

@@ -89,7 +89,9 @@ def test_only_a_gang_has_ranks() -> None:
 
 
 def test_the_file_and_the_core_have_the_same_keys() -> None:
-    assert {field for _, field in _fields()} == JobSpec.__annotations__.keys()
+    assert {field for _, field in _fields()} == JobSpec.__annotations__.keys() - {
+        "only"
+    }  # Of a request.
 
 
 def test_the_page_has_every_key_and_its_default(tmp_path: Path) -> None:

@@ -52,6 +52,14 @@ def apply(
     force: Annotated[
         bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
     ] = False,
+    only: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TASKS",
+            help="Run just these tasks, such as 166,180-186, or `failed`. The results of the others"
+            " carry over from the newest run.",
+        ),
+    ] = None,
     wait: Wait = False,
     timeout: WaitTimeout = None,
     form: options.Output = Format.TABLE,
@@ -66,15 +74,18 @@ def apply(
 
     Examples:
         zlayerd job apply -f shards.yaml --wait
+        zlayerd job apply -f shards.yaml --only failed
         zlayerd job apply -f nightly.yaml --dry-run
     """
     from zlayer_native.cli.verbs.service.applying import one_after_another
     from zlayer_native.client.apply.parts import How, of_files
     from zlayer_native.model.jobs.declaration import Job
+    from zlayer_native.model.jobs.only import only_text
 
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
+    how = How(dry_run=dry_run, force=force, only=None if only is None else only_text(only))
     parts = of_files(file, Job)
 
     def follow_up(outcome: Outcome) -> None:
@@ -85,17 +96,17 @@ def apply(
                 output.note(
                     f"{job.name}: unchanged; `zlayerd job trigger {job.name}` runs it again"
                 )
-        if wait and job.schedule is None:
+        if wait and answer["run"] is not None:
             waiting.wait_for_success(api, job.name, answer["run"], limit, answer["notes"])
 
     with remote.connect() as api:
-        one_after_another(api, parts, How(dry_run=dry_run, force=force), form, follow_up)
+        one_after_another(api, parts, how, form, follow_up)
 
 
 def _applied(api: Api, job: Job, answer: dict[str, Any], dry_run: bool) -> str:
     made, would = " (new)" * answer["is_new"], "would be " * dry_run
     told = f"{job.name}{made}: {would}version {answer['version']}"
-    if job.schedule is None:
+    if answer["run"] is not None:
         return f"{told}, run {answer['run']}, {job.count} task{'s' * (job.count != 1)}"
     if dry_run:
         return f"{told}, on a schedule"
@@ -136,6 +147,9 @@ def retry(
     form: options.Output = Format.TABLE,
 ) -> None:
     """Run the failed and cancelled tasks of a run again. Successful tasks are skipped.
+
+    The tasks keep their code, and start with their checkpoints; see `job apply --only` for fixed
+    code. The runs of other jobs that were cancelled for this one are queued again.
 
     Example:
         zlayerd job retry shards --wait

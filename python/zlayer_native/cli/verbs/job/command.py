@@ -190,6 +190,9 @@ def get(
     ] = None,
     to: Annotated[Path, options.folder("Folder to write to; it is created if necessary.")] = Path(),
     run: Run = None,
+    checkpoint: Annotated[
+        bool, typer.Option("--checkpoint", help="Download their checkpoints instead.")
+    ] = False,
 ) -> None:
     """Download the outputs of a run's tasks, each into a folder named by its index.
 
@@ -206,7 +209,7 @@ def get(
 
     with remote.connect() as api:
         name, task = job_and_task(api, name, task)
-        fetched = complete(fetch(backend_of(api), name, to, task, run))
+        fetched = complete(fetch(backend_of(api), name, to, task, run, checkpoint=checkpoint))
     job, tasks, warnings = fetched
     for warning in warnings:
         output.note(warning)
@@ -214,8 +217,9 @@ def get(
     count = f"{len(tasks)} task{'s' * (len(tasks) != 1)}"
     if len({one["by"] for one in job["runs"]} - {""}) > 1:
         count += f" of run {job['run']['run']}, by {job['run']['by'] or 'the schedule'},"
-    output.note(f"{name}: wrote the outputs of {count} to {where}/")
-    if why := fetched.lack_of_success:
+    what = "checkpoint" + "s" * (len(tasks) != 1) if checkpoint else "outputs"
+    output.note(f"{name}: wrote the {what} of {count} to {where}/")
+    if not checkpoint and (why := fetched.lack_of_success):
         output.note(f"{name}: {why}")
         raise typer.Exit(exits.DEGRADED)
 

@@ -164,11 +164,12 @@ def _usage_text(run: Mapping[str, Any], used: Mapping[str, int]) -> str:
 
 def _failure_row(failure: Mapping[str, Any]) -> list[Cell]:
     example = failure["example"]
+    node = example["node_name"] or example["node_id"]  # None, for a task that was left out.
     return [
         Cell(failure["count"], "red"),
         Cell(failure["text"]),
         Cell(runs.ranges_text(failure["tasks"], failure["count"])),
-        Cell(f"task {example['task']} on {example['node_name'] or example['node_id']}"),
+        Cell(f"task {example['task']}" + f" on {node}" * bool(node)),
     ]
 
 

@@ -30,8 +30,15 @@ def note(
         output.note(f"`zlayerd cp {source} .{which}` copies {one} here")
     if left.get("deleted"):
         output.note(f"{name}: a node has deleted files that its tasks had left, to make room")
+    if (saved := run.get("checkpoints")) and run["ended_ms"]:
+        has = (
+            "its checkpoint is"
+            if run["count"] == 1
+            else f"the checkpoints of {saved} of its tasks are"
+        )
+        output.note(f"{name}: {has} stored, and a retry goes on from there")
     has_outputs = bool(run.get("outputs")) and not are_outputs_fetched
-    if (until := run.get("kept_until_ms")) and (has_files or has_outputs):
+    if (until := run.get("kept_until_ms")) and (has_files or has_outputs or saved):
         output.note(f"{name}: its results are kept until {text.local_time(until)}")
 
 
@@ -53,14 +60,16 @@ def note_short_life(api: Api, name: str) -> None:
             )
 
 
-def fetch_here(api: Api, name: str, which: tuple[int, int], *, has_failed: bool) -> None:
+def fetch_here(
+    api: Api, name: str, which: tuple[int, int], artifact: Path | None, *, has_failed: bool
+) -> None:
     """Download the outputs of a run, given by its number and its count, to the current folder."""
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.client.inside.outputs import fetch
 
-    run, count = which
+    run, task = which[0], 0 if which[1] == 1 else None
     try:
-        fetched = complete(fetch(backend_of(api), name, Path(), 0 if count == 1 else None, run))
+        fetched = complete(fetch(backend_of(api), name, Path(), task, run, artifact=artifact))
     except ZLayerError as error:
         if not (has_failed and getattr(error, "code", "") == "no_outputs"):
             error.add_note(f"the outputs are still stored: `zlayerd job get {name}` tries again")

@@ -179,6 +179,14 @@ def run(
             "File, folder or pattern to bring here afterwards; repeatable.",
         ),
     ] = None,
+    checkpoint: Annotated[
+        list[str] | None,
+        _option(
+            "PATH",
+            "File, folder or pattern that the next attempt starts with, if this one fails or is"
+            " interrupted; repeatable.",
+        ),
+    ] = None,
     keep_for: Annotated[
         str | None,
         _option(
@@ -252,12 +260,10 @@ def run(
         **run_keys.keeping(keep_for, is_detached=detach),
     }
     outputs = [one.replace(os.sep, "/") for one in fetch or ()]
+    saved = [one.replace(os.sep, "/") for one in checkpoint or ()]
     # Left out unless they are given: an older server does not know them.
-    job |= {
-        key: value
-        for key, value in {"outputs": outputs, "interactive": has_caller}.items()
-        if value
-    }
+    newer = {"outputs": outputs, "checkpoint": saved, "interactive": has_caller}
+    job |= {key: value for key, value in newer.items() if value}
     if port:
         job["ports"] = dict(map(run_keys.port_of, port))
     if preemptible:
@@ -303,7 +309,7 @@ def run(
         if code in _FAILED and not any(map(job.get, ("artifact", "workdir", "image"))):
             local_files.note_not_shipped(command or ())
         if fetch:
-            results.fetch_here(api, chosen, (new.run, count), has_failed=code != 0)
+            results.fetch_here(api, chosen, (new.run, count), artifact, has_failed=code != 0)
         if attached.run is not None:
             results.note(chosen, attached.run, are_outputs_fetched=True)
     raise SystemExit(code)

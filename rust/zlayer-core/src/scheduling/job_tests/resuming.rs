@@ -286,6 +286,21 @@ fn only_the_newest_cancelled_run_comes_back_and_takes_the_run_that_was_retried()
 }
 
 #[test]
+fn a_script_that_retries_each_step_itself_still_works_and_runs_each_once() {
+    for pause_ms in [0, 100, 300, 1_000] {
+        let mut rig = broken_pipeline(cluster(1));
+        fail(&mut rig, "", &[]);
+        for name in ["a", "b", "c"] {
+            rig.tell(name, RETRY).unwrap();
+            rig.pass(pause_ms);
+        }
+        rig.pass(2_000);
+        assert_eq!(order(&rig), "aabc");
+        assert!(rig.tell("c", RETRY).unwrap_err().contains("succeeded"));
+    }
+}
+
+#[test]
 fn an_upgrade_revives_nothing_by_itself() {
     let mut rig = broken_pipeline(Rig::new(&[4], 200));
     fail(&mut rig, "", &[]);

@@ -1,0 +1,49 @@
+"""Decides what `only` means for the jobs of a pipeline that are applied together."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from zlayer_native.client.apply.parts import Part
+from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.jobs.only import FAILED
+
+
+def limited(parts: Sequence[Part], only: str) -> list[Part]:
+    """Set `only` on the jobs that it is about; return those, and the steps after them.
+
+    Other jobs are left out: with a shared artifact, a fix would run all their tasks again.
+
+    Args:
+        parts: in the order of their needs, each with `current`.
+        only: as from `only_text`.
+
+    Raises:
+        InvalidRequest: it is about none of several jobs, or the indexes could be those of several.
+    """
+    meant = [part.name for part in parts if len(parts) == 1 or _is_meant(part, only)]
+    if only == FAILED and not meant:
+        raise InvalidRequest("only: none of these jobs has failed tasks", code="invalid")
+    if only != FAILED and len(meant) != 1:
+        arrays = f"{', '.join(meant[:10])} all have" if meant else "none of these jobs has"
+        why = f"only: {arrays} run several tasks: apply a file with just the job that you mean"
+        raise InvalidRequest(why, code="invalid")
+    chosen: dict[str, Part] = {}
+    for part in parts:
+        if chosen.keys() & part.workload.needs:
+            chosen[part.name] = part
+        elif part.name in meant:
+            chosen[part.name], part.only = part, only
+    if left := [part.name for part in parts if part.name not in chosen]:
+        more = f" and {len(left) - 10} more" * (len(left) > 10)
+        chosen[meant[0]].warnings.append(f"not applied, and not run: {', '.join(left[:10])}{more}")
+    return [*chosen.values()]
+
+
+def _is_meant(part: Part, only: str) -> bool:
+    if not (run := part.current and part.current["run"]):
+        return False
+    if only != FAILED:
+        return bool(run["count"] > 1)
+    has_begun = run["started_ms"] or run["succeeded"]
+    return bool(run["failed"] or (has_begun and run["state"] == "cancelled"))

@@ -1,0 +1,100 @@
+"""Finds out whether downloaded results would be uploaded again, as part of an artifact."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import ConfigError
+
+#: Files that are searched for declarations, and the size of one. Chosen: results are no slower.
+_FILES_MAX, _BYTES_MAX = 200, 1 << 20
+_EXTENSIONS = (".yaml", ".yml", ".json")
+
+
+def warning(
+    written: Collection[Path], to: Path, spec: Mapping[str, Any], artifact: Path | None
+) -> str | None:
+    """Return the warning for files that an artifact's folder has gained, and does not ignore.
+
+    The cluster does not know where an artifact came from. Unless the caller does, the folders are
+    those that the job files nearby name, and the current one if it has the job's script.
+
+    Args:
+        written: real paths of the files.
+        to: the folder that they were written into.
+        spec: the job's declaration.
+        artifact: what was uploaded for this run, if that is known.
+    """
+    known = [artifact] if artifact else [*_declared(to.resolve()), *_with_script(spec)]
+    for folder in dict.fromkeys(one.resolve() for one in known):
+        if sent := _selected(folder, {one for one in written if one.is_relative_to(folder)}):
+            first, count = os.path.relpath(min(sent)), len(sent)
+            files = f"{first} is" if count == 1 else f"{first} and {count - 1} more are"
+            return (
+                f"{files} now in the artifact's folder, so the next upload has changed and runs the"
+                f" job again: list the results in {os.path.relpath(folder / '.zlayerignore')}, or"
+                " keep them outside that folder"
+            )
+    return None
+
+
+def _selected(folder: Path, files: Collection[Path]) -> list[Path]:
+    """Return those of the files that packing the folder would take."""
+    if not files or not folder.is_dir():
+        return []
+    from zlayer_native.model.packing.selection import select
+
+    with contextlib.suppress(ConfigError, OSError):  # The upload will say what is wrong.
+        return [path for one in select(folder, lambda _: None) if (path := Path(one)) in files]
+    return []
+
+
+def _with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
+    """Yield the current folder if the job has an artifact, and its command names a file here."""
+    command = spec.get("exec") or ()
+    with contextlib.suppress(ValueError, OSError):
+        words = shlex.split(command) if isinstance(command, str) else command
+        local = (word for word in words if not Path(word).is_absolute())
+        if spec.get("artifact") and any(map(os.path.isfile, local)):
+            yield Path()
+
+
+def _declared(to: Path) -> Iterator[Path]:
+    """Yield the artifacts of the declarations in and above a folder, and in and below this one."""
+    here = Path.cwd()
+    folders = [
+        to,
+        *to.parents,
+        here,
+        *filter(os.path.isdir, _entries(here)),
+    ]
+    entries = (one for folder in dict.fromkeys(folders) for one in _entries(folder))
+    files = (one for one in entries if one.suffix.lower() in _EXTENSIONS)
+    for _, file in zip(range(_FILES_MAX), files, strict=False):
+        with contextlib.suppress(ConfigError, OSError):
+            is_small = file.is_file() and file.stat().st_size <= _BYTES_MAX
+            if is_small and b"artifact" in file.read_bytes():
+                yield from _artifacts_of(file)
+
+
+def _entries(folder: Path) -> Iterator[Path]:
+    """Yield the first entries of a folder: one that is full of data has no declarations."""
+    with contextlib.suppress(OSError), os.scandir(folder) as found:
+        for _, one in zip(range(_FILES_MAX), found, strict=False):
+            if not one.name.startswith("."):
+                yield Path(one)
+
+
+def _artifacts_of(file: Path) -> Iterator[Path]:
+    from zlayer_native.model.documents.documents import Document, read
+
+    for document in read(str(file)):
+        if isinstance(document, Document) and "name" in document.data:
+            artifact = document.data.get("artifact")
+            if isinstance(artifact, str) and artifact and artifact.isprintable():
+                yield file.parent / artifact

@@ -1,0 +1,60 @@
+"""Brings the checkpoint of a task from the servers into the folder where it is about to start."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.errors import ArtifactError, ZLayerError
+from zlayer_native.replicas.preparing.helper import run_step
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.model.generated.session import TaskRange
+
+#: Seconds without progress after which a download is reported, and begun again.
+_PATIENCE_SECS = 3.0
+
+
+class CheckpointGone(ZLayerError):
+    """No server has the checkpoint of a task. It was on a majority, so no wait brings it."""
+
+
+async def download(session: Session, folder: Path, fence: int, task: TaskRange) -> Path | None:
+    """Return a file in `folder` with the checkpoint of a lane's task; None if it has none.
+
+    Raises:
+        CheckpointGone: it has one, which no server can deliver.
+        ZLayerError: the servers can't be asked now.
+    """
+    with contextlib.closing(session.client()) as client:
+        stored = json.loads(await client.replica_material(fence, {"checkpoint": task["seq"]}))
+    if stored is None:
+        return None
+    file = folder / f"{fence}.{stored['sha256']}.checkpoint"
+    try:
+        await session.fetch_artifact(stored["sha256"], stored["size"], file, _PATIENCE_SECS)
+    except ArtifactError as error:
+        if error.reason != "missing":
+            raise
+        raise CheckpointGone(f"no server has the checkpoint of task {task['first']}") from None
+    return file
+
+
+async def restore(file: Path, facts: Mapping[str, Any]) -> None:
+    """Unpack a downloaded checkpoint into the clean folder of a lane, and delete the download."""
+    arguments = {
+        "file": file,
+        "folder": facts["folder"],
+        "patterns": facts["checkpoint"],
+        "ids": facts["ids"],
+        "staging": f"{facts['folder']}.checkpoint",
+        "below": facts.get("below", ""),
+        "layers": facts["layers"],
+    }
+    await run_step("restore", arguments)
+    await asyncio.to_thread(file.unlink)

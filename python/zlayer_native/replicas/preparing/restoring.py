@@ -1,0 +1,119 @@
+"""Puts a task's checkpoint into its clean folder. Runs in the helper."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import Refused
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.trees import as_user
+from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.system.archives import listing
+from zlayer_native.system.archives import unpacking as archives
+from zlayer_native.system.files.folders import Folder
+
+
+def restore(
+    file: str,
+    folder: str,
+    patterns: list[str],
+    ids: Mapping[str, Any] | None,
+    *,
+    staging: str,
+    below: str = "",
+    layers: Sequence[str] = (),
+) -> None:
+    """Replace what the patterns match in `folder/below` with the files of an archive.
+
+    So a file of the artifact that an earlier attempt has deleted does not come back.
+
+    Args:
+        file: the archive.
+        folder: the task's own.
+        patterns: of the checkpoint.
+        ids: the task's user, if that is not this process's.
+        staging: a free name on the same file system, in a folder that no replica can change.
+        below: for a task in an image, the folder of its changes and the path where it starts.
+        layers: of that image, the top one first.
+
+    Raises:
+        Failure: the archive can't be read.
+    """
+    delete_tree(staged := Path(staging))
+    staged.mkdir(0o700)
+    try:
+        if ids is not None:
+            os.chown(staged, ids["uid"], ids["gid"])
+        with Path(file).open("rb") as archive, as_user(ids):
+            archives.unpack(archive, staged)
+        with Folder.own(staged) as new, Folder(folder) as top:
+            _make_folders(top, below, ids, layers)
+            with top.folder(below) as start:
+                for real in _matched(start, patterns).values():
+                    start.delete(real)
+                for name in _outermost(_matched(new, patterns)):
+                    above, _, base = name.rpartition("/")
+                    above = start.resolve(above)
+                    _make_folders(top, f"{below}/{above}", ids, layers)
+                    with new.at(name) as (source, _), start.folder(above) as target:
+                        target.delete(base)
+                        os.rename(base, base, src_dir_fd=source, dst_dir_fd=target.fd)
+    except Refused as error:
+        raise Failure(str(error), "version") from None
+    finally:
+        delete_tree(staged)
+
+
+def _matched(root: Folder, patterns: Sequence[str]) -> dict[str, str]:
+    """Return the names that the patterns stand for; in place of `.`, all that is in the folder."""
+    found = {a: b for one in patterns for a, b in listing.matches(root, one, {}).items()}
+    return {name: name for name in root.names()} if "" in found else found
+
+
+def _outermost(names: Mapping[str, str]) -> Iterator[str]:
+    for name in sorted(names):
+        if not any(str(above) in names for above in Path(name).parents):
+            yield name
+
+
+def _make_folders(
+    top: Folder, path: str, ids: Mapping[str, Any] | None, layers: Sequence[str]
+) -> None:
+    """Make the missing folders of a path.
+
+    Among the changes to an image, a folder hides the owner and the mode that the image has for it,
+    so it gets the same.
+    """
+    parts = [part for part in path.split("/") if part]
+    for depth in range(1, len(parts) + 1):
+        with top.at("/".join(parts[:depth])) as (parent, base):
+            try:
+                os.mkdir(base, 0o700, dir_fd=parent)
+            except FileExistsError:
+                continue
+            made = os.open(base, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+        try:
+            mode, owner = 0o755, ids and (ids["uid"], ids["gid"])
+            if layers and depth == 1:
+                owner = None
+            elif found := _in_image(layers, "/".join(parts[1:depth])):
+                mode, owner = stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid)
+            if owner and os.geteuid() == 0:
+                os.fchown(made, *owner)
+            os.fchmod(made, mode)
+        finally:
+            os.close(made)
+
+
+def _in_image(layers: Sequence[str], name: str) -> os.stat_result | None:
+    """Return the status of a folder of an image, if it has that."""
+    for layer in layers:
+        with contextlib.suppress(OSError), Folder.own(layer) as root:
+            found = root.status(name)
+            return found if stat.S_ISDIR(found.st_mode) else None
+    return None

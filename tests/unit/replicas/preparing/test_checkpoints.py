@@ -1,0 +1,81 @@
+"""A checkpoint on its way out of one task's folder, and into the next one's."""
+
+from __future__ import annotations
+
+import errno
+import stat
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.folders import tree, write_tree
+from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.outputs import collect
+from zlayer_native.replicas.preparing.restoring import restore
+from zlayer_native.system.archives import packing
+
+
+def packed(folder: Path, patterns: list[str], **more: Any) -> Path | None:
+    file = folder.with_suffix(".tar")
+    fixed = {"fence": 1, "max_bytes": 1 << 20, "has_succeeded": False, "is_checkpoint": True}
+    return collect(str(folder), patterns, str(file), None, **fixed, **more) and file
+
+
+@pytest.mark.parametrize("patterns", [["ckpt/"], ["ckpt/*"], ["ckpt/**", "ckpt/new"], ["."], ["*"]])
+def test_it_replaces_what_the_artifact_has_under_its_names(
+    tmp_path: Path, patterns: list[str]
+) -> None:
+    left = write_tree(tmp_path / "left", {"code": "x", "ckpt/new/state": "7", "ckpt/best": "6"})
+    (left / "ckpt/last").symlink_to("new")
+    clean = write_tree(tmp_path / "clean", {"code": "x", "ckpt/best": "0", "ckpt/shipped": "0"})
+    restore(str(packed(left, patterns)), str(clean), patterns, None, staging=str(tmp_path / "s"))
+    assert (tree(clean), (tmp_path / "s").exists()) == (tree(left), False)
+
+
+def test_it_is_not_written_through_a_link_that_leads_outside(tmp_path: Path) -> None:
+    left, other = write_tree(tmp_path / "left", {"out/state": "7"}), tmp_path / "other"
+    write_tree(other, {"state": "theirs"})
+    (clean := tmp_path / "clean").mkdir()
+    (clean / "out").symlink_to(other)
+    file = str(packed(left, ["out/state"]))
+    with pytest.raises(OSError, match="leads out of"):
+        restore(file, str(clean), ["out/state"], None, staging=str(tmp_path / "s"))
+    assert tree(other) == {"state": "theirs"}
+
+
+def test_the_folders_of_an_image_keep_their_modes(tmp_path: Path) -> None:
+    left = write_tree(tmp_path / "left", {"changes/tmp/run/state": "7"})
+    (layer := tmp_path / "layer/tmp").mkdir(parents=True)
+    layer.chmod(0o1777)
+    (clean := tmp_path / "clean").mkdir()
+    place: Any = {"below": "changes/tmp"}
+    file = str(packed(left, ["run/state"], **place))
+    place |= {"staging": str(tmp_path / "s"), "layers": [str(layer.parent)]}
+    restore(file, str(clean), ["run/state"], None, **place)
+    assert tree(clean) == tree(left)
+    assert stat.S_IMODE((clean / "changes/tmp").stat().st_mode) == 0o1777
+
+
+def test_empty_folders_are_no_checkpoint(tmp_path: Path) -> None:
+    (tmp_path / "left/ckpt/empty").mkdir(parents=True)
+    assert packed(tmp_path / "left", ["ckpt", "missing"]) is None
+
+
+def test_one_that_lacks_a_file_replaces_no_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    left = write_tree(tmp_path / "left", {"ckpt/step": "7", "ckpt/weights": "w"})
+    (left / "ckpt/data").symlink_to("/data")
+    assert packed(left, ["ckpt"], replaces=True)
+    really_open = packing._open
+
+    def failing(root: Any, name: str) -> Any:
+        if name == "ckpt/weights":
+            raise OSError(errno.EIO, "Input/output error")
+        return really_open(root, name)
+
+    monkeypatch.setattr(packing, "_open", failing)
+    assert packed(left, ["ckpt"])
+    with pytest.raises(Failure, match="ckpt/weights can't be read"):
+        packed(left, ["ckpt"], replaces=True)
