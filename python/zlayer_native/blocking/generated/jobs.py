@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import zlayer_native.client.library.jobs as original
@@ -35,10 +35,11 @@ class ClusterJobs(ProcessBound):
         dry_run: bool = False,
         if_revision: int | None = None,
         force: bool = False,
+        only: str | Iterable[int] | None = None,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule."""
         return self._loop.run(
-            self._inner.apply(job, dry_run=dry_run, if_revision=if_revision, force=force)
+            self._inner.apply(job, dry_run=dry_run, if_revision=if_revision, force=force, only=only)
         )
 
     def trigger(self, name: str) -> JobChange:
@@ -94,6 +95,7 @@ class ClusterJobs(ProcessBound):
         task: int | None = None,
         *,
         run: int | None = None,
+        checkpoint: bool = False,
     ) -> Sequence[int]:
         """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some."""
-        return self._loop.run(self._inner.fetch(name, to, task, run=run))
+        return self._loop.run(self._inner.fetch(name, to, task, run=run, checkpoint=checkpoint))

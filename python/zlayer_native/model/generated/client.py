@@ -137,6 +137,12 @@ class WantedMaterialAllowedPaths(TypedDict):
     allowed_paths: str
 
 
+class WantedMaterialCheckpoint(TypedDict):
+    """The checkpoint of the lane's task with this sequence number."""
+
+    checkpoint: int
+
+
 PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
@@ -206,6 +212,7 @@ WantedMaterial: TypeAlias = (
     | WantedMaterialSuccessorSecret
     | WantedMaterialNeeds
     | WantedMaterialAllowedPaths
+    | WantedMaterialCheckpoint
     | PlainWantedMaterial
 )
 """Private material of a replica."""

@@ -165,6 +165,8 @@ class RunSummary(TypedDict):
     """What those attempts used; null if no worker has reported it."""
     outputs: NotRequired[int]
     """Number of tasks whose outputs are stored."""
+    checkpoints: NotRequired[int]
+    """Number of tasks that have a stored checkpoint; absent if none has."""
     kept_until_ms: NotRequired[int]
     """When an ended run of a temporary job is deleted, with its logs, outputs and files."""
     left: NotRequired[LeftView]
@@ -256,6 +258,8 @@ class JobDetails(TypedDict):
     """The reason for each node; empty unless requested with `why`."""
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
+    stored_checkpoints: NotRequired[dict[str, StoredOutput]]
+    """Its stored checkpoints, in the same form; only if the outputs were asked for."""
 
 
 class JobView(TypedDict):
@@ -316,6 +320,8 @@ class JobView(TypedDict):
     spec: Spec
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
+    stored_checkpoints: NotRequired[dict[str, StoredOutput]]
+    """Its stored checkpoints, in the same form; only if the outputs were asked for."""
 
 
 class JobSummary(TypedDict):

@@ -75,6 +75,14 @@ class ReasonCount(TypedDict):
     node_name: NotRequired[str]
 
 
+class RevivedRun(TypedDict):
+    """A run that a retry has brought back."""
+
+    job: str
+    """Name of its job, which is in the same project."""
+    run: int
+
+
 Intent: TypeAlias = Literal["run", "stop", "remove"]
 """Whether a service is to run."""
 
@@ -314,6 +322,11 @@ class ServiceChanged(TypedDict):
     """
     In mode `static`, ids of the nodes that have not received the change yet; they receive it
     when they reconnect.
+    """
+    revived: NotRequired[list[RevivedRun]]
+    """
+    For a retry, the runs of other jobs that were cancelled for this one and are queued again;
+    only the first 1,000.
     """
     run: NotRequired[int]
     """For a job, the run that the change created or affected."""

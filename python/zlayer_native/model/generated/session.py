@@ -238,7 +238,7 @@ class ReplicaCausePortTaken(TypedDict):
 
 
 PlainReplicaCause: TypeAlias = Literal[
-    "version", "node", "unsupported", "outputs_wait", "needs_gone"
+    "version", "node", "unsupported", "outputs_wait", "needs_gone", "checkpoint_gone"
 ]
 
 
@@ -450,6 +450,11 @@ class TaskOutcome(TypedDict):
     """How they ended."""
     busy_ms: NotRequired[int]
     """Sum of their run times, milliseconds."""
+    checkpoint: NotRequired[StoredOutput | None]
+    """
+    The checkpoint that a single task has left, stored like its outputs. This field needs
+    [`super::RESUME_LEVEL`].
+    """
     output: NotRequired[StoredOutput | None]
     """The outputs of a single task; they are on a majority of the servers."""
     usage: NotRequired[Usage | None]
