@@ -175,7 +175,7 @@ class ReplicaFileSecret(TypedDict):
 
 
 class StoredOutput(TypedDict):
-    """The outputs of one task: a tar archive in the store of artifacts."""
+    """The outputs or the checkpoint of one task: a tar archive in the store of artifacts."""
 
     sha256: str
     """SHA-256 of the archive, in lower-case hexadecimal."""
@@ -207,6 +207,15 @@ class ProbeExec(TypedDict):
 
 Overlap: TypeAlias = Literal["skip", "queue", "allow", "replace"]
 """What happens when a run is due and the previous one has not ended."""
+
+
+class OnlyTasks(TypedDict):
+    """These ranges, each with its first and last index."""
+
+    tasks: list[list[int]]
+
+
+PlainOnly: TypeAlias = Literal["failed"]
 
 
 class ProbeHttpFields(TypedDict):
@@ -336,6 +345,13 @@ class Schedule(TypedDict):
     """
 
 
+Only: TypeAlias = OnlyTasks | PlainOnly
+"""
+The tasks that a declaration runs. JSON form: `"failed"`, or `{"tasks": [[166, 166], [180,
+186]]}`.
+"""
+
+
 class ProbeHttp(TypedDict):
     """`GET path`; a status of 200 to 399 is healthy."""
 
@@ -391,6 +407,11 @@ class JobSpec(TypedDict):
     """
     temporary: NotRequired[bool]
     """The job is removed `keep_for_ms` after its last run has ended."""
+    checkpoint: NotRequired[list[str]]
+    """
+    Files that are stored when an attempt does not succeed, and that the task's next attempt
+    starts with; written like `outputs`.
+    """
     each: NotRequired[StoredOutput | None]
     """A stored file with one line for each task, which gets it as `TASK_INPUT`."""
     interactive: NotRequired[bool]
@@ -408,6 +429,11 @@ class JobSpec(TypedDict):
     """
     The jobs among its `needs` whose run does not have to succeed, and how that has to end
     instead.
+    """
+    only: NotRequired[Only | None]
+    """
+    Run only these tasks, and take the results of the others from the newest run. It is part
+    of a request, and of no version.
     """
     outputs: NotRequired[list[str]]
     """Files that are kept of each task: paths or patterns, relative to where it starts."""

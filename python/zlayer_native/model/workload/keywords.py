@@ -106,5 +106,6 @@ class JobKeywords(TypedDict, total=False):
     temporary: bool | None
     keep_results_for: str | float | None
     outputs: Sequence[str] | None
+    checkpoint: Sequence[str] | None
     interactive: bool | None
     wait_for_reader: bool | None
