@@ -27,6 +27,8 @@ class SecretSummary(TypedDict):
     services: list[str]
     #: False if it was restored from a backup without the original cluster's keys; set it again.
     is_readable: bool
+    #: True if it belongs to a job of `updated_by`, and is removed with it; otherwise left out.
+    for_job: NotRequired[bool]
 
 
 class SecretStored(TypedDict):
@@ -52,14 +54,17 @@ class SecretOperations:
     key: SecretKey
     actor: str
 
-    async def put(self, name: str, value: bytes) -> SecretStored:
-        """Encrypt and store a value."""
+    async def put(self, name: str, value: bytes, *, for_job: bool = False) -> SecretStored:
+        """Encrypt and store a value; `for_job` is described at `NewSecret`."""
         _check_name(name)
         if not 1 <= len(value) <= VALUE_BYTES_MAX:
             why = f"value: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
             raise InvalidRequest(why, code="invalid")
         full = qualify(self.core.project, name)
-        command: Command = {"type": "put_secret", "name": full, "value": self.key.seal(full, value)}
+        sealed = self.key.seal(full, value)
+        if for_job:
+            sealed["for_job"] = True
+        command: Command = {"type": "put_secret", "name": full, "value": sealed}
         done = cast("SecretWritten", await self._propose(command))
         stored: SecretStored = {
             "name": name,
@@ -80,8 +85,9 @@ class SecretOperations:
         """Return the project's secrets by name, or all in the core's scope."""
         core = self.core if all_projects else self.core.within(self.core.project)
         await self.core.read_barrier()
-        return [
-            {
+        found = []
+        for item in parse(core.secrets())["items"]:
+            summary: SecretSummary = {
                 "name": item["name"],
                 "version": item["version"],
                 "updated_ms": item["updated_ms"],
@@ -89,8 +95,10 @@ class SecretOperations:
                 "services": item["services"],
                 "is_readable": item["key_id"] == self.key.key_id,
             }
-            for item in parse(core.secrets())["items"]
-        ]
+            if item.get("for_job"):
+                summary["for_job"] = True
+            found.append(summary)
+        return found
 
     async def _propose(self, command: Command) -> object:
         return await self.core.propose({"type": "by", "actor": self.actor, "command": command})

@@ -20,6 +20,9 @@ class NewSecret(parsing.Body):
 
     #: The value in Base64; 1 byte to 64 KiB before encoding.
     value: str
+    #: Only the caller's own jobs can use the secret, and it can't be changed. It is removed with
+    #: the last of them, or if none has used it within an hour.
+    for_job: bool = False
 
 
 class SecretsAnswer(TypedDict):
@@ -49,7 +52,8 @@ class Secrets(Handlers):
             value = base64.b64decode(body.value, validate=True)
         except ValueError:
             raise parsing.invalid_field("value", "expected base64") from None
-        return Json(await self._operations(request).put(request.path_params["name"], value))
+        name = request.path_params["name"]
+        return Json(await self._operations(request).put(name, value, for_job=body.for_job))
 
     async def remove(self, request: Request) -> Json[SecretRemoved]:
         """Delete a secret. Fails with `secret_in_use` while a service uses it."""

@@ -6,12 +6,12 @@ import os
 import re
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
-from pydantic import BeforeValidator, model_validator
+from pydantic import BeforeValidator, Field, model_validator
 
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.problems import shown
-from zlayer_native.model.validation.fields import Switch, choice, whole
+from zlayer_native.model.validation.fields import Name, Switch, choice, whole
 from zlayer_native.model.workload.artifact import SHA256
 from zlayer_native.model.workload.blocks import Block, default
 from zlayer_native.model.workload.defaults import limits_of
@@ -110,6 +110,8 @@ class Job(Workload):
         preemptible: its tasks may be stopped for a higher priority, and start again later.
         gang: all tasks start together or not at all, and if one fails, all start again.
         schedule: when runs start automatically; a string is short for `schedule.cron`.
+        needs_end: for jobs in `needs`, the end to wait for in place of success: `any` or
+            `failure`, as in `{train: any}`.
         keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
             however many others follow them.
         keep_for: how long a finished run is kept; the newest is kept regardless.
@@ -141,6 +143,9 @@ class Job(Workload):
     preemptible: Switch = False
     gang: Switch = False
     schedule: JobSchedule | None = None
+    needs_end: dict[Name, Annotated[Literal["any", "failure"], choice("any", "failure")]] = Field(
+        default_factory=dict
+    )
     keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
     keep_for: Duration = default("job.keep_for_ms")
     temporary: Switch = False
@@ -188,6 +193,8 @@ class Job(Workload):
         if self.checkpoint and self.workdir is not None:
             why = "it would overwrite the files in workdir"
             yield ("checkpoint",), field_error(why, "only one of them", sibling="workdir")
+        for name in (name for name in self.needs_end if name not in self.needs):
+            yield ("needs_end", name), field_error(f"{name} is not in needs", "a name from needs")
         if self.place.affinity == "pin":
             yield ("place", "affinity"), field_error("tasks can't be pinned", "spread or pack")
         if self.stop.unready_first != "0s":

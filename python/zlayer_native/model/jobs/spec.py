@@ -29,7 +29,8 @@ def job_to_spec(job: Job) -> Spec:
     declared = job.model_dump(mode="json")
     own: dict[str, Any] = {}
     for key, field in _fields():
-        if field in default_of("job") or getattr(job, key) != Job.model_fields[key].default:
+        usual = Job.model_fields[key].get_default(call_default_factory=True)
+        if field in default_of("job") or getattr(job, key) != usual:
             value = declared[key]
             own[field] = value if field == key else value and units.milliseconds(value)
     if schedule := own["schedule"]:

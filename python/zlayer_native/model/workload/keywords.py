@@ -101,6 +101,7 @@ class JobKeywords(TypedDict, total=False):
     preemptible: bool | None
     gang: bool | None
     schedule: Mapping[str, Any] | BaseModel | str | None
+    needs_end: Mapping[str, Any] | None
     keep_runs: int | None
     keep_for: str | float | None
     temporary: bool | None

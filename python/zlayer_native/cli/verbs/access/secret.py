@@ -88,11 +88,14 @@ def list_command(
 ) -> None:
     """List the secrets, and the services that use them.
 
+    Those that hold the variables of a job of `zlayerd sbatch` or of Dask are left out.
+
     Example:
         zlayerd secret ls
     """
     with remote.connect(all_projects=all_projects) as api:
         page = api.get(SECRETS, projects.query(all_projects))
+    page["items"] = [item for item in page["items"] if not item.get("for_job")]
     projects.across(_SECRETS, api, all_projects).show(form, page)
     if lost := [shown(item["name"]) for item in page["items"] if not item["is_readable"]]:
         output.note(f"restored without their key, so put them again: {', '.join(lost)}")

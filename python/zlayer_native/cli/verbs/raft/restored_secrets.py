@@ -35,6 +35,11 @@ class RestoredSecrets:
         self._key = None if keys is None else _open(keys, ca).secret_key
         #: Names of those that have to be put again.
         self.lost = [one["name"] for one in self._records if not self._opens(one, one["value"])]
+        #: Whether one of them belongs to a job, and so can't be put again.
+        self.is_any_lost_for_job = any(
+            one["value"].get("for_job") and not self._opens(one, one["value"])
+            for one in self._records
+        )
         if self.lost and not may_lose:
             why = "no key" if keys is None else f"{keys} does not have the key"
             raise ConfigError(
@@ -51,7 +56,7 @@ class RestoredSecrets:
                 return value
             name = record["name"]
             # Versions of services name a value by its id.
-            return {**key.seal(name, self._key.open(name, value)), "id": value["id"]}
+            return {**value, **key.seal(name, self._key.open(name, value)), "id": value["id"]}
 
         return [
             {

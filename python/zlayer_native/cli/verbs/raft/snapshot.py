@@ -341,6 +341,8 @@ def _restore(
             "services wait for their secrets: `zlayerd secret ls` shows which are missing; set"
             " each with `zlayerd secret put NAME`"
         )
+    if secrets.is_any_lost_for_job:
+        output.note("jobs of sbatch have lost their scripts: remove them, and submit them again")
     output.note(f"start it: {server.start_command}")
 
 
