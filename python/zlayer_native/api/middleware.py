@@ -11,6 +11,7 @@ What is audited: see `audit`.
 
 from __future__ import annotations
 
+import contextlib
 import re
 import time
 from collections.abc import Awaitable, Callable
@@ -24,8 +25,10 @@ from starlette.types import Scope as AsgiScope
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.security.audit import Audit
 from zlayer_native.api.security.auth import PREFIX, SESSION_PREFIX, ApiToken, Authenticator
+from zlayer_native.errors import CoreError
 from zlayer_native.model.limits import REQUEST_BYTES_MAX
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
+from zlayer_native.model.text.cluster_clock import TIME_HEADER
 from zlayer_native.system.files.token_file import bare_token
 
 #: Paths that need no token. They say nothing about the cluster but that the server is there.
@@ -96,7 +99,9 @@ class SecurityMiddleware:
         is_server_origin: Callable[[str], bool] = lambda _: False,
         on_answer: Callable[[AsgiScope, int, str], None] = lambda *_: None,
         catch_up: Callable[[], Awaitable[None]] | None = None,
+        now: Callable[[], float] = time.time,
     ) -> None:
+        self._now = now
         self._catch_up = catch_up
         self._app = app
         self._is_server_origin = is_server_origin
@@ -122,6 +127,7 @@ class SecurityMiddleware:
                 await Response(status_code=204, headers=_PREFLIGHT)(scope, receive, answer.send)
                 return
             await self._admit(scope, is_of_server=bool(answer.origin))
+            answer.now = self._now if "token" in scope["state"] else None
             await self._app(scope, _limited(scope, receive), answer.send)
         except Problem as problem:
             code = problem.code
@@ -239,6 +245,8 @@ class _Answer:
         self.status = 0
         #: Origin of a page that may read the answer; empty for none.
         self.origin = ""
+        #: Returns the cluster's time, for a caller who may know it.
+        self.now: Callable[[], float] | None = None
 
     async def send(self, message: Message) -> None:
         if message["type"] == "websocket.accept":
@@ -248,6 +256,9 @@ class _Answer:
             headers = MutableHeaders(scope=message)
             for name, value in _HEADERS.items():
                 headers.setdefault(name, value)
+            if self.now is not None:
+                with contextlib.suppress(CoreError):  # The answer may be that it has stopped.
+                    headers[TIME_HEADER] = str(int(self.now() * 1000))
             if self.origin:
                 headers["access-control-allow-origin"] = self.origin
                 headers.add_vary_header("origin")

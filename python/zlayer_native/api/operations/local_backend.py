@@ -56,7 +56,7 @@ class LocalBackend:
     def volumes(self) -> VolumeOperations:
         return VolumeOperations(self._core, owner())
 
-    def now(self) -> float:
+    async def now(self) -> float:
         return self._core.cluster_time_s()
 
     def note(self, text: str) -> None:
@@ -165,9 +165,11 @@ class LocalBackend:
         secrets = SecretOperations(self._core, self._key, owner())
         return await secrets.summaries(all_projects=all_projects)
 
-    async def put_secret(self, name: str, value: bytes | None) -> Any:
+    async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
         secrets = SecretOperations(self._core, self._key, owner())
-        return await (secrets.remove(name) if value is None else secrets.put(name, value))
+        if value is None:
+            return await secrets.remove(name)
+        return await secrets.put(name, value, for_job=for_job)
 
     async def health(self) -> Mapping[str, Any]:
         return await self._core.admin_request({"health": {}})

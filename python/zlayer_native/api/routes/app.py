@@ -227,6 +227,7 @@ def create_app(
                 is_server_origin=origins.has,
                 on_answer=options.stale_proxies.note,
                 catch_up=CatchUp(core.read_barrier),
+                now=core.cluster_time_s,
             ),
             Middleware(PageFiles, other_servers=origins.others),
         ],

@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import json
 import re
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -22,7 +23,7 @@ from zlayer_native.client.http.transport import Response, Transport, TransportEr
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
 from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS
 from zlayer_native.model.scalars.projects import DEFAULT, OTHER_PROJECTS_HEADER, shown
-from zlayer_native.model.text import text
+from zlayer_native.model.text import cluster_clock, text
 from zlayer_native.system.files.limited_input import PEM_BYTES_MAX, check_size, read_limited
 from zlayer_native.system.processes import collector
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
@@ -111,6 +112,11 @@ class Api:
         # With another project chosen, a bare name would lead there.
         is_elsewhere = self.other_projects and self.project not in ("", DEFAULT)
         return shown(qualified, "" if is_elsewhere else DEFAULT)
+
+    def now(self) -> float:
+        """Ask for the cluster's time, in Unix seconds; this machine's if the server is older."""
+        self.get("/api/v1/whoami")
+        return cluster_clock.now()
 
     @property
     def timeout(self) -> float:
@@ -284,10 +290,12 @@ class Api:
     ) -> dict[str, Any]:
         timeout = timeout or self._timeout
         options |= {"params": dict(query or {}), "body": body, "timeout": timeout}
+        asked = time.time()
         with (
             self._mapped_errors(is_write=method != "GET", timeout=timeout),
             self._sent(method, path, is_repeatable, **options) as response,
         ):
+            cluster_clock.correct(response.header(cluster_clock.TIME_HEADER), asked)
             content = _content(response)
             if not response.is_success:
                 raise self.problem(response.status_code, content)

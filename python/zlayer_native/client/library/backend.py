@@ -25,7 +25,7 @@ class ClusterBackend(ApplyBackend, Protocol):
     def volumes(self) -> VolumeBackend:
         """The named volumes."""
 
-    def now(self) -> float:
+    async def now(self) -> float:
         """Return the cluster's time, as well as it is known here, in Unix seconds."""
 
     def everywhere(self) -> ClusterBackend:
@@ -43,8 +43,8 @@ class ClusterBackend(ApplyBackend, Protocol):
     async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
         """Return the secrets, without their values."""
 
-    async def put_secret(self, name: str, value: bytes | None) -> Any:
-        """Store a secret, or with None remove it."""
+    async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
+        """Store a secret, or with None remove it. One `for_job` serves only the caller's jobs."""
 
     async def health(self) -> Mapping[str, Any]:
         """Return the cluster's health."""

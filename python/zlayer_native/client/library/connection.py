@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import time
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -400,7 +399,7 @@ class Connection(ProcessBound):
         """
         if not isinstance(since, int | float) or not since >= 0:
             raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
-        since_ms = int(max(0, time.time() - since) * 1000)
+        since_ms = int(max(0, await self._backend.now() - since) * 1000)
         report = await self._across(all_projects).accounting(since_ms)
         return [OwnerUsage(**of_view(OwnerUsage, report | one)) for one in report["items"]]
 

@@ -10,6 +10,7 @@ from typing import Any
 from zlayer_native._public import public
 from zlayer_native.client.following.backend import Backend
 from zlayer_native.client.following.output import run_output, service_output
+from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.errors import ServiceNotFound
 from zlayer_native.model.output.lines import Piece, is_progress_bar, lines_of
 from zlayer_native.model.output.run_reader import RunOutputReader
@@ -50,9 +51,17 @@ def _lines(blocks: Iterable[Piece]) -> Iterator[OutputLine]:
 
 @short_traceback
 async def read_lines(
-    backend: Backend, name: str, which: Mapping[str, Any], *, follow: bool, tail: int | None
+    backend: ClusterBackend,
+    name: str,
+    which: Mapping[str, Any],
+    *,
+    follow: bool,
+    tail: int | None,
+    age: float | None = None,
 ) -> AsyncIterator[OutputLine]:
     """Yield the lines that replicas write; see `ClusterServices.logs`."""
+    if age is not None:
+        which = {**which, "since_ms": max(0, int((await backend.now() - age) * 1000))}
     reader, gone = OutputReader(tail), None
     try:
         parts = service_output(backend, name, reader, which, follow=follow)

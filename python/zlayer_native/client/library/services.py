@@ -275,10 +275,9 @@ class ClusterServices(ProcessBound):
             InvalidRequest: it has too many replicas to read all at once; choose one with `slot`.
         """
         which: dict[str, Any] = {"slot": slot, "previous": previous}
-        if since is not None:
-            which["since_ms"] = max(0, int((self._backend.now() - seconds(since, "since")) * 1000))
+        age = None if since is None else seconds(since, "since")
         backend, (own,) = self._backend.locate(name)
-        return read_lines(backend, own, which, follow=follow, tail=tail)
+        return read_lines(backend, own, which, follow=follow, tail=tail, age=age)
 
     async def _change(self, name: str, verb: str, **body: Any) -> ServiceChange:
         backend, (own,) = self._backend.locate(name)

@@ -9,7 +9,6 @@ import contextlib
 import copy
 import os
 import threading
-import time
 import weakref
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Self
@@ -166,8 +165,8 @@ class RemoteBackend(HttpBackend):
     def volumes(self) -> HttpVolumes:
         return HttpVolumes(self)
 
-    def now(self) -> float:
-        return time.time()
+    async def now(self) -> float:
+        return await self.call(self.api.now)
 
     async def apply(
         self,
@@ -224,12 +223,12 @@ class RemoteBackend(HttpBackend):
     async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
         return await self.items(SECRETS, all_projects)
 
-    async def put_secret(self, name: str, value: bytes | None) -> Any:
+    async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
         if not is_name(name):  # It may not fit into a path.
             raise errors.InvalidRequest(f"name: expected {NAME_EXPECTED}", code="invalid")
         if value is None:
             return await self.call(self.api.delete, secret_path(name))
-        body = {"value": base64.b64encode(value).decode()}
+        body = {"value": base64.b64encode(value).decode(), **({"for_job": True} if for_job else {})}
         return await self.call(self.api.put, secret_path(name), body)
 
     async def health(self) -> Mapping[str, Any]:

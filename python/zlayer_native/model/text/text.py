@@ -8,7 +8,7 @@ import unicodedata
 from collections.abc import Mapping
 
 from zlayer_native.model.scalars.projects import shown
-from zlayer_native.model.text import suggested
+from zlayer_native.model.text import cluster_clock, suggested
 
 #: Control, format (direction marks, zero width), surrogate, private, and line ends: a terminal may
 #: act on them, or hide what is there.
@@ -73,15 +73,15 @@ def ago(ms: float | None) -> str:
 
 
 def since(unix_ms: float | None) -> str:
-    """Format the age of a time by this machine's clock; a clock that is behind gives `0ms ago`."""
-    return _NONE if unix_ms is None else ago(time.time() * 1000 - unix_ms)
+    """Format the age of a time by the cluster's clock; one in the future gives `0ms ago`."""
+    return _NONE if unix_ms is None else ago(cluster_clock.now() * 1000 - unix_ms)
 
 
 def until(unix_ms: float | None) -> str:
-    """Format the distance of a time, `in 59m` or `12s ago`, by this machine's clock."""
+    """Format the distance of a time, `in 59m` or `12s ago`, by the cluster's clock."""
     if unix_ms is None:
         return _NONE
-    left = unix_ms - time.time() * 1000
+    left = unix_ms - cluster_clock.now() * 1000
     return f"in {span(left)}" if left > 0 else ago(-left)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from functools import partial
 from typing import Annotated, Any
 
@@ -10,7 +9,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.model.text import text
+from zlayer_native.model.text import cluster_clock, text
 
 app = options.new_app("List the certificates of the cluster.", group=True)
 
@@ -75,7 +74,7 @@ def _end(item: dict[str, Any]) -> Cell:
     end_ms = item["not_after_ms"]
     if end_ms is None:
         return Cell(item["error"], "red")
-    return Cell(text.until(end_ms), "red" if end_ms < time.time() * 1000 else "")
+    return Cell(text.until(end_ms), "red" if end_ms < cluster_clock.now() * 1000 else "")
 
 
 def _renewal(item: dict[str, Any]) -> str:
@@ -84,7 +83,7 @@ def _renewal(item: dict[str, Any]) -> str:
     renewed_ms = item["renewed_ms"]
     if renewed_ms is None:
         return "itself"
-    is_due = renewed_ms < time.time() * 1000
+    is_due = renewed_ms < cluster_clock.now() * 1000
     return f"itself, {'due ' if is_due else ''}{text.until(renewed_ms)}"
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import time
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -20,7 +19,7 @@ from zlayer_native.client.admin.join_tokens import TOKENS, find_token
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import TokenInvalid
 from zlayer_native.model.scalars.grants import GRANT_FORMS
-from zlayer_native.model.text import text
+from zlayer_native.model.text import cluster_clock, text
 
 app = options.new_app("Create, list, inspect and revoke join tokens.", group=True)
 
@@ -247,7 +246,7 @@ _TOKENS = Listing(
 def _state(item: dict[str, Any]) -> Cell:
     if item["revoked"]:
         return Cell("revoked", "red")
-    if item["expires_ms"] <= time.time() * 1000:
+    if item["expires_ms"] <= cluster_clock.now() * 1000:
         return Cell("expired", "dim")
     if item["use_count"] >= item["uses_max"]:
         return Cell("used up", "dim")

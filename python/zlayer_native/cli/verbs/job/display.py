@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -18,7 +17,7 @@ from zlayer_native.cli.verbs.service.display import (
     version_note,
 )
 from zlayer_native.model.jobs import runs
-from zlayer_native.model.text import text
+from zlayer_native.model.text import cluster_clock, text
 
 _STYLES = {"succeeded": "green", "running": "cyan", "queued": "yellow", "failed": "red"}
 
@@ -31,7 +30,7 @@ def duration_ms(run: Mapping[str, Any]) -> float | None:
     """Return how long a run has taken so far; None if it has not started."""
     if run["started_ms"] is None:
         return None
-    return float((run["ended_ms"] or time.time() * 1000) - run["started_ms"])
+    return float((run["ended_ms"] or cluster_clock.now() * 1000) - run["started_ms"])
 
 
 def _run_cells(run: Mapping[str, Any]) -> list[Cell]:

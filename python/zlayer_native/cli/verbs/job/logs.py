@@ -47,9 +47,9 @@ def logs(
         zlayerd job logs nightly --run 12
         zlayerd job logs train --follow
     """
-    start_ms = 0 if since is None else since_ms(since)
     printer = LinePrinter()
     with remote.connect() as api, contextlib.closing(printer):
+        start_ms = 0 if since is None else since_ms(api, since)
         name, task = job_and_task(api, name, task)
         reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
         for part in parts(api, name, reader, follow=do_follow):

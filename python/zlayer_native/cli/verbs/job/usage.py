@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from typing import Annotated, Any
 
@@ -57,8 +56,9 @@ def command(
         zlayerd usage
         zlayerd usage --since 30d --project vision -o json
     """
-    since_ms = max(0, int(time.time() - options.seconds(since, "--since")) * 1000)
+    seconds = options.seconds(since, "--since")
     with remote.connect(all_projects=all_projects) as api:
+        since_ms = max(0, int(api.now() - seconds) * 1000)
         report = api.get("/api/v1/accounting", {"since_ms": since_ms})
     output.show(form, report, (one["owner"] for one in report["items"]), lambda _: _draw(report))
     projects.note_limit(api, all_projects, unless_named=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable, Hashable, Iterable
 from contextlib import closing
 from typing import Annotated
@@ -14,6 +13,7 @@ from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.service.guard_notes import readable
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.output.lines import MISSING, Piece, is_progress_bar, lines_of
@@ -78,10 +78,10 @@ def logs(
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.output import merged, service_output
 
-    which = {"since_ms": since and since_ms(since), "slot": replica, "previous": previous}
     readers = [(name, OutputReader(tail)) for name in dict.fromkeys(names)]
     printer, errors = LinePrinter(), []
     with remote.connect() as api:
+        which = {"since_ms": since and since_ms(api, since), "slot": replica, "previous": previous}
         flows = [service_output(backend_of(api), *one, which, follow=do_follow) for one in readers]
         try:
             with closing(each(merged(flows))) as parts:
@@ -109,9 +109,10 @@ def logs(
         raise typer.Exit(exits.DEGRADED)
 
 
-def since_ms(since: str) -> int:
+def since_ms(api: Api, since: str) -> int:
     """Return the time that `--since` stands for, in Unix milliseconds."""
-    return max(0, int((time.time() - options.seconds(since, "--since")) * 1000))
+    age = options.seconds(since, "--since")
+    return max(0, int((api.now() - age) * 1000))
 
 
 def print_blocks(form: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None) -> None:

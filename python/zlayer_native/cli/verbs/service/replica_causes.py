@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections import deque
 from collections.abc import Mapping
 from typing import Any
@@ -13,7 +12,7 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.output.lines import OutputLines, Piece
 from zlayer_native.model.services import rollout
-from zlayer_native.model.text import text
+from zlayer_native.model.text import cluster_clock, text
 
 #: Different causes that one wait shows, and the lines of output for each. Chosen: a screenful.
 _CAUSES_MAX, _LINES_MAX = 5, 10
@@ -75,7 +74,7 @@ class ReplicaCauses:
             query["previous"] = "true"
         elif sum(one["slot"] == replica["slot"] for one in service["replicas"]) > 1:
             query["fence"] = replica["fence"]
-        recent = {**query, "since_ms": int((time.time() - _RECENT_SECS) * 1000)}
+        recent = {**query, "since_ms": int((cluster_clock.now() - _RECENT_SECS) * 1000)}
         with contextlib.suppress(ApiError):  # The wait goes on without the output.
             lines = self._last_lines(query)
             if lines is None:

@@ -1,6 +1,7 @@
 // What runs and what waits, in the scheduler's order; what each project holds; and past usage.
 
 import { bytes, command, number } from "../lib/format.js";
+import { now } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html, useState } from "../lib/view.js";
@@ -57,7 +58,7 @@ const USAGE = [
 ];
 
 function PastUsage() {
-  const [since_ms] = useState(Date.now() - WEEK_MS);
+  const [since_ms] = useState(now() - WEEK_MS);
   const usage = useResource("accounting", { query: { since_ms } });
   return html`<${Card} title="Reserved in the last 7 days"><${Loaded} resource=${usage}>${({ items }) => html`
     <${Table} label="Usage" columns=${USAGE} rows=${items} rowKey=${({ project, owner }) => `${project} ${owner}`}>Nothing was reserved.<//>`}
