@@ -7,16 +7,19 @@ import socket
 import sys
 from importlib import metadata
 from pathlib import Path
+from types import SimpleNamespace
 
 import psutil
 import pytest
+from cryptography import x509
 from jupyter_client import KernelManager
 from jupyter_client.connect import port_names
 
 from tests.harness import eventually
 from tests.ports import free_port
 from zlayer_native import blocking
-from zlayer_native.dask.jobs import DaskJobs
+from zlayer_native.dask.jobs import DaskJobs, WorkerJob
+from zlayer_native.dask.security import new_security
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
@@ -102,6 +105,51 @@ def test_workers_follow_the_load_and_all_ends_without_its_caller(notebook, api):
     assert api.jobs.wait(api.jobs.list()[0].name, WAIT).run.state == "succeeded"
     notebook("cluster.close()")
     assert left(api) == []
+
+
+def test_a_worker_has_the_settings_of_its_caller_and_is_replaced(notebook, api):
+    notebook("import dask, os, time; dask.config.set({'lab.password': 'hunter2'})")
+    notebook(f"cluster = ZlayerCluster(1, {INSTALLED}); client = cluster.get_client()")
+    cell = "print(client.submit(lambda: dask.config.get('lab.password'), pure=False).result())"
+    assert notebook(cell) == "hunter2"
+    (worker,) = (job.name for job in api.jobs.list() if job.name.endswith("-0"))
+    assert "hunter2" not in repr(api.jobs.get(worker))
+    notebook("os.kill(*client.run(os.getppid).values(), 9)")
+    eventually(lambda: api.jobs.get(worker).run.run == 2, within=WAIT, what="it is replaced")
+    assert notebook(cell) == "hunter2"
+
+
+def test_the_key_is_valid_by_any_clock():
+    pem = new_security().tls_ca_file.encode()
+    certificate = x509.load_pem_x509_certificate(pem)
+    assert (
+        certificate.not_valid_before_utc.year < 2000 < 2200 < certificate.not_valid_after_utc.year
+    )
+
+
+#: Ends of a worker's runs: whether it had joined, its exit code or state, and its seconds.
+LIMIT, CRASH, LATE_CRASH, BROKEN = (True, 124, 12), (True, 1, 3), (True, 1, 600), (False, 1, 1)
+
+
+@pytest.mark.parametrize(
+    "ends",
+    [
+        [BROKEN],
+        [(True, "cancelled", 600)],
+        [(False, 124, 1)] * 3,
+        [(False, "succeeded", 1)] * 3,
+        [*[LIMIT] * 5, CRASH, BROKEN, LATE_CRASH, CRASH, CRASH, BROKEN],
+    ],
+)
+def test_a_worker_is_replaced_until_it_seems_unable_to_work(ends):
+    worker = WorkerJob("tls://127.0.0.1:1", SimpleNamespace(declare=lambda *_: None), 0)
+    given_up = []
+    for number, (worker.has_joined, end, seconds) in enumerate(ends):
+        state, codes = (end, []) if isinstance(end, str) else ("failed", [end])
+        job = SimpleNamespace(failures=[SimpleNamespace(exit_code=code) for code in codes])
+        run = SimpleNamespace(state=state, ended_ms=number, busy_ms=seconds * 1000)
+        given_up.append(worker._is_given_up(job, run))
+    assert given_up == [False] * (len(ends) - 1) + [True]
 
 
 def test_what_can_not_start_says_why_and_leaves_nothing(notebook, api):

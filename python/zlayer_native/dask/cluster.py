@@ -38,7 +38,8 @@ _CHECK_SECS = 2.0
 class ZlayerCluster(SpecCluster):
     """A Dask cluster whose scheduler and workers are jobs. The caller needs only the HTTP API.
 
-    It has Dask's `scale`, `adapt`, `wait_for_workers`, `get_client` and `close`.
+    It has Dask's `scale`, `adapt`, `wait_for_workers`, `get_client` and `close`. The scheduler and
+    the workers get the settings that `dask.config` has now. A worker that ends is replaced.
 
     Args:
         n_workers: workers to start with.
@@ -127,6 +128,10 @@ class ZlayerCluster(SpecCluster):
         self._task = spawn(self._look_after_workers(), "zlayer-dask-workers")
 
     def _update_worker_status(self, op: str, msg: Any) -> None:
+        # A worker may come and go between two checks.
+        joined = msg["workers"].values() if op == "add" else ()
+        for worker in filter(None, (self.workers.get(one["name"]) for one in joined)):
+            worker.has_joined = True
         # `SpecCluster` would give up a worker that is only waiting for another node.
         Cluster._update_worker_status(self, op, msg)
 
@@ -136,6 +141,8 @@ class ZlayerCluster(SpecCluster):
             with contextlib.suppress(OSError):
                 if self._watch_worker_status_task.done():  # Its server was lost.
                     self.scheduler_info.update(await self.scheduler_comm.identity(n_workers=-1))
+                for name in self.observed & self.workers.keys():
+                    self.workers[name].has_joined = True
                 for name in self.plan - self.observed:
                     async with self._lock:
                         if worker := self.workers.get(name):

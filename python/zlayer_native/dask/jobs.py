@@ -8,11 +8,9 @@ import json
 import re
 import secrets
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from distributed import Security
 from distributed.comm import connect as dial
 from distributed.core import rpc
 from distributed.deploy.spec import ProcessInterface
@@ -21,18 +19,32 @@ from zlayer_native.client.inside.ports import PortForward
 from zlayer_native.client.remote import reaper
 from zlayer_native.client.remote.connection import connect
 from zlayer_native.dask import program
-from zlayer_native.errors import JobFailed, JobNotFound, Refused, ZLayerError
+from zlayer_native.dask.security import new_security
+from zlayer_native.dask.settings import changed_settings
+from zlayer_native.errors import (
+    FeatureLevelTooLow,
+    InvalidRequest,
+    JobFailed,
+    JobNotFound,
+    Refused,
+    ZLayerError,
+)
 from zlayer_native.model.jobs.declaration import Job
-from zlayer_native.model.views.jobs import JobView
+from zlayer_native.model.text import cluster_clock
+from zlayer_native.model.views.jobs import JobRun, JobView
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
 _NAME = re.compile(r"zlayer-dask-[0-9a-f]{8}")
 #: Age from which a key without jobs counts as left behind: longer than an upload.
-_KEY_AGE = timedelta(hours=6)
+_KEY_AGE_SECS = 6 * 3600
 #: Seconds that a job may wait before the reason is logged.
 _QUIET_SECS = 5.0
+#: A worker that ends sooner has ended early. It is given up after so many early ends in a row.
+_EARLY_SECS, _EARLY_ENDS_MAX = 60, 3
+#: The exit code of a task that has reached its time limit.
+_TIMED_OUT = 124
 
 # Among Dask's own loggers, which a notebook shows.
 _log = get_logger("distributed.deploy.zlayer")
@@ -43,7 +55,7 @@ class DaskJobs:
 
     def __init__(self, where: Mapping[str, Any], python: str, keys: Mapping[str, Any]) -> None:
         self.name = f"zlayer-dask-{secrets.token_hex(4)}"
-        self.security = Security.temporary()
+        self.security, self._settings = new_security(), changed_settings()
         self._where, self._python, self.keys = where, python, {**keys}
         self._reasons: set[str] = set()
         self.declare("scheduler", {})  # Report a wrong key before anything is made.
@@ -63,14 +75,19 @@ class DaskJobs:
         return Job(name=f"{self.name}-{part}", exec=command, temporary=True, retries=0, **keys)
 
     async def open(self) -> None:
-        """Store the key, and remove those that callers on lost machines have left."""
+        """Store the key and the settings; remove those that callers on lost machines have left."""
         for one in await self.cluster.secrets.list():
-            if _NAME.fullmatch(one.name) and datetime.now(UTC) - one.updated > _KEY_AGE:
+            age = cluster_clock.now() - one.updated.timestamp()
+            if _NAME.fullmatch(one.name) and age > _KEY_AGE_SECS:
                 with contextlib.suppress(Refused):  # It is in use, or gone.
                     await self.cluster.secrets.remove(one.name)
         self._reaper = reaper.Reaper(self.name, self._where)
         tls = self.security.get_tls_config_for_role("worker")
-        await self.cluster.secrets.put(self.name, tls["key"] + tls["cert"])
+        value = f"{self._settings}\n{tls['key']}{tls['cert']}".encode()
+        try:  # Whoever has the key can run code as the workers' account.
+            await self.cluster._backend.put_secret(self.name, value, for_job=True)
+        except (InvalidRequest, FeatureLevelTooLow):  # A server is older than 0.3.0.
+            await self.cluster.secrets.put(self.name, value)
 
     async def close(self) -> None:
         """Remove all. If that fails, it is tried again when this process ends."""
@@ -88,23 +105,34 @@ class DaskJobs:
         Raises:
             JobFailed: it has failed or was cancelled; the message has its last output.
         """
-        shown = await self.cluster._backend.show("jobs", name, max_lanes=1)
-        job = JobView.of(shown)
+        job = await self.show(name)
         if (run := job.run) is None or run.state == "succeeded":
             return False
         if run.ended_ms is not None:
-            lines = [f"{name} {run.state}", *(one.text for one in job.failures)]
-            with contextlib.suppress(ZLayerError):
-                lines += [line.text async for line in self.cluster.jobs.logs(name, tail=20)]
-            raise JobFailed("\n".join(lines), run=run.run, state=run.state)
-        is_late = datetime.now(UTC).timestamp() - run.created_ms / 1000 > _QUIET_SECS
+            raise await self.failure_of(job, run)
+        return True
+
+    async def failure_of(self, job: JobView, run: JobRun) -> JobFailed:
+        """Return the error for a run that has ended, with its last output."""
+        lines = [f"{job.name} {run.state}", *(one.text for one in job.failures)]
+        with contextlib.suppress(ZLayerError):
+            lines += [line.text async for line in self.cluster.jobs.logs(job.name, tail=20)]
+        return JobFailed("\n".join(lines), run=run.run, state=run.state)
+
+    async def show(self, name: str) -> JobView:
+        """Return a job, and log why it waits."""
+        shown = await self.cluster._backend.show("jobs", name, max_lanes=1)
+        job = JobView.of(shown)
+        if (run := job.run) is None or run.ended_ms is not None:
+            return job
+        is_late = cluster_clock.now() - run.created_ms / 1000 > _QUIET_SECS
         # A task counts as running while its node tries again and again to prepare it.
         faults = (one["detail"] for one in shown["lanes"] if one["detail"].startswith(NODE_FAULT))
         reason = next(faults, None) if run.running else run.message
         if is_late and reason and (kind := re.sub(r"[\d.]+", "", reason)) not in self._reasons:
             self._reasons.add(kind)
             _log.warning("a Dask job is waiting", job=name, reason=reason)
-        return True
+        return job
 
 
 class SchedulerJob(ProcessInterface):
@@ -171,6 +199,11 @@ class WorkerJob(ProcessInterface):
         self._job = jobs.declare(str(name), {"scheduler": scheduler, "name": name, **options})
         #: Why the worker will not come.
         self.failure: ZLayerError | None = None
+        #: Whether the scheduler has had the worker since its last end.
+        self.has_joined = False
+        self._has_ever_joined, self._early_ends = False, 0
+        #: When the last run that was judged had ended.
+        self._judged_ms: int | None = None
 
     async def start(self) -> None:
         """Submit the job; it may wait in the queue."""
@@ -178,12 +211,15 @@ class WorkerJob(ProcessInterface):
         await self.look_after()
 
     async def look_after(self) -> None:
-        """Run the job of a worker that the scheduler lacks, unless it is active or has failed."""
+        """Run the job of a worker that the scheduler lacks, unless it is active or given up."""
         if self.failure or self.status.name != "running":
             return
         try:
             try:
-                if not await self._jobs.check(self._job.name):
+                job = await self._jobs.show(self._job.name)
+                if job.run is None or job.run.ended_ms is not None:
+                    if job.run is not None and self._is_given_up(job, job.run):
+                        raise await self._jobs.failure_of(job, job.run)
                     await self._jobs.cluster.jobs.trigger(self._job.name)
             except JobNotFound:
                 await self._jobs.cluster.jobs.apply(self._job)
@@ -191,6 +227,19 @@ class WorkerJob(ProcessInterface):
             _log.warning("a Dask worker is not running", job=self._job.name, error=str(error))
             if isinstance(error, JobFailed | Refused):
                 self.failure = error
+
+    def _is_given_up(self, job: JobView, run: JobRun) -> bool:
+        """Judge a run that has ended: a worker is replaced unless it seems unable to work."""
+        if run.ended_ms == self._judged_ms:  # Its replacement could not be started last time.
+            return False
+        self._judged_ms = run.ended_ms
+        has_joined, self.has_joined = self.has_joined, False
+        self._has_ever_joined |= has_joined
+        is_timed_out = any(one.exit_code == _TIMED_OUT for one in job.failures)
+        has_worked = has_joined and (is_timed_out or run.busy_ms >= _EARLY_SECS * 1000)
+        self._early_ends = 0 if has_worked else self._early_ends + 1
+        is_broken = run.state == "failed" and not (self._has_ever_joined or is_timed_out)
+        return is_broken or run.state == "cancelled" or self._early_ends >= _EARLY_ENDS_MAX
 
     async def close(self) -> None:
         """Remove the job."""

@@ -13,9 +13,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from distributed import Nanny, Scheduler, Security
-
-#: Name of the file with the key and the certificate.
+#: Name of the secret file: a line with the caller's settings, then the key and the certificate.
 KEY_FILE = "dask.pem"
 #: The call that a cluster manager keeps open for as long as it wants its scheduler.
 HOLD = "zlayer_hold"
@@ -23,7 +21,15 @@ HOLD = "zlayer_hold"
 LISTENING = "the scheduler is listening"
 
 
+def _take_settings() -> None:
+    """Have Dask read the caller's settings when it is imported. The job's own variables win."""
+    secret = Path(os.environ["REPLICA_FILES"], KEY_FILE).read_text("ascii")
+    os.environ.setdefault("DASK_INTERNAL_INHERIT_CONFIG", secret.partition("\n")[0])
+
+
 def _common() -> dict[str, Any]:
+    from distributed import Security
+
     pem = str(Path(os.environ["REPLICA_FILES"], KEY_FILE))
     certificates = {f"tls_{role}_cert": pem for role in ("client", "scheduler", "worker")}
     security = Security(require_encryption=True, tls_ca_file=pem, **certificates)
@@ -32,6 +38,8 @@ def _common() -> dict[str, Any]:
 
 async def _scheduler(abandon_after: float) -> None:
     """Run the scheduler until it is closed, or nobody has held it for so many seconds."""
+    from distributed import Scheduler
+
     holders = set()
 
     async def hold(comm: Any) -> None:
@@ -58,6 +66,8 @@ async def _scheduler(abandon_after: float) -> None:
 
 async def _worker(scheduler: str, **options: Any) -> None:
     """Run a worker. When it is asked to stop, it first hands its results to the others."""
+    from distributed import Nanny
+
     stop = asyncio.Event()
     async with Nanny(scheduler, dashboard_address="127.0.0.1:0", **_common(), **options) as nanny:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
@@ -70,5 +80,6 @@ async def _worker(scheduler: str, **options: Any) -> None:
 
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())  # The caller's folder.
+    _take_settings()
     given = json.loads(os.environ.pop("DASK_JOB_OPTIONS"))
     asyncio.run(_worker(**given) if "scheduler" in given else _scheduler(**given))

@@ -1,0 +1,49 @@
+"""The settings of `dask.config` that the scheduler and the workers get from their caller."""
+
+from __future__ import annotations
+
+import json
+import warnings
+from collections.abc import Mapping
+from typing import Any
+
+import dask.config
+
+#: Settings that describe the caller, or that the cluster makes itself.
+_OF_CALLER = {
+    ("config",),
+    ("root-config",),
+    ("internal-inherit-config",),
+    ("scheduler",),
+    ("scheduler-address",),
+    ("shuffle",),
+    ("distributed", "comm", "tls"),
+}
+
+
+def changed_settings() -> str:
+    """Return the settings that differ from Dask's defaults, as `dask.config.serialize` has them."""
+    changed = _changed(dask.config.config, dask.config.merge(*dask.config.defaults), ())
+    return str(dask.config.serialize(changed))
+
+
+def _changed(
+    own: Mapping[str, Any], defaults: Mapping[str, Any], above: tuple[str, ...]
+) -> dict[str, Any]:
+    found = {}
+    for key, value in own.items():
+        path = (*above, str(key).replace("_", "-"))
+        if path in _OF_CALLER:
+            continue
+        if isinstance(value, Mapping):
+            usual = defaults.get(key)
+            if below := _changed(value, usual if isinstance(usual, Mapping) else {}, path):
+                found[key] = below
+            continue
+        try:
+            if json.dumps(value) != json.dumps(defaults.get(key)) or key not in defaults:
+                found[key] = value
+        except (TypeError, ValueError):
+            why = f"the setting {'.'.join(path)} is not JSON data, so the workers do not get it"
+            warnings.warn(why, stacklevel=2)
+    return found
