@@ -126,6 +126,19 @@ def test_a_command_ends_with_its_caller(caller: Caller) -> None:
         wait_gone(child)
 
 
+def test_exec_says_that_it_has_stopped_what_a_command_left(caller: Caller) -> None:
+    code, out, err = caller.cli("exec", "web", "--", "sh", "-c", "nohup sleep 600 >&- & echo $!")
+    assert (code, "stopped 1 process that the command left running" in err) == (0, True), err
+    wait_gone(int(out))
+
+
+def test_run_takes_a_folder_of_the_node(caller: Caller, tmp_path: Path) -> None:
+    (tmp_path / "data").write_text("here")
+    assert caller.shown("run", "-v", tmp_path, "--", "cat", "${VOLUME_1}/data") == "here"
+    code, _, err = caller.cli("run", "--volume", f"{tmp_path}:/mnt:ro", "--", "true")
+    assert (code, "need --image or --sandbox" in err) == (2, True), err
+
+
 def test_a_command_ends_when_nobody_reads_its_output(caller: Caller) -> None:
     with caller.started("exec", "web", "--", "sh", "-c", "echo $$; exec yes") as verb:
         command = int(verb.stdout.readline())

@@ -40,6 +40,7 @@ async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None
     ) as stdio:
         guard = await _ask_guard(driver.folder, request, stdio.theirs)
         stdio.hand_over()
+        notes: list[str] = []
 
         async def end() -> int:
             await _answer(guard, call)  # To the greeting.
@@ -49,11 +50,16 @@ async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None
             status = await _answer(guard, call)
             if "error" in status:
                 await stream.send({"fd": 2}, f"{status['error']}\n".encode())
+            if (left := status.get("stopped")) and call.kind == "exec":
+                notes.append(_stopped_note(call, left))
             return int(status.get("Code", _SIGNALLED + status.get("Signal", 0)))
 
         async def answer() -> None:
             await stdio.send_output(stream, ended)
-            await stream.send({"exit": await ended})
+            code = await ended
+            for note in notes:  # After the command's own output.
+                await stream.send({"fd": 2}, (note + ("\r\n" if terminal else "\n")).encode())
+            await stream.send({"exit": code})
 
         ended = start(end())
         try:
@@ -61,6 +67,14 @@ async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None
         finally:
             ended.cancel()
             guard.close()  # By which the guard stops what is left.
+
+
+def _stopped_note(call: Call, count: int) -> str:
+    processes = "1 process" if count == 1 else f"{count} processes"
+    return (
+        f"{call.label}: stopped {processes} that the command left running; run long work in the"
+        " foreground, or as a job"
+    )
 
 
 async def _ask_guard(folder: Path, request: Head, descriptors: list[int]) -> SocketStream:

@@ -133,6 +133,16 @@ def run(
             " will do. Repeatable.",
         ),
     ] = None,
+    volume: Annotated[
+        list[str] | None,
+        _option(
+            "PATH[:AT][:ro]",
+            "Folder of the node, which the task finds in VOLUME_1, VOLUME_2 and so on. In an image"
+            " or a sandbox it appears at AT, and ro makes it read-only. Repeatable.",
+            "--volume",
+            "-v",
+        ),
+    ] = None,
     artifact: Annotated[
         Path | None,
         _option("PATH", "Folder or file to upload; the command starts in its unpacked copy."),
@@ -280,6 +290,8 @@ def run(
     local_files.note_backslashes(command or ())
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
         run_keys.look_up(api, job, node, like)
+        if volume:
+            job["volumes"] = run_keys.volumes_of(volume, job)
         if artifact is not None:
             job["artifact"] = uploaded(api, chosen, artifact, dry_run=dry_run)
         if dry_run:

@@ -89,6 +89,21 @@ def port_of(word: str) -> tuple[str, int | str]:
     return name, int(number) if number.isdecimal() and len(number) < 10 else number or "auto"
 
 
+def volumes_of(words: list[str], job: dict[str, Any]) -> dict[str, Any]:
+    """Read each `PATH[:AT][:ro]` as a folder of the host; they are named by number."""
+    volumes = {}
+    for number, word in enumerate(words, 1):
+        if (found := re.fullmatch("(/[^:]*)(?::(/[^:]*))?(?::(ro|rw))?", word)) is None:
+            why = f"expected an absolute path on the node, as in /data:/mnt:ro, got {word[:80]!r}"
+            raise typer.BadParameter(why, param_hint="--volume")
+        host, at, is_read_only = found[1], found[2], found[3] == "ro"
+        if (at or is_read_only) and not (job.get("image") or job.get("sandbox")):
+            why = "another path and ro need --image or --sandbox"
+            raise typer.BadParameter(why, param_hint="--volume")
+        volumes[str(number)] = {"host": host, "at": at, "read_only": is_read_only}
+    return volumes
+
+
 def gpus_of(gpu: str | None) -> dict[str, str]:
     """Return the devices that `--gpu` asks for."""
     return {} if gpu in (None, "0") else {"gpu": str(gpu)}

@@ -28,6 +28,7 @@ _OPTIONS = {
     "outputs": "--fetch",
     "image_secret": "--image-secret",
     "ports": "--port",
+    "volumes": "--volume",
     "keep_for": "--keep-for",
 }
 #: Keys that a run can do without, and that earlier servers refuse; the newest first.
