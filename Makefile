@@ -76,7 +76,12 @@ test-windows-setup: $(VENV)/.run-installed ## Get Wine and Python for Windows, a
 .PHONY: test-engines-setup
 test-engines-setup: target/engines/.installed ## Put PyTorch, Dask and Ray into an environment of their own; it takes 4.5 GiB
 
-target/engines/.installed: requirements/engines.lock | $(VENV)/.run-installed
+# Only the slow tests of docs/slurm.md need these.
+.PHONY: test-slurm-setup
+test-slurm-setup: target/recipes/.installed ## Unpack Debian's Slurm, and put Snakemake and JupyterLab into an environment of their own
+	@tools/unpack_slurm.sh
+
+target/engines/.installed target/recipes/.installed: target/%/.installed: requirements/%.lock | $(VENV)/.run-installed
 	$(BIN)/uv venv --quiet --clear --python $(BIN)/python $(@D)
 	$(BIN)/uv pip install --quiet --python $(@D)/bin/python --no-deps --require-hashes -r $<
 	touch $@
@@ -276,6 +281,7 @@ lock: ## Lock the Python dependencies again (needs uv)
 	$(UV_LOCK) pyproject.toml --group build --constraint requirements/dev.lock -o requirements/run.lock
 	$(UV_LOCK) --group bench -o requirements/bench.lock
 	$(UV_LOCK) --group engines $(GPU_ONLY:%=--no-emit-package %) -o requirements/engines.lock
+	$(UV_LOCK) --group recipes -o requirements/recipes.lock
 	$(UV_LOCK) --group wheels --constraint requirements/dev.lock -o requirements/wheels.lock
 	$(UV_LOCK) --group docs --constraint requirements/dev.lock -o requirements/docs.lock
 

@@ -1,4 +1,4 @@
-"""Writes the manual's tables of keys and limits; `--check` fails if what is committed differs.
+"""Writes the manual's tables of keys, limits and options; `--check` fails if they differ.
 
 They are committed, unlike the other references, because no command of the package prints them.
 """
@@ -9,10 +9,11 @@ import argparse
 import sys
 from pathlib import Path
 
-from references import file_keys, limits
+from references import file_keys, limits, slurm_options
 
 ROOT = Path(__file__).resolve().parent.parent
 _KEYS, _LIMITS = ROOT / "docs/reference/file-keys.md", ROOT / "docs/limits.md"
+_SLURM = ROOT / "docs/slurm.md"
 
 
 def main() -> int:
@@ -21,6 +22,7 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="write nothing, fail on a difference")
     is_check = parser.parse_args().check
     pages = {_KEYS: file_keys.page(), _LIMITS: limits.updated(_LIMITS.read_text(), ROOT)}
+    pages[_SLURM] = slurm_options.updated(_SLURM.read_text())
     for path, text in pages.items():
         if not is_check:
             path.write_text(text)

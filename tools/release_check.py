@@ -43,6 +43,7 @@ SLOW_TESTS = {
     "slow-programs": SlowTests(("tests/programs",), _APPLICATION),
     "slow-engines": SlowTests(_below("programs", "test_engines.py"), "test-engines-setup"),
     "slow-windows": SlowTests(_below("programs", "test_windows.py"), "test-windows-setup"),
+    "slow-slurm": SlowTests(_below("programs", "slurm"), "test-slurm-setup"),
     "slow-guides": SlowTests(("tests/examples",)),
     "slow-life": SlowTests(_below("cluster", "life", "membership", "certificates", "secrets")),
     "slow-services": SlowTests(_below("cluster", "services", "artifacts", "containers")),

@@ -46,6 +46,7 @@ jobs:
           - slow-programs
           - slow-engines
           - slow-windows
+          - slow-slurm
           - slow-guides
           - slow-life
           - slow-services

@@ -19,7 +19,6 @@ COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
 
 #: What users of Slurm and Compose type, and its name here. docs/coming-from.md has more.
 _VERBS_ELSEWHERE = {
-    "sbatch": "run --detach",
     "srun": "run",
     "squeue": "queue",
     "sinfo": "node ls",

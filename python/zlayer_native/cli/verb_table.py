@@ -35,6 +35,7 @@ VERBS = (
     ("apply", "application", "Deploy the services and jobs of an application together."),
     ("service", "service", "Deploy services and manage their replicas."),
     ("run", "job.run", "Run a command on the cluster, as if it were local."),
+    ("sbatch", "job.sbatch", "Submit a script for Slurm as a job."),
     ("job", "job", "Run jobs: single tasks, arrays, gangs and schedules."),
     ("queue", "job.queue", "Show what runs and what waits, in the scheduler's order."),
     ("usage", "job.usage", "Show reserved CPU, memory and GPU time by project and owner."),

@@ -108,7 +108,7 @@ def test_a_file_that_the_task_did_not_change_replaces_no_local_one(
 
 def test_run_says_what_a_local_script_lacks(caller: Caller, tmp_path: Path) -> None:
     write_tree(tmp_path, {"job.sh": "#!/bin/sh\n#SBATCH --mem 1G\nexit 2\n"})
-    directives, shipping = "the #SBATCH lines of job.sh are not read", "add `--artifact .`"
+    directives, shipping = "lines of job.sh; `zlayerd sbatch` reads them", "add `--artifact .`"
     for words in ((), ("--artifact", ".")):
         err = caller.cli("run", *words, "--", "sh", "job.sh", cwd=tmp_path)[2]
         assert (directives in err, shipping in err) == (True, not words), err

@@ -79,7 +79,9 @@ NAMED = {
     "job rm",
     "raft add",
     "raft snapshot restore",
+    "run --gang",
     "run -it",
+    "sbatch",
     "service apply",
 }
 #: The last word of the commands about the cluster that change nothing. The others are only parsed.

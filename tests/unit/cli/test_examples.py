@@ -55,7 +55,7 @@ def test_the_commands_for_users_of_other_tools_exist_with_their_options() -> Non
 WITHOUT_OUTPUT = {
     "dev", "server", "worker", "lock", "elect", "run", "completion", "man", "raft recover",
     "service diff", "setup server", "setup worker", "systemd print server", "systemd print worker",
-    "exec", "cp", "port-forward", "job get", "ingress print", "volume export",
+    "sbatch", "exec", "cp", "port-forward", "job get", "ingress print", "volume export",
 }  # fmt: skip
 
 

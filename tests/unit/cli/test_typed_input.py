@@ -27,7 +27,7 @@ def test_a_dropped_value_is_not_dropped_silently(zlayerd: Zlayerd) -> None:
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        ("sbatch job.sh", "Did you mean `zlayerd run --detach`?"),
+        ("srun hostname", "Did you mean `zlayerd run`?"),
         ("logs web", "`zlayerd service logs` or `zlayerd job logs`"),
         ("run --array 0-3 true", "--count"),
         ("run -n 0-3 true", "'0-3' is not a number of tasks"),

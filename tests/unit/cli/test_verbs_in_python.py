@@ -56,6 +56,7 @@ WITHOUT_METHOD = {
     "elect": "it supervises a local command; a program has `Client.elect`, which has a lease",
     "ingress print": "it writes a service file for a person to review",
     "lock": "it supervises a local command; a program has `Client.lock`, which has a lease",
+    "sbatch": "it passes on the variables, folder and umask of a shell; a program has `jobs.apply`",
 }
 
 

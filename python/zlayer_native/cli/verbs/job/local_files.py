@@ -22,7 +22,9 @@ def note_directives(words: Sequence[str]) -> None:
     for name in _named(words[:2]):
         with contextlib.suppress(OSError), open(name, "rb") as script:  # noqa: PTH123
             if b"\n#SBATCH " in b"\n" + script.read(_HEAD_BYTES):
-                output.note(f"the #SBATCH lines of {name} are not read: give options to `run`")
+                output.note(
+                    f"`run` ignores the #SBATCH lines of {name}; `zlayerd sbatch` reads them"
+                )
 
 
 def note_backslashes(words: Sequence[str]) -> None:

@@ -1,0 +1,166 @@
+"""`zlayerd sbatch`: a script for Slurm, run as a job."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from typer.core import TyperCommand
+
+from zlayer_native.cli import options, output
+from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.client.slurm import arguments
+from zlayer_native.client.slurm.options import GROUPS
+from zlayer_native.errors import ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.slurm.request import Request
+
+app = options.new_app()
+
+#: Failed indices that a message lists.
+_LISTED_MAX = 20
+
+
+class _WithSlurmOptions(TyperCommand):
+    """Leaves Slurm's options to the command, which reads them as it reads directives."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        flags = {flag for one in self.params for flag in one.opts if flag.startswith("--")}
+        try:
+            read = arguments.read_words(args, own=flags)
+        except ConfigError as error:
+            if not ctx.resilient_parsing:
+                ctx.fail(str(error))
+            return super().parse_args(ctx, [])
+        slurm = [
+            f"--{one.option.name}" + f"={one.value}" * (one.option.value != "none")
+            for one in read.given
+        ]
+        return super().parse_args(ctx, [*read.own, "--", *slurm, "--", *read.rest])
+
+
+def _honoured() -> str:
+    names = (one.name for group in GROUPS for one in group if one.treatment == "honoured")
+    return f"Slurm's options that are honoured: --{', --'.join(names)}."
+
+
+@app.command(cls=_WithSlurmOptions, epilog=_honoured())
+def sbatch(
+    remote: ChangingRemote,
+    words: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[SCRIPT [ARGS]]",
+            help="The script and its arguments; by default it is read from standard input.",
+        ),
+    ] = None,
+) -> None:
+    """Submit a script for Slurm, and print the number of its job.
+
+    The script runs in the current folder, which the nodes must share, with your variables and
+    Slurm's, and writes Slurm's output files. Slurm's options may stand in its #SBATCH lines or
+    before its name. One that would change what runs and can't be honoured is refused; others are
+    named and ignored. The job's name is its number, which `zlayerd job` takes.
+
+    Examples:
+        zlayerd sbatch train.sbatch resnet
+        zlayerd sbatch --array=1-100%10 --wait sweep.sbatch
+        zlayerd sbatch -c 4 --mem 8G --wrap 'make -j4'
+        zlayerd sbatch --parsable --dependency=afterok:1234 report.sbatch
+    """
+    from zlayer_native.cli.verbs.service.display import draw_notes
+    from zlayer_native.client.slurm.submission import Submission
+
+    request = _read(words or [])
+    with remote.connect() as api:
+        submission = Submission(api, request)
+        for note in request.notes:
+            output.note(f"warning: {note}")
+        if "test-only" in request.given:
+            draw_notes(submission.check())
+            output.note("the job can be submitted")
+            return
+        number, answer = submission.submit()
+        is_quiet = "quiet" in request.given
+        if "parsable" in request.given:
+            output.plain_line(number)
+        elif not is_quiet:
+            output.plain_line(f"Submitted batch job {number}")
+        sys.stdout.flush()
+        draw_notes(answer)
+        if "wait" in request.given:
+            from zlayer_native.cli.verbs.job.waiting import states, wait_for_end
+
+            forever = float("inf")
+            if is_quiet:
+                with contextlib.closing(states(api, number, None, forever)) as jobs:
+                    job = next(one for one in jobs if one["run"]["ended_ms"] is not None)
+            else:
+                job = wait_for_end(api, number, None, forever, answer["notes"])
+            raise SystemExit(_report(job, request))
+
+
+def _read(words: list[str]) -> Request:
+    from zlayer_native.client.slurm.request import Caller, Request
+    from zlayer_native.client.slurm.script import read_script, wrapped
+
+    typed, _, rest = arguments.read_words(words)
+    if wrap := arguments.merged(typed).get("wrap"):
+        if rest:
+            raise wrap.error("can't be combined with a script or arguments")
+        script, rest = wrapped(wrap.value), ["wrap"]
+    else:
+        file = rest[0] if rest else "-"
+        name = "standard input" if file == "-" else file
+        script = read_script(_content(file, name), name)
+        rest = ["sbatch" if file == "-" else file, *rest[1:]]
+        if wrap := arguments.merged(script.given).get("wrap"):
+            raise wrap.error("is for the command line")
+    given = arguments.merged(script.given, arguments.of_variables(os.environ), typed)
+    os.umask(umask := os.umask(0o077))
+    try:
+        folder = Path.cwd().as_posix()
+    except FileNotFoundError:
+        raise ConfigError("the current folder has been removed") from None
+    return Request(given, script, rest, Caller(folder, socket.gethostname(), umask, os.environ))
+
+
+def _content(file: str, name: str) -> bytes:
+    from zlayer_native.client.slurm.script import SCRIPT_BYTES_MAX
+    from zlayer_native.system.files.limited_input import read_limited
+
+    if file == "-" and sys.stdin is not None and sys.stdin.isatty():
+        raise typer.BadParameter("missing; name a script, or use --wrap", param_hint="SCRIPT")
+    try:
+        return read_limited(Path(file), SCRIPT_BYTES_MAX)
+    except OSError as error:
+        raise ConfigError(f"{name}: {error.strerror}") from None
+
+
+def _report(job: Mapping[str, Any], request: Request) -> int:
+    """Say why a job did not succeed. Return Slurm's code: the highest, or 1 without an exit."""
+    from zlayer_native.model.jobs import runs
+
+    number, run = job["name"], job["run"]
+    if run["state"] == "succeeded":
+        return 0
+    output.note(f"{number}: {runs.progress(run)}")
+    indices, codes = request.array.indices() if request.array else [], [1]
+    for failure in job["failures"]:
+        failed = [one for first, last in failure["tasks"] for one in indices[first : last + 1]]
+        listed = ",".join(map(str, failed[:_LISTED_MAX])) + ",…" * (len(failed) > _LISTED_MAX)
+        which = f"array {'indices' if failed[1:] else 'index'} {listed}: " if failed else ""
+        output.note(f"{number}: {which}{failure['text']}")
+        if isinstance(failure["end"], dict) and "exit" in failure["end"]:
+            codes.append(runs.exit_code(failure["end"]))
+    if job["failures"]:
+        task = job["failures"][0]["example"]["task"]
+        output.note(f"`zlayerd job logs {number} {task}` names the output file of a failed task")
+    return max(codes)

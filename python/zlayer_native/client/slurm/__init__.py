@@ -1,0 +1,1 @@
+"""Slurm's batch scripts as jobs: what `zlayerd sbatch` reads, sends, and runs on the node."""

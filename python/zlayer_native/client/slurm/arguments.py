@@ -1,0 +1,138 @@
+"""Reads options as Slurm's `sbatch` does: from directives, variables and the command line."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, Option
+from zlayer_native.errors import ConfigError
+
+#: Options of which a later source replaces all others.
+_ALTERNATIVES = (
+    {"mem", "mem-per-cpu", "mem-per-gpu"},
+    {"cpus-per-task", "cpus-per-gpu"},
+    {"gres", "gpus", "gpus-per-node", "gpus-per-task"},
+    {"ntasks-per-node", "tasks-per-node"},
+    {"nice", "priority"},
+)
+#: Characters of a user's word that a message quotes.
+_QUOTED_MAX = 60
+
+
+class Given(NamedTuple):
+    """An option with its value, and its place: a script's line, a variable, or empty."""
+
+    option: Option
+    value: str
+    place: str
+
+    def about(self, text: str) -> str:
+        """Return a message that begins with the place and the option."""
+        return _at(self.place, f"--{self.option.name}{text}")
+
+    def error(self, why: str) -> ConfigError:
+        """Return the error for a value that can't be used."""
+        return ConfigError(self.about(f": {why}"))
+
+
+class CommandLine(NamedTuple):
+    """The words after `sbatch`.
+
+    Attributes:
+        given: Slurm's options.
+        own: the options that are not Slurm's, with their values.
+        rest: the script and its arguments.
+    """
+
+    given: list[Given]
+    own: list[str]
+    rest: list[str]
+
+
+def quoted(word: str) -> str:
+    """Return a user's word for a message."""
+    return repr(word if len(word) <= _QUOTED_MAX else f"{word[:_QUOTED_MAX]}…")
+
+
+def _at(place: str, text: str) -> str:
+    return f"{place}: {text}" if place else text
+
+
+def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ()) -> CommandLine:
+    """Read options up to the first other word. A long one may be cut short while it is unique.
+
+    Args:
+        words: of a command line or a directive.
+        place: where they are from.
+        own: further long options, each of which takes a value.
+
+    Raises:
+        ConfigError: an option is unknown, or its value is missing.
+    """
+    found = CommandLine([], [], [*words])
+    rest = found.rest
+    while rest and rest[0].startswith("-") and rest[0] != "-":
+        if (word := rest.pop(0)) == "--":
+            break
+        flag, mark, value = word.partition("=")
+        if word in ("-h", "--help") and own:
+            found.own.append(word)
+            break
+        if flag in own:
+            found.own.extend([word] if mark or not rest else [word, rest.pop(0)])
+            continue
+        if word.startswith("--"):
+            option, attached = _long(flag, place), value if mark else None
+        else:
+            option, attached = _short(word, place), word[2:] or None
+            if attached and option.value == "none":  # Such as -WQ.
+                rest.insert(0, f"-{attached}")
+                attached = None
+        given = Given(option, attached or "", place)
+        if attached is not None and option.value == "none":
+            raise given.error("takes no value")
+        if attached is None and option.value == "required":
+            if not rest:
+                raise given.error("its value is missing")
+            given = given._replace(value=rest.pop(0))
+        found.given.append(given)
+    return found
+
+
+def _long(flag: str, place: str) -> Option:
+    name = flag.removeprefix("--")
+    if name in BY_NAME:
+        return BY_NAME[name]
+    begun = [one for one in BY_NAME if one.startswith(name)]
+    if len(begun) == 1:
+        return BY_NAME[begun[0]]
+    near = begun[:3] or difflib.get_close_matches(name, BY_NAME, 1)
+    advice = f"; did you mean --{' or --'.join(near)}?" if near else ""
+    raise ConfigError(_at(place, f"{quoted(flag)} is not an option of sbatch{advice}"))
+
+
+def _short(word: str, place: str) -> Option:
+    if word[1] not in BY_LETTER:
+        raise ConfigError(_at(place, f"{quoted(word)} is not an option of sbatch"))
+    return BY_LETTER[word[1]]
+
+
+def of_variables(environment: Mapping[str, str]) -> list[Given]:
+    """Return the options that variables such as `SBATCH_PARTITION` set."""
+    return [
+        Given(option, environment[option.variable], option.variable)
+        for option in BY_NAME.values()
+        if option.variable and environment.get(option.variable)
+    ]
+
+
+def merged(*sources: Iterable[Given]) -> dict[str, Given]:
+    """Return the options by name. A later one wins, and so does a later source."""
+    found: dict[str, Given] = {}
+    for source in sources:
+        new = {one.option.name: one for one in source}
+        replaced = {name for names in _ALTERNATIVES if names & new.keys() for name in names}
+        found = {name: one for name, one in found.items() if name not in replaced} | new
+    return found

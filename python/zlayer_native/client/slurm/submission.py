@@ -1,0 +1,159 @@
+"""Creates the job of a batch script. Its name is its number, as Slurm's users know it."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import list_nodes
+from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.paths import JOBS, secret_path, value_path, workload_path
+from zlayer_native.client.slurm.placement import depends_on_nodes, placement
+from zlayer_native.client.slurm.request import Request
+from zlayer_native.errors import ApiError, ConfigError, Unreachable
+
+#: How long a job and its variables are kept: over a weekend, unless its caller has seen it end.
+_KEEP_FOR, _KEEP_AWAITED_FOR = "3d", "1h"
+#: Most jobs that one can need.
+_NEEDS_MAX = 64
+#: Numbers that are tried while other jobs have them as their names.
+_TRIES_MAX = 100
+#: The key whose revisions are the numbers of jobs.
+_COUNTER = "sbatch.last-job"
+
+
+class Submission:
+    """One request on its way to a cluster.
+
+    Raises:
+        ConfigError: the cluster lacks what an option names.
+        ApiError: a request has failed.
+    """
+
+    def __init__(self, api: Api, request: Request) -> None:
+        self._api, self._request = api, request
+        self._plan = request.packed_plan()
+        self._caller = api.get("/api/v1/whoami")
+        nodes = list_nodes(api)["items"] if depends_on_nodes(request) else []
+        label = re.sub(r"[^\w.-]", "_", request.name)
+        self._job: dict[str, Any] = {
+            # The last word is only for people who read the queue or a list of processes.
+            "exec": ["python3", "-ISXutf8", "${REPLICA_FILES}/sbatch", label],
+            "files": {
+                "sbatch": {"text": Path(__file__).with_name("launcher.py").read_text("utf-8")}
+            },
+            "temporary": True,
+            "keep_for": _KEEP_AWAITED_FOR if "wait" in request.given else _KEEP_FOR,
+            **request.keys,
+            **placement(request, nodes),
+            **self._needs(),
+        }
+
+    def check(self) -> dict[str, Any]:
+        """Have the cluster check the job, and change nothing; return its answer."""
+        return self._put(f"sbatch-{os.urandom(8).hex()}", dry_run="true")
+
+    def submit(self) -> tuple[str, dict[str, Any]]:
+        """Seal the plan, and create the job; return its number and the cluster's answer."""
+        secret = self._seal()
+        self._job["files"]["plan"] = {"secret": secret}
+        try:
+            number = self._next_number()
+            for _ in range(_TRIES_MAX):
+                try:
+                    return str(number), self._put(str(number))
+                except ApiError as error:
+                    if error.code != "revision_mismatch":
+                        raise
+                number = max(number + 1, self._next_number())
+            raise ApiError(f"the last {_TRIES_MAX} job numbers were all taken; try again")
+        except (ApiError, ConfigError) as error:
+            # If the job may exist, the secret stays. The cluster removes one that no job uses.
+            if not isinstance(error, Unreachable) and getattr(error, "status", 0) < 500:
+                with contextlib.suppress(ApiError):
+                    self._api.delete(secret_path(secret))
+            raise
+
+    def _seal(self) -> str:
+        name = f"sbatch-{os.urandom(8).hex()}"
+        body = {"value": base64.b64encode(self._plan).decode(), "for_job": True}
+        try:
+            self._api.put_repeatable(secret_path(name), body)
+        except ApiError as error:
+            if "for_job" in str(error) or error.code == "feature_level_too_low":
+                error.hint = "sbatch needs version 0.3.0 on all servers"
+            elif error.code == "limit_reached":
+                error.hint = "jobs that have ended count too, until they expire or are removed"
+            raise
+        return name
+
+    def _next_number(self) -> int:
+        """Return a number that no project has had: scripts name files and folders after it."""
+        project = self._caller.get("project")
+        key = f"{project}/{_COUNTER}" if project else _COUNTER
+        try:
+            return int(self._api.put_repeatable(value_path(key), {"value": ""})["revision"])
+        except ApiError as error:
+            if error.code != "not_supported":
+                raise
+        return int(self._api.now())  # Mode `static` has no values.
+
+    def _put(self, name: str, **query: str) -> dict[str, Any]:
+        query |= {"if_revision": "0", "message": self._request.name}
+        try:
+            return self._api.put(workload_path("jobs", name), self._job, query)
+        except UnicodeEncodeError:
+            raise ConfigError("the path of the job's folder must be valid UTF-8") from None
+        except ApiError as error:
+            key, _, why = str(error).partition(": ")
+            if error.code == "outcome_unknown":
+                error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
+            elif key == "sandbox" and key not in self._job:  # The project requires one.
+                self._job[key] = True
+                return self._put(name, **query)
+            elif given := self._request.option_of(key):
+                raise given.error(why) from None
+            elif key == "workdir":
+                raise ConfigError(f"the job starts in the current folder: {why}") from None
+            raise
+
+    def _needs(self) -> dict[str, Any]:
+        request = self._request
+        ends = dict(request.dependencies.ends)
+        for name, end in request.dependencies.ends.items():
+            if not self._exists(name):
+                given, gone = request.given["dependency"], f"there is no job {name}"
+                if end != "any":
+                    raise given.error(f"{gone}, or it has expired; leave it out")
+                request.notes.append(given.about(f": {gone}, so it counts as ended"))
+                del ends[name]
+        if request.dependencies.is_singleton:
+            # The older ones are waited for by those.
+            ends = dict.fromkeys(self._namesakes()[-_NEEDS_MAX // 2 :], "any") | ends
+        others = {name: end for name, end in ends.items() if end != "success"}
+        return {"needs": [*ends], **({"needs_end": others} if others else {})}
+
+    def _exists(self, name: str) -> bool:
+        try:
+            return not self._api.get(workload_path("jobs", name), {"max_lanes": 0})["removing"]
+        except ApiError as error:
+            if error.code != "job_not_found":
+                raise
+            return False
+
+    def _namesakes(self) -> list[str]:
+        """Return the caller's unfinished jobs that have this one's name, the oldest first."""
+        jobs = read_list(self._api, JOBS, {}, first="", id_of=lambda job: str(job["name"]))
+        found = [
+            job["name"]
+            for job in jobs["items"]
+            if job["active_runs"] and job["name"].isdecimal()
+            if job.get("owner") == self._caller["name"]
+            if job["run"].get("note", {}).get("message") == self._request.name
+        ]
+        return sorted(found, key=int)

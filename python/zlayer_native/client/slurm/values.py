@@ -1,0 +1,190 @@
+"""The values of Slurm's options. Each reader raises a `ConfigError` with the option's place."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from zlayer_native.client.slurm.arguments import Given, quoted
+from zlayer_native.errors import ConfigError
+
+#: Highest index of an array, as under Slurm.
+INDEX_MAX = 4_000_000
+#: Most tasks of an array. Chosen: their indices are sorted in memory.
+TASKS_MAX = 1_000_000
+_NUMBER = "[0-9]{1,9}"
+#: Their numbers on Linux, which are not those of every client.
+_SIGNALS = {
+    "HUP": 1, "INT": 2, "QUIT": 3, "ABRT": 6, "KILL": 9, "USR1": 10, "USR2": 12, "PIPE": 13,
+    "ALRM": 14, "TERM": 15, "CONT": 18, "STOP": 19, "TSTP": 20, "TTIN": 21, "TTOU": 22, "URG": 23,
+    "XCPU": 24,
+}  # fmt: skip
+_SIGNAL_MAX = 64
+#: The end of a needed job that each kind of dependency waits for.
+_ENDS = {"afterok": "success", "afterany": "any", "afternotok": "failure"}
+
+
+def _expected(given: Given, what: str) -> ConfigError:
+    return given.error(f"expected {what}, got {quoted(given.value)}")
+
+
+def count(given: Given) -> int:
+    """Read a number from 1."""
+    if not re.fullmatch(_NUMBER, given.value) or not int(given.value):
+        raise _expected(given, "a whole number from 1")
+    return int(given.value)
+
+
+def whole(given: Given) -> int:
+    """Read a number that may be negative."""
+    if not re.fullmatch(f"[-+]?{_NUMBER}", given.value):
+        raise _expected(given, "a whole number")
+    return int(given.value)
+
+
+def minutes(given: Given) -> int:
+    """Read a time limit, rounded up; 0 is none."""
+    if given.value.lower() in ("-1", "infinite", "unlimited"):
+        return 0
+    found = re.fullmatch(f"(?:({_NUMBER})-)?({_NUMBER}(?::{_NUMBER}){{0,2}})", given.value)
+    if found is None:
+        raise _expected(given, "MINUTES, MM:SS, HH:MM:SS, DAYS-HH, DAYS-HH:MM or DAYS-HH:MM:SS")
+    parts = [*map(int, found[2].split(":"))]
+    units = (3600, 60, 1) if found[1] or len(parts) == 3 else (60, 1)
+    seconds = sum(part * unit for part, unit in zip(parts, units, strict=False))
+    return int(found[1] or 0) * 1440 - (-seconds // 60)
+
+
+def mebibytes(given: Given) -> int:
+    """Read a size, rounded up."""
+    if (found := re.fullmatch("([0-9]{1,12})(?:([KMGT])B?)?", given.value.upper())) is None:
+        raise _expected(given, "a whole number of MiB, or one with K, M, G or T")
+    if not int(found[1]):
+        raise given.error("0 asks for all of a node's memory, which can't be reserved; name a size")
+    return -(-(int(found[1]) << 10 * "KMGT".index(found[2] or "M")) // 1024)
+
+
+def check_one_node(given: Given) -> None:
+    """Check a number of nodes, or a range."""
+    if (found := re.fullmatch(f"({_NUMBER})(-{_NUMBER})?", given.value)) is None:
+        raise _expected(given, "a number of nodes")
+    if int(found[1]) != 1:
+        raise given.error(
+            f"a script runs on one node, got {given.value}; `zlayerd run --gang` starts a program"
+            " on several"
+        )
+
+
+def gpus(given: Given) -> tuple[str, int]:
+    """Read the type of GPUs, which may be empty, and their number."""
+    text = given.value
+    if given.option.name == "gres":
+        if text.lower() in ("", "none"):
+            return "", 0
+        kind, _, text = text.removeprefix("gres/").removeprefix("gres:").partition(":")
+        if kind != "gpu" or "," in text:
+            raise _expected(given, "gpu[:TYPE][:NUMBER], since only GPUs can be reserved")
+        text = text or "1"
+    if re.fullmatch(_NUMBER, text):
+        return "", int(text)
+    if (found := re.fullmatch(rf"([\w.-]{{1,63}})(?::({_NUMBER}))?", text)) is None:
+        raise _expected(given, "a number of GPUs, or a type and a number such as a100:2")
+    return found[1], int(found[2] or 1)
+
+
+class Array(NamedTuple):
+    """The indices of an array in rising order, and the most tasks at a time; 0 is no limit."""
+
+    ranges: list[range]
+    step: int
+    parallel: int
+
+    @property
+    def size(self) -> int:
+        """Number of its tasks."""
+        return sum(map(len, self.ranges))
+
+    def indices(self) -> list[int]:
+        """Return the index of each task."""
+        return [index for part in self.ranges for index in part]
+
+
+def array(given: Given) -> Array:
+    """Read indices such as `1-9:2,20%4`."""
+    text, has_limit, limit = given.value.partition("%")
+    form = re.compile(f"({_NUMBER})(?:-({_NUMBER})(?::({_NUMBER}))?)?")
+    malformed = _expected(given, "indices such as 0-9, 1,3,8 or 0-20:4, then perhaps a limit: %2")
+    if has_limit and not re.fullmatch(_NUMBER, limit):
+        raise malformed
+    parts = []
+    for part in text.removeprefix("[").removesuffix("]").split(","):
+        if (found := form.fullmatch(part)) is None:
+            raise malformed
+        first, last, step = int(found[1]), int(found[2] or found[1]), int(found[3] or 1)
+        if last < first or not step:
+            raise given.error(f"the range {part} has no index")
+        if last > INDEX_MAX:
+            raise given.error(f"the highest index is {INDEX_MAX:,}, got {last:,}")
+        parts.append(range(first, last + 1, step))
+    if (size := sum(map(len, parts))) > TASKS_MAX:
+        raise given.error(f"an array has at most {TASKS_MAX:,} tasks, got {size:,}")
+    return Array(_ranges(sorted(set().union(*parts))), parts[0].step, int(limit or 0))
+
+
+def _ranges(indices: list[int]) -> list[range]:
+    found: list[range] = []
+    for index in indices:
+        if found and (len(last := found[-1]) == 1 or index == last[-1] + last.step):
+            found[-1] = range(last.start, index + 1, index - last[-1])
+        else:
+            found.append(range(index, index + 1))
+    return found
+
+
+class Dependencies(NamedTuple):
+    """The end that each needed job must have: `success`, `failure` or `any`."""
+
+    ends: dict[str, str]
+    is_singleton: bool
+
+
+def dependencies(given: Given) -> Dependencies:
+    """Read conditions such as `afterok:7:8,singleton`."""
+    if "?" in given.value:
+        raise given.error("a job waits for all of its dependencies; separate them with commas")
+    ends: dict[str, str] = {}
+    terms = given.value.split(",") if given.value not in ("", "0") else []
+    kind = "afterany"
+    for term in (one for one in terms if one != "singleton"):
+        jobs = term.split(":")
+        if not term[:1].isdecimal():  # A bare number is of the kind before it.
+            kind = jobs.pop(0)
+        if kind not in _ENDS:
+            kinds = "afterok, afterany, afternotok or singleton"
+            raise given.error(f"{quoted(kind)} is not supported; use {kinds}")
+        for job in jobs or [""]:
+            if (found := re.fullmatch(r"([0-9]{1,18})(_\*)?", job)) is None:
+                raise given.error(f"expected the number of a whole job, got {quoted(job)}")
+            name = str(int(found[1]))
+            if len(wanted := {ends.get(name, "any"), _ENDS[kind]} - {"any"}) > 1:
+                raise given.error(f"job {name} can't both succeed and fail")
+            ends[name] = next(iter(wanted), "any")
+    return Dependencies(ends, "singleton" in terms)
+
+
+class EarlySignal(NamedTuple):
+    """A signal that comes so many seconds before the time limit."""
+
+    number: int
+    seconds: int
+    is_for_script: bool
+
+
+def early_signal(given: Given) -> EarlySignal:
+    """Read a signal such as `B:USR1@120`."""
+    form = f"(?:([RB]{{1,2}}):)?(?:SIG)?([A-Z0-9]{{1,6}})(?:@({_NUMBER}))?"
+    if found := re.fullmatch(form, given.value.upper()):
+        number = int(found[2]) if found[2].isdecimal() else _SIGNALS.get(found[2], 0)
+        if 0 < number <= _SIGNAL_MAX:
+            return EarlySignal(number, int(found[3] or 60), "B" in (found[1] or ""))
+    raise _expected(given, "a signal and seconds, such as B:USR1@120")

@@ -1,0 +1,247 @@
+"""From a script and a command line to a job's keys, or to an error with its line."""
+
+from __future__ import annotations
+
+import codecs
+import contextlib
+import json
+import os
+import random
+import shlex
+import zlib
+from typing import Any
+
+import pytest
+
+from zlayer_native.client.slurm import arguments, values
+from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, GROUPS
+from zlayer_native.client.slurm.placement import placement
+from zlayer_native.client.slurm.request import Caller, Request
+from zlayer_native.client.slurm.script import read_script
+from zlayer_native.errors import ConfigError
+
+NODES = [
+    {"id": 1, "name": "n1", "labels": {"partition": "cpu", "cpu": "zen3", "ib": "yes"}},
+    {
+        "id": 2,
+        "name": "n2",
+        "labels": {"partition": "gpu", "zlayer.io/gpu-model": "A100-SXM4-80GB"},
+    },
+    {"id": 3, "name": "n3", "labels": {"cpu": "zen4", "zlayer.io/gpu-model": "GeForce-RTX-3090"}},
+]
+
+
+def request(*directives: str, typed: str = "", **env: str) -> Request:
+    text = "\n".join(["#!/bin/sh", *(f"#SBATCH {one}" for one in directives), "true"])
+    script = read_script(text.encode(), "job.sh")
+    line = arguments.read_words(shlex.split(typed))
+    given = arguments.merged(script.given, arguments.of_variables(env), line.given)
+    return Request(given, script, ["dir/job.sh"], Caller("/work", "login", 0o22, env))
+
+
+def keys(directive: str) -> dict[str, Any]:
+    found = (made := request(directive)).keys | placement(made, NODES)
+    return {**found, **found["resources"], **found["resources"]["devices"], "name": made.name}
+
+
+@pytest.mark.parametrize(
+    ("directive", "expected"),
+    [
+        ("", {"cpu": 1, "timeout": None, "workdir": "/work", "name": "job.sh", "select": None}),
+        ("-t 90", {"timeout": "90m"}),
+        ("-t 2:00", {"timeout": "2m"}),
+        ("-t 0:10", {"timeout": "1m"}),
+        ("--time=1:2:3", {"timeout": "63m"}),
+        ("--time 5-0", {"timeout": "7200m"}),
+        ("-t00-10:30", {"timeout": "630m"}),
+        ("-t 1-2:3:4", {"timeout": "1564m"}),
+        ("-t 0-00:00:00", {"timeout": None}),
+        ("-t UNLIMITED", {"timeout": None}),
+        ("--mem 1024", {"memory": "1024MiB"}),
+        ("--mem=12gb", {"memory": "12288MiB"}),
+        ("--mem=1500K", {"memory": "2MiB"}),
+        ("--mem=1T", {"memory": "1048576MiB"}),
+        ("-n 3 -c 4 --mem-per-cpu=5GB", {"cpu": 12, "memory": "61440MiB"}),
+        ("-N 1-4 --ntasks-per-node=14", {"cpu": 14}),
+        ("--mincpus 6 -c 2", {"cpu": 6}),
+        ("--gres=gpu", {"gpu": 1}),
+        ("--gres=gpu:0", {"devices": {}}),
+        ("-G2 --cpus-per-gpu 3 --mem-per-gpu 1G", {"gpu": 2, "cpu": 6, "memory": "2048MiB"}),
+        ("--gpus-per-node=4 --gres=gpu:4", {"gpu": 4}),
+        ("--gpus-per-task=2 -n 2", {"gpu": 4}),
+        ("--gres gpu:a100", {"gpu": 1, "select": "zlayer.io/gpu-model in (A100-SXM4-80GB)"}),
+        ("--gpus=nvidia_a100_80gb:2", {"select": "zlayer.io/gpu-model in (A100-SXM4-80GB)"}),
+        ("--gres=gpu:rtx3090:1", {"select": "zlayer.io/gpu-model in (GeForce-RTX-3090)"}),
+        ("-p gpu,other", {"select": "partition in (gpu)"}),
+        ("--constrain='zen3&ib'", {"select": "cpu in (zen3),ib"}),
+        ('-C "zen3|zen4|zen5"', {"select": "cpu in (zen3,zen4)"}),
+        ("-w n3", {"place": {"node": 3}}),
+        ("--nice", {"priority": -100}),
+        ("--nice=-5", {"priority": 5}),
+        ("-a 1-698%64", {"count": 698, "parallel": 64}),
+        ("-a 0-1%9999", {"count": 2, "parallel": 2}),
+        ("-D ./sub/../x/", {"workdir": "/work/sub/../x"}),
+        ("--chdir=/data", {"workdir": "/data"}),
+        ("-J 'a b#c' # it's a comment", {"name": "a b#c"}),
+        ("-Jfoo#bar", {"name": "foo"}),
+        (r"-J \#$HOME`id`", {"name": "#$HOME`id`"}),
+        ("--job-name=", {"name": "job.sh"}),
+    ],
+)
+def test_a_directive_becomes_keys(directive: str, expected: dict[str, Any]) -> None:
+    found = keys(directive)
+    assert {key: found[key] for key in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("directive", "part"),
+    [
+        ("--exclusive", "--exclusive can't be honoured: whole nodes"),
+        ("-N 4", "--nodes: a script runs on one node, got 4"),
+        ("-n 8 --ntasks-per-node 4", "--ntasks: needs several nodes"),
+        ("--mem=0", "all of a node's memory"),
+        ("--mem=1.5G", "--mem: expected a whole number of MiB"),
+        ("--mem=1 --mem-per-cpu=1", "can't be combined with --mem"),
+        ("--mem-per-gpu=1G", "the job has no GPUs"),
+        ("-t 1h", "--time: expected MINUTES"),
+        ("-c 0", "from 1, got '0'"),
+        ("-c $N", "got '$N'"),
+        ("-c ٣", "from 1"),
+        ("-c", "its value is missing"),
+        ("--wait=1", "takes no value"),
+        ("--memory=1G", "'--memory' is not an option of sbatch"),
+        ("--ntask=1", "did you mean --ntasks or"),
+        ("-—mem=16G", "'-—mem=16G' is not an option"),
+        ("-J a b", "'b' is not an option; quote"),
+        ("-J 'a", "a quote is not closed"),
+        ("hetjob", "heterogeneous jobs"),
+        ("--gres=lscratch:10", "only GPUs can be reserved"),
+        ("--gres=gpu:1,tmp:10", "only GPUs can be reserved"),
+        ("--gres=gpu:a10:1", "no node has GPUs of the type a10; the nodes' types are: A100-"),
+        ("-p long", "there is no partition 'long', only cpu, gpu"),
+        ("-C slow", "no node has a label"),
+        ("-C 'ib|zen4'", "matches several labels"),
+        ("-C 'a*2'", "expected features"),
+        ("-w n[1-2]", "a script runs on one node"),
+        ("-w n9", "no nodes have the name"),
+        ("-a 5-3", "the range 5-3 has no index"),
+        ("-a 1-", "expected indices"),
+        ("-a 1-9:0", "has no index"),
+        ("-a 4000001", "the highest index is 4,000,000"),
+        ("-a 0-1000000", "at most 1,000,000 tasks"),
+        ("-d aftercorr:7", "'aftercorr' is not supported"),
+        ("-d afterok:", "the number of a whole job, got ''"),
+        ("-d afterok:7_2", "the number of a whole job"),
+        ("-d afterok:7?afterok:8", "all of its dependencies"),
+        ("-d afterok:7,afternotok:7", "can't both succeed and fail"),
+        ("--signal=B:NOPE", "expected a signal"),
+        ("--open-mode=keep", "append or truncate"),
+        ("--export=NONE,A", "NONE can't be combined"),
+    ],
+)
+def test_a_bad_directive_is_refused_with_its_line(directive: str, part: str) -> None:
+    with pytest.raises(ConfigError, match=r"^job\.sh:2: ") as refused:
+        keys(directive)
+    assert part in str(refused.value)
+
+
+def test_what_is_ignored_is_named() -> None:
+    made = request("--mail-type=ALL", "--mail-user a@b -p any", "--signal=USR1 -t 5", typed="-Ax")
+    assert placement(made, [{"labels": {}}])["select"] is None
+    assert made.notes == [
+        "job.sh:2: --mail-type, --mail-user are ignored: no mail is sent",
+        "--account is ignored: the token's project decides the limits",
+        "job.sh:4: --signal is ignored: without B: it is for steps of srun",
+        "job.sh:3: --partition is ignored: no node has the label partition",
+    ]
+
+
+def test_the_command_line_wins_over_variables_and_those_over_the_script() -> None:
+    directives = ("-J script -t 1 --mem-per-cpu 5 -N 2", "-t 2")
+    assert request(*directives, typed="-N1").keys["timeout"] == "2m"
+    made = request(
+        *directives, typed="-WQN1 -t4 --mem 7", SBATCH_JOB_NAME="v", SBATCH_TIMELIMIT="3"
+    )
+    assert (made.name, made.keys["timeout"], made.keys["resources"]["memory"]) == (
+        "v",
+        "4m",
+        "7MiB",
+    )
+    assert {"wait", "quiet"} <= made.given.keys()
+
+
+def test_options_end_at_the_script_and_ours_may_stand_among_them() -> None:
+    words = shlex.split("-c 2 --project lab -o/home/h --time=1 --addr=a job.sh --project x -h")
+    given, own, rest = arguments.read_words(words, own={"--project", "--addr", "--timeout"})
+    assert [one.value for one in given] == ["2", "/home/h", "1"]
+    assert (own, rest) == (["--project", "lab", "--addr=a"], ["job.sh", "--project", "x", "-h"])
+
+
+def test_an_array_has_each_index_once_in_rising_order() -> None:
+    chance = random.Random(1)
+    for _ in range(200):
+        starts = [chance.randrange(30) for _ in range(chance.randint(1, 4))]
+        parts = [range(at, at + chance.randint(1, 12), chance.randint(1, 5)) for at in starts]
+        text = ",".join(f"{one.start}-{one.stop - 1}:{one.step}" for one in parts)
+        assert request(f"-a {text}").array.indices() == sorted(set().union(*parts))
+
+
+def test_dependencies_keep_the_strictest_end() -> None:
+    given = arguments.Given(BY_NAME["dependency"], "4,afterok:5:006_*,7,afterany:5,singleton", "")
+    ends = {"4": "any", "5": "success", "6": "success", "7": "success"}
+    assert values.dependencies(given) == (ends, True)
+
+
+def test_a_script_from_windows_runs_and_other_bytes_stay() -> None:
+    script = read_script(codecs.BOM_UTF8 + b"#!/bin/sh\r\n#SBATCH -c 2\r\necho \xff\r\n", "w.sh")
+    assert os.fsencode(script.text) == b"#!/bin/sh\n#SBATCH -c 2\necho \xff\n"
+    assert [one.value for one in script.given] == ["2"]
+    assert "Windows line breaks" in script.notes[0]
+
+
+@pytest.mark.parametrize(
+    "content", [b"", b"echo", b"\n#!/bin/sh", b"#!\n", "#!/x".encode("utf-16")]
+)
+def test_what_is_no_script_is_refused(content: bytes) -> None:
+    with pytest.raises(ConfigError, match=r"^job\.sh.*(interpreter|UTF-8)"):
+        read_script(content, "job.sh")
+
+
+def test_lines_that_will_not_work_are_named() -> None:
+    lines = ["#!/bin/sh", "##SBATCH -N 2", " #SBATCH -N 2", "#PBS -l a", "# srun", "echo no srun"]
+    lines += ["#SBATCH -N 2", "time srun python a.py", "srun again", "n=$(scontrol show)"]
+    script = read_script("\n".join(lines).encode(), "s")
+    assert not script.given
+    assert [note.split(": ")[0] for note in script.notes] == ["s:3", "s:4", "s:7", "s:8", "s:10"]
+
+
+def test_the_clusters_tokens_and_an_outer_jobs_variables_are_not_passed_on() -> None:
+    token = "zlat_" + "a" * 43
+    own = {"ZLAYER_TOKEN": token, "ZLAYER_TOKEN_FILE": "/t", "HEADER": f"Bearer {token}", "A": "1"}
+    made = request(SLURM_JOB_ID="3", SLURM_ARRAY_TASK_ID="4", **own)
+    assert made.plan["variables"] == {"A": "1"}
+    assert [note.split()[2] for note in made.notes] == ["'HEADER'"]
+    made = request(f"--export=ZLAYER_TOKEN_FILE,B={token},A,UNSET", **own)
+    assert json.loads(zlib.decompress(made.packed_plan()))["variables"] == {"A": "1"}
+    assert len(made.notes) == 2
+    assert token not in str(made.notes)
+
+
+def test_too_much_to_seal_is_refused() -> None:
+    with pytest.raises(ConfigError, match=r"the limit is 65,536.*--export"):
+        request(BIG=random.Random(1).randbytes(70_000).hex()).packed_plan()
+
+
+def test_no_directive_gives_another_error_than_ours() -> None:
+    chance = random.Random(1)
+    pieces = [*"01-:,%=_\"'\\# ?|&@[", "gpu", "9" * 30, "afterok", "B", "G", "é", "\t"]
+    for _ in range(2000):
+        value = "".join(chance.choices(pieces, k=chance.randint(0, 4)))
+        with contextlib.suppress(ConfigError):
+            keys(f"--{chance.choice([*BY_NAME])}={value}")
+
+
+def test_no_name_or_letter_has_two_options() -> None:
+    options = [one for group in GROUPS for one in group]
+    assert len(options) == len(BY_NAME)
+    assert sum(bool(one.letter) for one in options) == len(BY_LETTER)
