@@ -38,6 +38,7 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.replicas.storage.volume_disk import VolumeDisk
     from zlayer_native.replicas.supplying.preparer import Preparer
+from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
 from zlayer_native.system.supervision import first_of, start
@@ -51,8 +52,8 @@ _LOOK_SECS = 0.2
 _ANNOUNCE_SECS, _ANNOUNCE_LOOK_SECS = 1.0, 0.02
 #: Seconds that a stop waits for the last outcomes of tasks to be recorded. Chosen: an election.
 _RECORD_SECS = 3.0
-#: Seconds that a stop waits for their checkpoints and outputs, and of those without a server.
-_STORE_SECS, _STORE_ALONE_SECS = 120.0, 10.0
+#: Seconds that a stop waits for their checkpoints and outputs while no server is within reach.
+_STORE_ALONE_SECS = 10.0
 
 _log = get_logger(__name__)
 
@@ -167,8 +168,8 @@ class ServiceRunner:
         """Wait for the files of the stopped tasks to be stored, while a server is within reach."""
 
         async def give_up() -> bool:
-            began = heard = time.monotonic()
-            while (now := time.monotonic()) < min(began + _STORE_SECS, heard + _STORE_ALONE_SECS):
+            last = (heard := time.monotonic()) + STORE_AT_STOP_SECS
+            while (now := time.monotonic()) < min(last, heard + _STORE_ALONE_SECS):
                 heard = now if self._session.state()["state"] == "connected" else heard
                 await asyncio.sleep(_LOOK_SECS)
             _log.warning("stopping before the checkpoints and outputs of all tasks are stored")

@@ -12,6 +12,9 @@ from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.machine.kernel import why_no_pidfd
 
+#: Seconds that a stopping daemon waits for the checkpoints and outputs of its tasks to be stored.
+STORE_AT_STOP_SECS = 120
+
 _log = get_logger(__name__)
 
 

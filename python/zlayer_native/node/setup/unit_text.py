@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 from zlayer_native.system.machine.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.system.processes import exits
 
@@ -206,7 +207,7 @@ class Unit:
         if self.stop_secs is None:
             body = _WITHOUT_REPLICAS.format(stop_secs=_GOODBYE_SECS, temporary=self._temporary())
         else:
-            secs = self.stop_secs + _REPLICAS_SECS + _GOODBYE_SECS
+            secs = self.stop_secs + _REPLICAS_SECS + STORE_AT_STOP_SECS + _GOODBYE_SECS
             body = _WITH_REPLICAS.format(stop_secs=secs) + self._of_replicas()
             body += _LOW_PORTS if self.has_low_port and self.user not in ("root", "0") else ""
         return head + body + _TAIL.format(wanted_by="multi-user.target")

@@ -79,7 +79,8 @@ def test_a_daemon_with_replicas_has_time_to_move_them(alone: Zlayerd):
         return service_settings(alone("systemd", "print", *args).out)
 
     stop = ["--set", "services.stop_timeout=10m"]
-    assert int(print_unit("worker", *SERVER, *stop)["TimeoutStopSec"]) > 600
+    # A minute for tasks to end, and two for their checkpoints to be stored.
+    assert int(print_unit("worker", *SERVER, *stop)["TimeoutStopSec"]) > 600 + 60 + 120
     single = ["--set", "cluster.mode=single-node"]
     assert int(print_unit("server", *single, *stop)["TimeoutStopSec"]) > 600
     # Without replicas there is nothing to wait for, and a sandbox harms nobody.
