@@ -197,7 +197,7 @@ class _Daemon:
                 )
             print(units.guard_text(unit), end="")
             return
-        print(unit.text(), end="")
+        print(unit.text(), end="", flush=True)
         if file is not None and (warning := credentials_warning(user)):
             print(warning, file=sys.stderr)
         if self.role == "worker" and self.data_dir == _DATA_DIR:
