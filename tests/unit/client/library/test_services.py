@@ -281,8 +281,9 @@ async def test_output_of_what_has_ended_is_read_where_it_ran(
 def test_no_field_of_the_core_is_missing() -> None:
     # The core has one answer for changes of both kinds, and only a job has runs.
     changed = get_type_hints(bridge.ServiceChanged).keys()
-    assert {one.name for one in fields(ServiceChange)} == changed - {"run", "cancelled"}
-    assert {"run", "cancelled"} <= {one.name for one in fields(JobChange)} <= changed
+    of_runs = {"run", "cancelled", "revived"}
+    assert {one.name for one in fields(ServiceChange)} == changed - of_runs
+    assert of_runs <= {one.name for one in fields(JobChange)} <= changed
     for ours, cores in (
         (ServiceSummary, bridge.ServiceSummary),
         (PlacementReason, bridge.ReasonCount),
