@@ -9,6 +9,7 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import sys
 from pathlib import Path
 
 import pytest
@@ -137,6 +138,14 @@ def _put_long_files_first(items: list[pytest.Item]) -> None:
             weight = (seconds, "cluster" in item.keywords)  # The marker, or the folder.
             weights[item.path] = max(weight, weights.get(item.path, weight))
     items.sort(key=lambda item: weights.get(item.path, (0, False)), reverse=True)
+
+
+@pytest.fixture(autouse=True)
+def _own_clock():
+    """Forgets how far an earlier test's server was ahead of this machine."""
+    # Not imported here: the recorder of releases loads this file with their packages.
+    if clock := sys.modules.get("zlayer_native.model.text.cluster_clock"):
+        clock._ahead = 0.0
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -28,6 +28,7 @@ def size() -> tuple[int, int]:
 def on_resize(callback: Callable[[], object]) -> Iterator[None]:
     """Have the event loop call back whenever the window gets another size. No signal says so."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def compare(before: tuple[int, int]) -> None:
         nonlocal timer

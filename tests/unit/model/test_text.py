@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import unicodedata
-from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
@@ -36,7 +35,7 @@ def test_span(ms: float | None, said: str) -> None:
 
 def test_times_are_said_from_now(monkeypatch: pytest.MonkeyPatch) -> None:
     now_ms = 1_800_000_000_000
-    monkeypatch.setattr(text, "time", SimpleNamespace(time=lambda: now_ms / 1000))
+    monkeypatch.setattr(text.cluster_clock, "now", lambda: now_ms / 1000)
     assert text.since(now_ms - 12_100) == "12s ago"
     assert text.since(now_ms + 60_000) == "0ms ago"
     assert text.until(now_ms + 90_900) == "in 1m30s"
