@@ -43,7 +43,7 @@ exec cat  # Until the test closes the pipe, also by its death.
 
 def _openings() -> Iterator[str]:
     """Commands that let other accounts reach a checkout in a private home, in these namespaces."""
-    ways = (sys.executable, os.path.realpath(sys.executable), zlayer_native.__file__)
+    ways = (sys.executable, os.path.realpath(sys.executable), zlayer_native.__file__, __file__)
     folders = sorted({one for way in ways for one in Path(way).parents})
     closed = [one for one in folders if not one.stat().st_mode & stat.S_IXOTH]
     for number, folder in enumerate(closed):

@@ -73,8 +73,7 @@ def test_two_commands_make_a_cluster_and_the_doctor_mends_it(host: Machine):
     assert set(fixes) == {
         *("server unit", "server data-folder", "worker data-folder", "worker replica-account")
     }
-    shown = host.run("zlayerd node inspect w1")
-    assert re.search(r"failed +images +podman must be installed", shown), shown
+    host.wait_for("zlayerd node inspect w1 | grep -E 'failed +images +podman must be installed'")
     host.run("; ".join(["umount /usr/bin/podman", *fixes.values()]))
     assert not failures(host)
 

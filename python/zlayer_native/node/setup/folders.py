@@ -16,7 +16,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.node.daemon.settings import is_chosen
 from zlayer_native.node.identity.authority_files import is_there
 from zlayer_native.node.setup.daemon import Daemon, account, installed
-from zlayer_native.node.setup.managed_file import make_public_folder
+from zlayer_native.node.setup.managed_file import check_links, make_public_folder
 from zlayer_native.replicas.workdir import cache_folder, delete_tree
 from zlayer_native.system.files.private_files import sync_dir
 
@@ -56,8 +56,8 @@ def choose_folders(
     role, found = base.role, base.resolve(changes)
     rest = {key: value for key, value in changes.items() if key != "data_dir"}
     asked = found.config.data_dir if is_chosen(found, "data_dir") else None
-    if asked is not None and not asked.is_absolute():
-        raise ConfigError(f"data_dir {str(asked)!r}: expected an absolute path")
+    if asked is not None and (not asked.is_absolute() or ".." in asked.parts):
+        raise ConfigError(f"data_dir {str(asked)!r}: expected an absolute path without '..'")
     if before or is_chosen(base.resolve(rest), "data_dir"):
         old = data_dir_of(before or base, rest)
     else:  # Root's default, where a daemon that was started by hand has its files.
@@ -105,6 +105,7 @@ def is_unused(folder: Path) -> bool:
 def make_folder(folder: Path, user: str) -> None:
     """Make a folder, or take an empty one, that only an account can enter."""
     entry = account(user)
+    check_links(folder)
     make_public_folder(folder.parent)
     folder.mkdir(0o700, exist_ok=True)
     folder.chmod(0o700)
@@ -118,6 +119,7 @@ def check_move(old: Path, new: Path) -> None:
         ConfigError: they can't.
     """
     source, target = old / _OF_WORKER, new / _OF_WORKER
+    check_links(cache_folder(source / "services"))
     if target.exists():
         raise ConfigError(f"both {source} and {target} hold a worker's files: remove one of them")
     nearest = next(one for one in (new, *new.parents) if one.exists())
@@ -132,13 +134,14 @@ def move_worker(old: Path, new: Path, user: str) -> None:
     """Move the identity, volumes, images and logs of a stopped worker, with one rename."""
     source, entry = old / _OF_WORKER, account(user)
     # Its Python environments name their own paths. They are installed again when they are needed.
-    delete_tree(cache_folder(source / "services"))
+    check_links(cache := cache_folder(source / "services"))
+    delete_tree(cache)
     if (taker := source.stat().st_uid) != entry.pw_uid:  # The server's unit has taken them.
         for _, folders, files, parent in os.fwalk(source):
             for name in (*folders, *files):
                 if os.stat(name, dir_fd=parent, follow_symlinks=False).st_uid == taker:
                     os.chown(name, entry.pw_uid, entry.pw_gid, dir_fd=parent, follow_symlinks=False)
-        os.chown(source, entry.pw_uid, entry.pw_gid)
+        os.chown(source, entry.pw_uid, entry.pw_gid, follow_symlinks=False)
     source.rename(new / _OF_WORKER)
     sync_dir(new)
     sync_dir(old)

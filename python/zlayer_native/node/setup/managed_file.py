@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import hashlib
+import itertools
 import os
 import re
 import stat
@@ -72,12 +73,12 @@ class ManagedFile:
         return "\n".join(difflib.unified_diff(old, body.splitlines(), before, after, lineterm=""))
 
     def write(self, body: str) -> None:
-        """Replace the file at once and durably. One that was edited is kept as `NAME.old`."""
+        """Replace the file at once and durably. Edits are kept in `NAME.old`, or `NAME.1.old`."""
         self._keep_edits()
         _replace(self.path, _STAMP.format(_checksum(body)) + body, like=self.path)
 
     def remove(self) -> None:
-        """Delete the file. One that was edited is kept as `NAME.old`."""
+        """Delete the file. Edits are kept as by `write`."""
         self._keep_edits()
         self.path.unlink(missing_ok=True)
 
@@ -92,7 +93,24 @@ class ManagedFile:
         if self.text is not None and self.is_edited:
             # AppArmor would load a second profile from any other name.
             suffix = ".dpkg-old" if self.path.parent.name == "apparmor.d" else ".old"
-            _replace(self.path.with_name(self.path.name + suffix), self.text, like=self.path)
+            numbers = (f".{number}" if number else "" for number in itertools.count())
+            copies = (self.path.with_name(self.path.name + one + suffix) for one in numbers)
+            free = next(one for one in copies if not os.path.lexists(one))
+            _replace(free, self.text, like=self.path)
+
+
+def check_links(path: Path) -> None:
+    """Refuse a path that another account leads elsewhere, since root is about to change it.
+
+    Raises:
+        ConfigError: it has such a link.
+    """
+    for one in (path, *path.parents):
+        if one.is_symlink() and one.lstat().st_uid not in (0, os.geteuid()):
+            raise ConfigError(
+                f"{one} is a link of another account, which a set-up does not follow: name its"
+                " target instead, or give the link to root with `chown -h`"
+            )
 
 
 def make_public_folder(folder: Path) -> None:
@@ -105,6 +123,7 @@ def make_public_folder(folder: Path) -> None:
 
 def _replace(path: Path, text: str, *, like: Path) -> None:
     """Write a file with the owner and mode of another one; without that, all may read it."""
+    check_links(path)
     path = path.resolve()  # A link stays one.
     make_public_folder(path.parent)
     temporary = path.with_name(f".{path.name}.new")

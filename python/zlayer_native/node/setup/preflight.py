@@ -15,6 +15,7 @@ from zlayer_native.model.scalars.addresses import split
 from zlayer_native.node.daemon.http.placement import Placement
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup import folders, joining, systemctl
+from zlayer_native.node.setup.managed_file import check_links
 from zlayer_native.node.setup.target import API_PORT, Request, Target
 from zlayer_native.node.setup.units import runs_replicas
 from zlayer_native.replicas.checks.installation import check_installation
@@ -81,8 +82,12 @@ def _check_folder(target: Target) -> None:
         raise ConfigError(f"{folder} can't be the data folder: a file is in the way")
     if target.moved_from:
         folders.check_move(target.moved_from, folder)
-    own = {"worker", "cluster", "control", "services", "run"}
-    if not folders.is_unused(folder) and not own & {one.name for one in folder.iterdir()}:
+    if folders.is_unused(folder):
+        check_links(folder)
+        return
+    # Many folders have a `run` or a `services`; only a daemon's has nothing else.
+    names = {one.name for one in folder.iterdir()} - {"services", "run", "lost+found"}
+    if names and not names & {"worker", "cluster", "control"}:
         raise ConfigError(
             f"{folder} holds other files, which would become the daemon's: name a new or empty"
             f" folder, such as --data-dir {folder / 'zlayerd'}"

@@ -40,7 +40,10 @@ def local_api(config: Config) -> Api:
     ca: Path | None = None
     if scheme == "https" and not config.http.cert_file:
         ca = keys_folder(config) / CA_PEM
-    remote = Remote(url, config.data_dir / ADMIN_FILE, ca, ignores_project=True)
+    if (secret := config.data_dir / ADMIN_FILE).is_symlink() and secret.lstat().st_uid:
+        # The server's account could have root send it any file.
+        raise Unreachable(f"{secret} is a link of another account: replace it by the file")
+    remote = Remote(url, secret, ca, ignores_project=True)
     return remote.connect()
 
 

@@ -19,7 +19,7 @@ from zlayer_native.node.daemon.http.placement import machine_addresses
 from zlayer_native.node.daemon.settings import is_chosen
 from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS
 from zlayer_native.node.setup.daemon import Daemon, installed
-from zlayer_native.node.setup.folders import choose_folders
+from zlayer_native.node.setup.folders import choose_folders, is_unused
 from zlayer_native.node.setup.state import State, keys_folder, read_state
 from zlayer_native.node.setup.units import program, runs_replicas
 
@@ -179,10 +179,11 @@ def _check_same_mode(former: Config, wanted: Config) -> None:
 
 def _check_new(before: Daemon | None, config: Config, user: str, *, is_joining: bool) -> None:
     """Check a daemon that has no keys yet."""
-    if before and not is_joining and not config.data_dir.exists():
+    if before and not is_joining and is_unused(config.data_dir):
         raise ConfigError(
-            f"{before.unit} is installed, but its folder {config.data_dir} is missing: mount or"
-            " restore that. To begin a new cluster, run `zlayerd setup server --remove` first"
+            f"{before.unit} is installed, but its folder {config.data_dir} is missing or empty:"
+            " mount or restore that."
+            " To begin a new cluster, run `zlayerd setup server --remove` first"
         )
     if config.cluster.is_worker_tier_worker() and runs_replicas(config):
         server = installed("server")

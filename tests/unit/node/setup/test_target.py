@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from tests.folders import tree
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.setup import daemon, folders, target
 from zlayer_native.node.setup.managed_file import ManagedFile
@@ -139,6 +141,26 @@ def test_a_server_whose_disk_is_missing_does_not_begin_a_new_cluster(root: Path)
     put(root / "units/zlayerd.service", f"[Service]\n{start}\n")
     with pytest.raises(ConfigError, match="mount or restore"):
         decide(Request(role="server"))
+    (root / "disk/zlayerd").mkdir(parents=True)  # A mount point.
+    with pytest.raises(ConfigError, match="mount or restore"):
+        decide(Request(role="server"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a link to another account")
+def test_no_link_of_another_account_is_followed(root: Path):
+    put(root / "system/cache/file", "theirs")
+    (root / "old/worker/services").mkdir(parents=True)
+    (work := root / "old/worker/services/work").symlink_to(root / "system")
+    os.lchown(work, 4321, 4321)
+    for change in (
+        lambda: folders.check_move(root / "old", root / "new"),
+        lambda: folders.move_worker(root / "old", root / "new", "0"),
+        lambda: folders.make_folder(work, "0"),
+        lambda: ManagedFile.read(work / "cache/file").write("ours"),
+    ):
+        with pytest.raises(ConfigError, match="link of another account"):
+            change()
+    assert tree(root / "system") == {"cache/file": "theirs"}
 
 
 def test_replicas_do_not_get_the_account_of_a_server(root: Path):
@@ -155,6 +177,7 @@ def test_replicas_do_not_get_the_account_of_a_server(root: Path):
         ({"advertise": "10.0.0.1:3670"}, "must not include a port"),
         ({"advertise": "10.0.0.2", "servers": ["10.0.0.1:3670"]}, "needs both"),
         ({"advertise": "10.0.0.1", "changes": {"data_dir": "data"}}, "absolute path"),
+        ({"advertise": "10.0.0.1", "changes": {"data_dir": "/srv/a/../b"}}, "without '..'"),
         ({"token_file": Path("t"), "changes": {"cluster.mode": "single-node"}}, "has no join"),
     ],
 )
@@ -175,3 +198,6 @@ def test_an_edit_is_noticed_and_kept(root: Path):
     file.write("two\n")
     assert (root / "a.service.old").read_text() == edited
     assert path.stat().st_mode & 0o777 == 0o640
+    path.write_text("again\n")
+    ManagedFile.read(path).write("three\n")
+    assert [(root / f"a.service{one}.old").read_text() for one in ("", ".1")] == [edited, "again\n"]
