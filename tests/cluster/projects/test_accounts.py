@@ -57,11 +57,19 @@ def test_only_its_owner_or_an_admin_gets_into_a_service_and_its_volume(
     for words in (
         ("exec", "notebook", "--", "true"),
         ("volume", "export", "notebook.0.data", "--file", str(tmp_path / "taken.tar")),
+        ("volume", "move", "notebook.0.data", "--yes"),
         ("service", "rm", "notebook", "--yes", "--force"),
     ):
         code, said = lab.bob.cli(*words)
         assert code != 0
         assert "only ada or an admin may" in said
+    made = lab.admin.ask("POST", "cluster/api-tokens", {"name": "olga", "scope": "operate"})
+    answer = lab.admin.http.post(
+        "/api/v1/volumes/lab..notebook.0.data/move",
+        json={},
+        headers={"authorization": f"Bearer {made['secret']}"},
+    )
+    assert (answer.status_code, "?project=" in answer.text) == (403, True), answer.text
 
 
 def test_a_service_that_a_colleague_takes_over_starts_in_an_empty_folder(

@@ -121,6 +121,7 @@ class Volumes(Handlers):
             pass
 
         name = request.path_params["volume"]
+        await accounts.check_volume(request, name)
         return Json(await self._operations(request).move(name, ignore, to=body.to))
 
     async def stream_export(self, socket: Socket, query: _Export) -> None:
@@ -149,6 +150,7 @@ class Volumes(Handlers):
 
     async def stream_move(self, socket: Socket, query: _Move) -> None:
         """Move a slot's volumes, for as long as the caller stays."""
+        await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
         await _answer(socket, operations.move(name, socket.send_frame, to=query.to))
 

@@ -11,7 +11,7 @@ from zlayer_native.api.security import access
 from zlayer_native.api.security.auth import Scope
 from zlayer_native.errors import Refused
 from zlayer_native.model.generated.views import MemberAccess
-from zlayer_native.model.scalars.projects import DEFAULT
+from zlayer_native.model.scalars.projects import DEFAULT, SEPARATOR
 
 
 def member(request: Request) -> Member:
@@ -30,7 +30,7 @@ async def check_entry(request: Request, replica: str) -> list[int] | None:
         Problem: it runs as the account of another token.
         Refused: its service or job is gone, so nobody knows whose it was.
     """
-    if not _is_limited(request):
+    if not _is_limited(request, replica):
         return None
     label, _, digits = replica.rpartition(".")
     name, fence = label.rpartition(".")[0], int(digits) if _is_fence(digits) else 0
@@ -45,12 +45,12 @@ async def check_entry(request: Request, replica: str) -> list[int] | None:
 
 
 async def check_volume(request: Request, volume: str) -> None:
-    """Check that the caller may read, replace or delete `SERVICE.SLOT.VOLUME`.
+    """Check that the caller may read, move, replace or delete `SERVICE.SLOT.VOLUME`.
 
     Raises:
         Problem: its service runs as the account of another token.
     """
-    if _is_limited(request):
+    if _is_limited(request, volume):
         await access.core(request).read_barrier()
         # The names of services and of volumes may both have dots.
         for at in (at for at, character in enumerate(volume) if character == "."):
@@ -58,8 +58,13 @@ async def check_volume(request: Request, volume: str) -> None:
                 _check(_ask(request, volume[:at], None))
 
 
-def _is_limited(request: Request) -> bool:
-    return access.project(request) != DEFAULT and access.token(request).scope is not Scope.ADMIN
+def _is_limited(request: Request, name: str) -> bool:
+    if access.token(request).scope is Scope.ADMIN:
+        return False
+    is_default = access.project(request) == DEFAULT
+    if is_default and SEPARATOR in name:  # Only that project knows whose it is.
+        raise Problem(403, "not_allowed", f"name the project of {name} with ?project=")
+    return not is_default
 
 
 def _is_fence(text: str) -> bool:
