@@ -137,9 +137,9 @@ class _Packer:
             raise Refused(f"they have {size} bytes, and {limit}")
 
     def has_files(self) -> bool:
-        """Whether anything but folders has been packed."""
+        """Whether a regular file has been packed. A link alone has no data."""
         packed = (one for name, one in self.found.items() if name not in self.left_out)
-        return any(not stat.S_ISDIR(one.mode) for one in packed)
+        return any(stat.S_ISREG(one.mode) for one in packed)
 
     def unread(self) -> list[str]:
         """Say which files and folders were left out. A link that leads outside is neither."""

@@ -57,9 +57,10 @@ def test_the_folders_of_an_image_keep_their_modes(tmp_path: Path) -> None:
     assert stat.S_IMODE((clean / "changes/tmp").stat().st_mode) == 0o1777
 
 
-def test_empty_folders_are_no_checkpoint(tmp_path: Path) -> None:
+def test_empty_folders_and_links_are_no_checkpoint(tmp_path: Path) -> None:
+    write_tree(tmp_path / "left", {"epoch-7": "weights", "last": "-> epoch-7"})
     (tmp_path / "left/ckpt/empty").mkdir(parents=True)
-    assert packed(tmp_path / "left", ["ckpt", "missing"]) is None
+    assert packed(tmp_path / "left", ["ckpt", "missing", "last"]) is None
 
 
 def test_one_that_lacks_a_file_replaces_no_other(
