@@ -257,6 +257,13 @@ def test_an_address_that_a_need_does_not_give_is_pointed_out(
     assert [note[: len(told or "")] for note in notes] == [told] * bool(told)
 
 
+def test_a_dry_run_of_one_file_accepts_a_need_that_is_not_applied_yet(
+    cluster: TemporaryCluster, tmp_path: Path
+):
+    (file := tmp_path / "train.yaml").write_text("name: train\nexec: [a]\nneeds: [prepared]")
+    assert "train" in cluster.zlayerd("job", "apply", "--dry-run", "-f", str(file))
+
+
 def test_the_fixture_reports_a_refused_service_as_an_api_error(cluster: TemporaryCluster):
     with pytest.raises(ApiError, match="there is no service or job gone"):
         cluster.apply({"name": "lone", "exec": ["a"], "needs": ["gone"]})

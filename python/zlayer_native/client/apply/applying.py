@@ -90,7 +90,9 @@ async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> li
     """Return the parts in order, packed, and with the answers to their dry runs."""
     checks.check_routes(given)
     by_name = {part.name: part for part in given}
-    parts = await checks.in_order_of_needs(backend, by_name)
+    # A dry run of one file may come before that of its needs has been applied.
+    allows_missing = how.dry_run and not how.converges
+    parts = await checks.in_order_of_needs(backend, by_name, allows_missing=allows_missing)
     shipper, earlier, problems = Shipper(backend), set[str](), []
     for part in parts:
         part.current = await find(backend, part.kind, part.name)

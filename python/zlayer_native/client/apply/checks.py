@@ -30,7 +30,9 @@ def check_routes(parts: Sequence[Part]) -> None:
         raise error_of(problems)
 
 
-async def in_order_of_needs(backend: ApplyBackend, parts: Mapping[str, Part]) -> list[Part]:
+async def in_order_of_needs(
+    backend: ApplyBackend, parts: Mapping[str, Part], *, allows_missing: bool = False
+) -> list[Part]:
     """Sort the parts, taking into account what their needs in the cluster need in turn.
 
     Raises:
@@ -42,7 +44,8 @@ async def in_order_of_needs(backend: ApplyBackend, parts: Mapping[str, Part]) ->
     while wanted and len(missing) <= PROBLEMS_MAX:  # A report lists no more.
         name = wanted.pop()
         found = await find(backend, "services", name) or await find(backend, "jobs", name)
-        if found is None or found.get("removing") or found.get("intent") == "remove":
+        is_gone = found is None or found.get("removing") or found.get("intent") == "remove"
+        if is_gone and not allows_missing:
             missing |= {name} & named
         needs[name] = found["spec"].get("needs", ()) if found else ()
         wanted.update(other for other in needs[name] if other not in needs)
