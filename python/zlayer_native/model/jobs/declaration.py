@@ -6,14 +6,14 @@ import os
 import re
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
-from pydantic import BeforeValidator, Field, model_validator
+from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.validation.fields import Name, Switch, choice, whole
 from zlayer_native.model.workload.artifact import SHA256
-from zlayer_native.model.workload.blocks import Block, default
+from zlayer_native.model.workload.blocks import Block, Place, default
 from zlayer_native.model.workload.defaults import limits_of
 from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, decimal
 from zlayer_native.model.workload.inputs import check_inputs
@@ -167,6 +167,12 @@ class Job(Workload):
             error = field_error("this is a service", "job; use `zlayerd service apply` for it")
             raise field_errors([(("kind",), error)])
         return data
+
+    @field_validator("place")
+    @classmethod
+    def _keeps_gpus_usable(cls, place: Place) -> Place:
+        is_chosen = "affinity" in place.model_fields_set or place.over is not None
+        return place if is_chosen else place.model_copy(update={"affinity": "auto"})
 
     @model_validator(mode="after")
     def _agrees_with_itself(self) -> Self:

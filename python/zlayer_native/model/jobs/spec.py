@@ -36,8 +36,6 @@ def job_to_spec(job: Job) -> Spec:
     if schedule := own["schedule"]:
         schedule["catch_up_ms"] = units.milliseconds(schedule.pop("catch_up"))
     spec = shared_spec(job, {**declared, "restart": declared["backoff"]})
-    if "affinity" not in job.place.model_fields_set and job.place.over is None:
-        spec["place"]["affinity"] = "auto"
     return cast("Spec", {**spec, "job": own})
 
 
