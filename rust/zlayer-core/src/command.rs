@@ -414,7 +414,7 @@ pub enum Command {
     RemoveVolume {
         /// Qualified name of its service.
         service: String,
-        /// Its slot.
+        /// The slot that has the volume.
         slot: u32,
         /// Its name in the declaration.
         name: String,

@@ -1,5 +1,5 @@
-//! Rules of names and labels. Python has the same ones (`config/labels.py`); `tests/contract/golden/labels.json` holds
-//! both to them.
+//! Rules of names and labels. Python has the same ones (`model/scalars/labels.py`); `tests/contract/golden/labels.json`
+//! holds both to them.
 
 /// Most labels of one node, and most keys that a token may allow. Chosen.
 pub const LABELS_MAX: usize = 32;

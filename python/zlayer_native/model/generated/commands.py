@@ -308,7 +308,7 @@ class RemoveVolume(TypedDict):
     service: str
     """Qualified name of its service."""
     slot: int
-    """Its slot."""
+    """The slot that has the volume."""
     name: str
     """Its name in the declaration."""
 

@@ -81,7 +81,7 @@ class DiskVolume(TypedDict):
     service: str
     """Qualified name of its service."""
     slot: int
-    """Its slot."""
+    """The slot for which the copy was made."""
     name: str
     """Its name in the declaration."""
     id: int

@@ -54,7 +54,7 @@ pub struct LaneFiles {
 pub struct FileSample {
     /// Fence of its lane.
     pub fence: u64,
-    /// Its index.
+    /// Index of the task.
     pub task: u32,
     /// Names of the files, relative to where it started.
     pub names: Vec<String>,

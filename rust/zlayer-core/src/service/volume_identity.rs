@@ -79,9 +79,9 @@ pub struct VolumeNote {
     pub slot: u32,
     /// Its name in the declaration.
     pub name: String,
-    /// Its node.
+    /// The node that has its data.
     pub node: NodeId,
-    /// Its identity.
+    /// Which copy of the data is its own.
     pub identity: VolumeIdentity,
 }
 
@@ -92,7 +92,7 @@ pub struct VolumeNote {
 pub struct DiskVolume {
     /// Qualified name of its service.
     pub service: String,
-    /// Its slot.
+    /// The slot for which the copy was made.
     pub slot: u32,
     /// Its name in the declaration.
     pub name: String,

@@ -44,6 +44,7 @@ impl<'a> Service<'a> {
     pub(crate) fn declare(cluster: &'a Cluster, nodes: &[NodeId]) -> Self {
         for &node_id in BTreeSet::from_iter(nodes) {
             let inventory = Some(Inventory {
+                gpu_model: String::new(),
                 os: "linux".into(),
                 arch: "x86_64".into(),
                 cpu_millicores: 4_000,

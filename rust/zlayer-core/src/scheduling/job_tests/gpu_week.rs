@@ -117,6 +117,7 @@ fn settle(rig: &mut Rig) {
 }
 
 /// Print the figures of some weeks at one load, and return the share of the baseline that is left.
+#[allow(clippy::print_stdout, reason = "it prints its figures")]
 fn compare(weeks: u64, load: u64) -> f64 {
     let (mut all_spread, mut all_auto) = (0.0, 0.0);
     for seed in 1..=weeks {

@@ -37,7 +37,9 @@ fn a_run_follows_the_end_that_it_needs() {
         rig.apply("next", Spec { needs: vec!["prep".into()], ..job(1, tasks) });
         rig.pass(200);
         assert!(rig.starts_of("next").is_empty());
-        verb.into_iter().for_each(|verb| rig.tell("prep", verb).unwrap());
+        if let Some(verb) = verb {
+            rig.tell("prep", verb).unwrap();
+        }
         assert_eq!(rig.finish("next", 3_000).state(), expected, "{verb:?} {end:?}");
     }
 }

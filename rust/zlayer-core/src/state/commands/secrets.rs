@@ -231,9 +231,7 @@ impl State {
         let known = self.secret(name);
         let changed = known.is_none_or(|known| known.value.id != value.id);
         let version = known.map_or(0, |known| known.version).saturating_add(u64::from(changed));
-        if known.is_some_and(|known| {
-            known.value.for_job && changed || value.for_job && (changed || !known.value.for_job)
-        }) {
+        if known.is_some_and(|known| if known.value.for_job { changed } else { value.for_job }) {
             let why = format!(
                 "secret {} exists, and one that belongs to a job can't be changed",
                 local_name(name)

@@ -19,6 +19,7 @@ mod quota;
 mod reasons;
 mod remarks;
 mod resuming;
+mod revivals;
 mod run_ends;
 mod run_results;
 pub(super) mod scheduler;

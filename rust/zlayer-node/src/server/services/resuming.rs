@@ -1,23 +1,16 @@
 //! What the answer to a change says about work that goes on: tasks that carry over, and runs that a retry revives.
 
-use std::time::Duration;
-
-use tokio::time::timeout;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{JobVerb, Only};
-use zlayer_core::qualified_name::{local_name, sibling};
+use zlayer_core::qualified_name::local_name;
 use zlayer_core::scheduling::{cancelled_for, revives_runs};
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 
-use super::state::Services;
 use crate::answers::services::{RevivedRun, ServiceChanged};
 
 /// Runs that an answer lists, and runs that its notes name. Chosen: an answer stays small.
-const LISTED_MAX: (usize, usize) = (1_000, 10);
-
-/// Time for which the answer to a retry waits for the revived runs. Chosen: each step of a pipeline takes one commit.
-const REVIVAL_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const LISTED_MAX: (usize, usize) = (1_000, 10);
 
 /// Add to the answer what a change takes over or brings back. `after` is the job with the change, which `state` does not have yet.
 pub(super) fn describe(
@@ -83,40 +76,4 @@ fn carried_over(state: &State, after: &ServiceRecord, only: &Only) -> Option<Vec
         ));
     }
     Some(notes)
-}
-
-/// Wait until the runs that a committed retry is expected to revive are reopened, and leave out those that are not.
-///
-/// Otherwise a caller that goes on to wait for the last step of its pipeline could still find it cancelled.
-pub(super) async fn confirm_revivals(services: &Services, answer: &mut ServiceChanged) {
-    if answer.revived.is_empty() {
-        return;
-    }
-    let retried = answer.name.clone();
-    let is_back = |one: &RevivedRun| {
-        services.common.state.with_state(|state| {
-            let job = state.service(&sibling(&retried, &one.job)).and_then(|one| one.job.as_ref());
-            let run = job.and_then(|job| job.runs.get(&one.run));
-            let retry = state.service(&retried).and_then(|one| one.job.as_ref());
-            let retry = retry.and_then(|job| job.runs.get(&answer.run?));
-            // The retry may have failed already, and cancelled it once more.
-            run.zip(retry)
-                .is_some_and(|(run, retry)| run.revives && run.created_ms >= retry.created_ms)
-        })
-    };
-    let mut decisions = services.decisions.subscribe();
-    let all_back =
-        async { while !answer.revived.iter().all(is_back) && decisions.changed().await.is_ok() {} };
-    // The leader goes on with those that are late.
-    let _ = timeout(REVIVAL_LIMIT, all_back).await;
-    let back: Vec<RevivedRun> = answer.revived.iter().filter(|one| is_back(one)).cloned().collect();
-    let first = back.iter().take(LISTED_MAX.1).map(|one| format!("{} (run {})", one.job, one.run));
-    let more = if back.len() > LISTED_MAX.1 { " and others" } else { "" };
-    let names = first.collect::<Vec<_>>().join(", ");
-    if !back.is_empty() {
-        answer
-            .notes
-            .push(format!("the runs that were cancelled for it are queued again: {names}{more}"));
-    }
-    answer.revived = back;
 }

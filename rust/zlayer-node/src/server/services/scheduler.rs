@@ -12,7 +12,7 @@ use zlayer_core::state::{EVENTS_KEPT_MIN, events_kept};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
-use super::resuming::confirm_revivals;
+use super::revivals::confirm_revivals;
 use super::state::Services;
 use crate::requests::{AdminError, AdminResponse, ServiceQuery, ServiceRequest, ServicesQuery};
 
