@@ -84,6 +84,8 @@ def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--failures-at-once") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(_FailuresAtOnce(config))
     reset_process()
+    # Earlier tests leave objects of libraries that can't be collected in a forked child.
+    os.register_at_fork(after_in_child=gc.freeze)
 
 
 def reset_process() -> None:
