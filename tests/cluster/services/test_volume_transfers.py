@@ -17,7 +17,14 @@ from tests.cluster.support.operating import Operator
 from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
 from zlayer_native import blocking
-from zlayer_native.errors import ApiError, InvalidRequest, NodeNotFound, Refused, VolumeNotFound
+from zlayer_native.errors import (
+    ApiError,
+    InvalidRequest,
+    NodeNotFound,
+    ProjectNotFound,
+    Refused,
+    VolumeNotFound,
+)
 
 OTHER = {"worker-1": "worker-2", "worker-2": "worker-1"}
 
@@ -88,9 +95,11 @@ def test_bad_input_changes_nothing_and_stops_nothing(operator: Operator, api: An
         api.volumes.import_("firm.0.data", io.BytesIO(archive.getvalue()), node="worker-2")
     with pytest.raises(NodeNotFound):
         api.volumes.move("firm.0.data", "nobody")
-    for name in ("firm.1.data", "firm", "lab..firm.0.data"):
+    for name in ("firm.1.data", "firm"):
         with pytest.raises(VolumeNotFound):
             api.volumes.export(name, io.BytesIO())
+    with pytest.raises(ProjectNotFound):
+        api.volumes.export("nowhere..firm.0.data", io.BytesIO())
     assert operator.service("firm").replicas[0].fence == fence
     assert folders(operator, "firm.0") == [path]
     api.services.remove("firm")
