@@ -260,7 +260,7 @@ def test_an_address_that_a_need_does_not_give_is_pointed_out(
 def test_a_dry_run_of_one_file_accepts_a_need_that_is_not_applied_yet(
     cluster: TemporaryCluster, tmp_path: Path
 ):
-    (file := tmp_path / "train.yaml").write_text("name: train\nexec: [a]\nneeds: [prepared]")
+    (file := tmp_path / "train.yaml").write_text("{name: train, kind: job, exec: [a], needs: [x]}")
     assert "train" in cluster.zlayerd("job", "apply", "--dry-run", "-f", str(file))
 
 

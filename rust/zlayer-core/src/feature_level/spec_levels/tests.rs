@@ -159,13 +159,17 @@ fn commands_with(spec: &Spec) -> Vec<Command> {
         verb: Some(ServiceVerb::Apply { replicas: None, spec: Box::new(spec.clone()) }),
         step: Box::default(),
     };
-    vec![
+    let mut commands = vec![
         Command::By { actor: "ops".into(), command: Box::new(apply.clone()) },
         Command::ByLeader { leader: 1, is_backed: true, command: Box::new(apply.clone()) },
         apply,
-        adopt(Some(Box::new(record)), None),
         adopt(None, Some(lost)),
-    ]
+    ];
+    // `only` is part of a request, and no version keeps it.
+    if spec.only().is_none() {
+        commands.push(adopt(Some(Box::new(record)), None));
+    }
+    commands
 }
 
 #[test]
