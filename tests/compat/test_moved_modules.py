@@ -65,7 +65,8 @@ def test_a_pickle_finds_its_class():
 )
 def test_a_pickle_gets_the_defaults_of_keys_that_its_release_lacked(value):
     state = value.__getstate__()
-    state["__dict__"] = {key: state["__dict__"][key] for key in value.model_fields_set}
+    # Every release has `place`.
+    state["__dict__"] = {key: state["__dict__"][key] for key in {*value.model_fields_set, "place"}}
     loaded = type(value).__new__(type(value))
     loaded.__setstate__(state)
     assert loaded == value

@@ -171,8 +171,10 @@ class Job(Workload):
     @field_validator("place")
     @classmethod
     def _keeps_gpus_usable(cls, place: Place) -> Place:
-        is_chosen = "affinity" in place.model_fields_set or place.over is not None
-        return place if is_chosen else place.model_copy(update={"affinity": "auto"})
+        if "affinity" in place.model_fields_set or place.over is not None:
+            return place
+        # It stays unset, and so is not sent: a server of 0.2.0 does not know `auto`.
+        return Place.model_construct({*place.model_fields_set}, **dict(place, affinity="auto"))
 
     @model_validator(mode="after")
     def _agrees_with_itself(self) -> Self:

@@ -115,4 +115,6 @@ def test_a_job_keeps_gpus_usable_unless_it_says_how_to_spread(
     spec = job_to_spec(Job(name="a", exec=["a"], place=place))
     assert spec["place"]["affinity"] == affinity
     assert job_to_spec(Job(**job_declaration_of("a", spec))) == spec
-    assert job_to_spec(Job(**Job(name="a", exec=["a"], place=place).model_dump())) == spec
+    job = Job(name="a", exec=["a"], place=place)
+    assert job_to_spec(Job(**job.model_dump())) == spec
+    assert job.model_dump(exclude_unset=True)["place"] == place
