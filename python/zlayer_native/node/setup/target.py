@@ -75,7 +75,7 @@ class Target:
 
     @property
     def config(self) -> Config:
-        """Its configuration."""
+        """The configuration that the daemon will run with."""
         return self.found.config
 
     @property

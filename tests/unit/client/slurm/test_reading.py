@@ -36,7 +36,7 @@ def request(*directives: str, typed: str = "", **env: str) -> Request:
     script = read_script(text.encode(), "job.sh")
     line = arguments.read_words(shlex.split(typed))
     given = arguments.merged(script.given, arguments.of_variables(env), line.given)
-    return Request(given, script, ["dir/job.sh"], Caller("/work", "login", 0o22, env))
+    return Request(given, script, ["dir/job.sh"], Caller("/project", "login", 0o22, env))
 
 
 def keys(directive: str) -> dict[str, Any]:
@@ -47,7 +47,7 @@ def keys(directive: str) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("directive", "expected"),
     [
-        ("", {"cpu": 1, "timeout": None, "workdir": "/work", "name": "job.sh", "select": None}),
+        ("", {"cpu": 1, "timeout": None, "workdir": "/project", "name": "job.sh", "select": None}),
         ("-t 90", {"timeout": "90m"}),
         ("-t 2:00", {"timeout": "2m"}),
         ("-t 0:10", {"timeout": "1m"}),
@@ -80,7 +80,7 @@ def keys(directive: str) -> dict[str, Any]:
         ("--nice=-5", {"priority": 5}),
         ("-a 1-698%64", {"count": 698, "parallel": 64}),
         ("-a 0-1%9999", {"count": 2, "parallel": 2}),
-        ("-D ./sub/../x/", {"workdir": "/work/sub/../x"}),
+        ("-D ./sub/../x/", {"workdir": "/project/sub/../x"}),
         ("--chdir=/data", {"workdir": "/data"}),
         ("-J 'a b#c' # it's a comment", {"name": "a b#c"}),
         ("-Jfoo#bar", {"name": "foo"}),
