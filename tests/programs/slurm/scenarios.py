@@ -55,6 +55,7 @@ def our_variables(cluster: TemporaryCluster) -> dict[str, str]:
     (folder := cluster.folder / "bin").mkdir(exist_ok=True)
     zlayerd = [ZLAYERD[0], "-P", *ZLAYERD[1:]]  # As the installed one: not the folder's modules.
     for name, words in (("zlayerd", zlayerd), ("sbatch", [*zlayerd, "sbatch"])):
-        (folder / name).write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
+        # Not sh, which would drop exported functions.
+        (folder / name).write_text(f'#!/bin/bash\nexec {shlex.join(words)} "$@"\n')
         (folder / name).chmod(0o755)
     return {**cluster.env, "PATH": f"{folder}:/usr/bin:/bin"}
