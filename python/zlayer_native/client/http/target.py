@@ -161,7 +161,7 @@ def _look(token_file: Path | None, addresses: Sequence[Address], value: str | No
     _check_listeners(addresses, path)
     try:
         with path.open("rb") as file:
-            return _read(file, str(path))
+            return secret_in(file, str(path))
     except OSError as error:
         raise _missing(f"{path}: {error.strerror}") from error
 
@@ -183,10 +183,10 @@ def read_secret(path: Path) -> Secret:
         ApiError: it can't be read, or holds none.
     """
     if str(path) == "-":
-        return _read(sys.stdin.buffer, "standard input")
+        return secret_in(sys.stdin.buffer, "standard input")
     try:
         with path.open("rb") as file:
-            return _read(file, str(path))
+            return secret_in(file, str(path))
     except OSError as error:
         raise ApiError(
             f"the API secret can't be read: {path}: {error.strerror}",
@@ -196,7 +196,12 @@ def read_secret(path: Path) -> Secret:
         ) from error
 
 
-def _read(stream: BinaryIO, source: str) -> Secret:
+def secret_in(stream: BinaryIO, source: str) -> Secret:
+    """Read the secret in an open file.
+
+    Raises:
+        ApiError: it holds none.
+    """
     content = stream.read(4096)
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         raise ApiError(f"{source} is UTF-16: save it as UTF-8", status=401, code="no_token")

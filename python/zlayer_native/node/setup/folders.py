@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import pwd
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,9 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.node.daemon.settings import is_chosen
 from zlayer_native.node.identity.authority_files import is_there
 from zlayer_native.node.setup.daemon import Daemon, account, installed
-from zlayer_native.node.setup.managed_file import check_links, make_public_folder
-from zlayer_native.replicas.workdir import cache_folder, delete_tree
+from zlayer_native.node.setup.links import delete, ensure_folder, make_public_folder, without_links
+from zlayer_native.replicas.workdir import cache_folder
+from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.private_files import sync_dir
 
 SERVER_DIR, WORKER_DIR = Path("/var/lib/zlayerd"), Path("/var/lib/zlayerd-worker")
@@ -104,12 +106,9 @@ def is_unused(folder: Path) -> bool:
 
 def make_folder(folder: Path, user: str) -> None:
     """Make a folder, or take an empty one, that only an account can enter."""
-    entry = account(user)
-    check_links(folder)
+    entry, folder = account(user), without_links(folder)
     make_public_folder(folder.parent)
-    folder.mkdir(0o700, exist_ok=True)
-    folder.chmod(0o700)
-    os.chown(folder, entry.pw_uid, entry.pw_gid)
+    ensure_folder(folder, 0o700, (entry.pw_uid, entry.pw_gid))
 
 
 def check_move(old: Path, new: Path) -> None:
@@ -119,7 +118,7 @@ def check_move(old: Path, new: Path) -> None:
         ConfigError: they can't.
     """
     source, target = old / _OF_WORKER, new / _OF_WORKER
-    check_links(cache_folder(source / "services"))
+    without_links(cache_folder(source / "services"))
     if target.exists():
         raise ConfigError(f"both {source} and {target} hold a worker's files: remove one of them")
     nearest = next(one for one in (new, *new.parents) if one.exists())
@@ -132,16 +131,20 @@ def check_move(old: Path, new: Path) -> None:
 
 def move_worker(old: Path, new: Path, user: str) -> None:
     """Move the identity, volumes, images and logs of a stopped worker, with one rename."""
-    source, entry = old / _OF_WORKER, account(user)
+    entry = account(user)
     # Its Python environments name their own paths. They are installed again when they are needed.
-    check_links(cache := cache_folder(source / "services"))
-    delete_tree(cache)
-    if (taker := source.stat().st_uid) != entry.pw_uid:  # The server's unit has taken them.
-        for _, folders, files, parent in os.fwalk(source):
-            for name in (*folders, *files):
-                if os.stat(name, dir_fd=parent, follow_symlinks=False).st_uid == taker:
-                    os.chown(name, entry.pw_uid, entry.pw_gid, dir_fd=parent, follow_symlinks=False)
-        os.chown(source, entry.pw_uid, entry.pw_gid, follow_symlinks=False)
-    source.rename(new / _OF_WORKER)
+    delete(cache_folder(old / _OF_WORKER / "services"))
+    with Folder(without_links(old / _OF_WORKER)) as files:
+        if (taker := files.status().st_uid) != entry.pw_uid:  # The server's unit has taken them.
+            for one in files.walk():
+                if one.status.st_uid == taker:
+                    _give(one.base, one.parent, entry)
+            _give(".", files.fd, entry)
+    with Folder(without_links(old)) as source, Folder(without_links(new)) as target:
+        os.rename(_OF_WORKER, _OF_WORKER, src_dir_fd=source.fd, dst_dir_fd=target.fd)
     sync_dir(new)
     sync_dir(old)
+
+
+def _give(name: str, parent: int | None, owner: pwd.struct_passwd) -> None:
+    os.chown(name, owner.pw_uid, owner.pw_gid, dir_fd=parent, follow_symlinks=False)

@@ -14,7 +14,7 @@ from zlayer_native.node.cluster.bootstrap import reachable
 from zlayer_native.node.config import Config, WorkerTierServer
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.folders import SERVER_DIR
-from zlayer_native.node.setup.managed_file import make_public_folder
+from zlayer_native.node.setup.links import make_public_folder
 from zlayer_native.node.setup.steps import JOIN_TOKEN
 from zlayer_native.node.setup.target import Target
 from zlayer_native.replicas.checks.subject import command

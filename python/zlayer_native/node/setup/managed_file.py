@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.node.setup.links import make_public_folder, without_links
+from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.private_files import sync_dir
 
 _STAMP = "# Written by zlayerd setup, which asks before it replaces your edits. Checksum: {}\n"
@@ -42,7 +44,7 @@ class ManagedFile:
             ConfigError: it can't be read.
         """
         try:
-            return cls(path, path.read_text(errors="surrogateescape"))
+            return cls(path, path.read_text("utf-8", errors="surrogateescape"))
         except FileNotFoundError:
             return cls(path, None)
         except OSError as error:
@@ -99,45 +101,22 @@ class ManagedFile:
             _replace(free, self.text, like=self.path)
 
 
-def check_links(path: Path) -> None:
-    """Refuse a path that another account leads elsewhere, since root is about to change it.
-
-    Raises:
-        ConfigError: it has such a link.
-    """
-    for one in (path, *path.parents):
-        if one.is_symlink() and one.lstat().st_uid not in (0, os.geteuid()):
-            raise ConfigError(
-                f"{one} is a link of another account, which a set-up does not follow: name its"
-                " target instead, or give the link to root with `chown -h`"
-            )
-
-
-def make_public_folder(folder: Path) -> None:
-    """Make a folder and those above it so that every account can enter, whatever the umask."""
-    for one in reversed([folder, *folder.parents]):
-        if not one.exists():
-            one.mkdir()
-            one.chmod(0o755)
-
-
 def _replace(path: Path, text: str, *, like: Path) -> None:
     """Write a file with the owner and mode of another one; without that, all may read it."""
-    check_links(path)
-    path = path.resolve()  # A link stays one.
+    path = without_links(path)  # A link stays one.
     make_public_folder(path.parent)
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.unlink(missing_ok=True)
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "w", errors="surrogateescape") as file:
-        mode = 0o644
-        if like.exists():
-            status = like.stat()
-            mode = stat.S_IMODE(status.st_mode)
-            os.fchown(descriptor, status.st_uid, status.st_gid)
-        os.fchmod(descriptor, mode)
-        file.write(text)
-        file.flush()
-        os.fsync(descriptor)
-    temporary.replace(path)
+    temporary = f".{path.name}.new"
+    with Folder(path.parent) as folder:
+        folder.delete(temporary)
+        with folder.create(temporary) as file:
+            mode = 0o644
+            if like.exists():
+                status = like.stat()
+                mode = stat.S_IMODE(status.st_mode) & 0o777
+                os.fchown(file.fileno(), status.st_uid, status.st_gid)
+            os.fchmod(file.fileno(), mode)
+            file.write(text.encode(errors="surrogateescape"))
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(temporary, path.name, src_dir_fd=folder.fd, dst_dir_fd=folder.fd)
     sync_dir(path.parent)

@@ -15,7 +15,7 @@ from zlayer_native.model.scalars.addresses import split
 from zlayer_native.node.daemon.http.placement import Placement
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup import folders, joining, systemctl
-from zlayer_native.node.setup.managed_file import check_links
+from zlayer_native.node.setup.links import without_links
 from zlayer_native.node.setup.target import API_PORT, Request, Target
 from zlayer_native.node.setup.units import runs_replicas
 from zlayer_native.replicas.checks.installation import check_installation
@@ -83,7 +83,7 @@ def _check_folder(target: Target) -> None:
     if target.moved_from:
         folders.check_move(target.moved_from, folder)
     if folders.is_unused(folder):
-        check_links(folder)
+        without_links(folder)
         return
     # Many folders have a `run` or a `services`; only a daemon's has nothing else.
     names = {one.name for one in folder.iterdir()} - {"services", "run", "lost+found"}

@@ -9,14 +9,16 @@ from pathlib import Path
 
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.target import ADMIN_FILE
-from zlayer_native.errors import ApiError, Unreachable, ZLayerError
+from zlayer_native.client.http.target import ADMIN_FILE, secret_in
+from zlayer_native.errors import ApiError, ConfigError, Unreachable, ZLayerError
 from zlayer_native.model.scalars.addresses import is_wildcard, split
 from zlayer_native.node.config import Config
 from zlayer_native.node.daemon.addresses import Addresses
 from zlayer_native.node.identity.authority_files import CA_PEM
 from zlayer_native.node.setup import systemctl
+from zlayer_native.node.setup.links import without_links
 from zlayer_native.node.setup.state import keys_folder, read_state
+from zlayer_native.system.files.folders import Folder
 
 #: A worker's status for systemd while it has a session.
 _CONNECTED = re.compile(r"node \d+, connected\b")
@@ -40,11 +42,21 @@ def local_api(config: Config) -> Api:
     ca: Path | None = None
     if scheme == "https" and not config.http.cert_file:
         ca = keys_folder(config) / CA_PEM
-    if (secret := config.data_dir / ADMIN_FILE).is_symlink() and secret.lstat().st_uid:
-        # The server's account could have root send it any file.
-        raise Unreachable(f"{secret} is a link of another account: replace it by the file")
-    remote = Remote(url, secret, ca, ignores_project=True)
-    return remote.connect()
+    return Remote(url, ca=ca, token=_admin_secret(config), ignores_project=True).connect()
+
+
+def _admin_secret(config: Config) -> str:
+    """Read it through no link of the server's account, which could have root send it any file."""
+    path = config.data_dir / ADMIN_FILE
+    try:
+        found = without_links(path)
+        with Folder(found.parent) as folder, folder.read(found.name) as file:
+            return secret_in(file, str(path)).value
+    except ConfigError as error:
+        raise Unreachable(str(error)) from None
+    except OSError as error:
+        reason = f"the API secret can't be read: {path}: {error.strerror}"
+        raise ApiError(reason, status=401, code="no_token") from None
 
 
 def server_status(config: Config) -> tuple[bool, str]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import grp
-import shutil
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -16,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refused, ZLayerError
-from zlayer_native.node.setup import folders, joining, preflight, systemctl, units
+from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
 from zlayer_native.node.setup.daemon import UNITS, account, is_profile_loaded
 from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.target import CONFIGS, Request, Target
@@ -212,7 +211,7 @@ def _folders(target: Target) -> Iterator[Step]:
         make = partial(folders.make_folder, folder, user)
         if not folder.exists():
             # Never what a move has put there.
-            undo = None if target.moved_from else partial(shutil.rmtree, folder)
+            undo = None if target.moved_from else partial(links.delete, folder)
             yield Step(f"create {folder}", make, undo=undo)
         elif folders.is_unused(folder) and not _is_owner(user, folder):
             yield Step(f"give {folder} to {user}", make)

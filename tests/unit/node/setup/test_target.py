@@ -163,6 +163,28 @@ def test_no_link_of_another_account_is_followed(root: Path):
     assert tree(root / "system") == {"cache/file": "theirs"}
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a link to another account")
+def test_a_link_of_another_account_is_not_followed_behind_one_of_root(root: Path):
+    put(root / "system/file", "theirs")
+    (root / "theirs").symlink_to("system")
+    os.lchown(root / "theirs", 4321, 4321)
+    (root / "ours").symlink_to("theirs")
+    with pytest.raises(ConfigError, match="theirs is a link of another account"):
+        ManagedFile.read(root / "ours/file").write("ours")
+    assert tree(root / "system") == {"file": "theirs"}
+
+
+def test_a_link_that_is_planted_after_the_check_is_not_followed(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+):
+    (system := root / "system").mkdir()
+    system.chmod(0o755)
+    monkeypatch.setattr(folders, "make_public_folder", lambda _: (root / "data").symlink_to(system))
+    with pytest.raises(OSError, match="is a link"):
+        folders.make_folder(root / "data", str(os.geteuid()))
+    assert system.stat().st_mode & 0o777 == 0o755
+
+
 def test_replicas_do_not_get_the_account_of_a_server(root: Path):
     start = f"ExecStart=/bin/zlayerd server --data-dir {root}/zlayerd"
     put(root / "units/zlayerd.service", f"[Service]\n{start}\nUser=zlayer\n")
