@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from tests.examples.blocks import Block, blocks
+from tests.examples.leftovers import emptied_afterwards
 from tests.examples.shell import Shell
 from tests.examples.situations import SITUATIONS
 from tests.harness import Cluster
@@ -66,8 +68,9 @@ def test_the_blocks_of_a_page_work(
         "zlayerd server" in command.text for block in QUICK[name] for command in block.commands
     )
     cluster = None if has_servers else request.getfixturevalue("with_worker")
-    # A slow machine has time to see that a worker is Suspect, before it is Unreachable.
-    _run(QUICK[name], Shell(tmp_path, cluster, ZLAYER_CLUSTER__HEARTBEAT_GRACE="10m"))
+    with nullcontext() if cluster is None else emptied_afterwards(cluster):
+        # A slow machine has time to see that a worker is Suspect, before it is Unreachable.
+        _run(QUICK[name], Shell(tmp_path, cluster, ZLAYER_CLUSTER__HEARTBEAT_GRACE="10m"))
 
 
 @pytest.mark.cluster
@@ -96,8 +99,11 @@ def test_a_slow_block_works_in_its_situation(name: str, number: int, tmp_path: P
 
 
 def _run(found: list[Block], shell: Shell) -> None:
-    if any("curl " in command.text for block in found for command in block.commands):
+    text = "".join(each.text + each.printed for block in found for each in block.commands)
+    if "curl " in text:
         require(curl="curl")
+    if "sandbox" in text:
+        require(by="test-programs-setup", crun="crun")
     with shell:
         for command in (command for block in found for command in block.commands):
             shell.run(command)
