@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, BinaryIO
 
 from zlayer_native.errors import Refused
+from zlayer_native.replicas.preparing.checkpoint_links import entries_with_targets
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import as_user
 from zlayer_native.system.archives import listing, packing
 from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe, printable
 from zlayer_native.system.files.folders import Folder, LinkRefused
+
+_Entries = Callable[[Folder, Mapping[str, str], LeftOut], dict[str, listing.Item]]
 
 
 def collect(
@@ -38,7 +42,8 @@ def collect(
     was a copy of the folder `artifact` if there is one. `left_out` has a line for each odd entry
     that is not packed, and `problem` says which name without a wildcard is missing, if one is.
 
-    Empty folders are no checkpoint, and one that `replaces` another must have all its files.
+    A checkpoint includes what its links lead to within the folder. Empty folders are no checkpoint,
+    and one that `replaces` another must have all its files.
 
     Raises:
         Failure: with the blame `version` if it is the task's fault.
@@ -60,7 +65,12 @@ def collect(
             _raise_first([f"the task did not write {name}" for name in names])
             return None
         try:
-            packer = _Packer(opened.enter_context(root), patterns, max_bytes)
+            seen_as = f"/{below.partition('/')[2]}" if below else None
+            with_targets = functools.partial(entries_with_targets, seen_as=seen_as)
+            entries: _Entries = with_targets if is_checkpoint else listing.entries
+            packer = _Packer(opened.enter_context(root), patterns, max_bytes, entries)
+            if is_checkpoint and not packer.has_files():
+                _raise_first([*describe(packer.left_out)])
             problems = packer.problems() if has_succeeded else []
             if not packer.found and (problems or not has_succeeded):
                 _raise_first(problems)
@@ -109,7 +119,9 @@ def _start(top: Folder, below: str) -> Folder | None:
 class _Packer:
     """The outputs in a folder."""
 
-    def __init__(self, root: Folder, patterns: Iterable[str], max_bytes: int) -> None:
+    def __init__(
+        self, root: Folder, patterns: Iterable[str], max_bytes: int, entries: _Entries
+    ) -> None:
         self._root, self._max_bytes = root, max_bytes
         self.left_out: LeftOut = {}
         #: The names without a wildcard that are missing, and those of files and folders.
@@ -123,7 +135,7 @@ class _Packer:
             if not listing.has_wildcard(pattern):
                 self._missing += [] if matched or outside else [pattern]
                 self._required += (a for a, b in matched.items() if not self._is_link(b))
-        self.found = listing.entries(root, names, self.left_out)
+        self.found = entries(root, names, self.left_out)
         self._check_size(sum(item.size for item in self.found.values()))
 
     def _is_link(self, real: str) -> bool:

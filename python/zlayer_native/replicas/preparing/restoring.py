@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.errors import Refused
+from zlayer_native.replicas.preparing import checkpoint_links
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import as_user
 from zlayer_native.replicas.workdir import delete_tree
@@ -30,7 +31,8 @@ def restore(
 ) -> None:
     """Replace what the patterns match in `folder/below` with the files of an archive.
 
-    So a file of the artifact that an earlier attempt has deleted does not come back.
+    So a file of the artifact that an earlier attempt has deleted does not come back. What the
+    archive's links lead to is replaced as well.
 
     Args:
         file: the archive.
@@ -56,7 +58,7 @@ def restore(
             with top.folder(below) as start:
                 for real in _matched(start, patterns).values():
                     start.delete(real)
-                for name in _outermost(_matched(new, patterns)):
+                for name in _outermost({*_matched(new, patterns), *checkpoint_links.targets(new)}):
                     above, _, base = name.rpartition("/")
                     above = start.resolve(above)
                     _make_folders(top, f"{below}/{above}", ids, layers)
@@ -75,7 +77,7 @@ def _matched(root: Folder, patterns: Sequence[str]) -> dict[str, str]:
     return {name: name for name in root.names()} if "" in found else found
 
 
-def _outermost(names: Mapping[str, str]) -> Iterator[str]:
+def _outermost(names: set[str]) -> Iterator[str]:
     for name in sorted(names):
         if not any(str(above) in names for above in Path(name).parents):
             yield name

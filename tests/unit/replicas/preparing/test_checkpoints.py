@@ -57,10 +57,53 @@ def test_the_folders_of_an_image_keep_their_modes(tmp_path: Path) -> None:
     assert stat.S_IMODE((clean / "changes/tmp").stat().st_mode) == 0o1777
 
 
-def test_empty_folders_and_links_are_no_checkpoint(tmp_path: Path) -> None:
-    write_tree(tmp_path / "left", {"epoch-7": "weights", "last": "-> epoch-7"})
+def test_empty_folders_and_links_to_nothing_are_no_checkpoint(tmp_path: Path) -> None:
+    write_tree(tmp_path / "left", {"last": "-> epoch-7", "top": "-> ."})
     (tmp_path / "left/ckpt/empty").mkdir(parents=True)
-    assert packed(tmp_path / "left", ["ckpt", "missing", "last"]) is None
+    assert packed(tmp_path / "left", ["ckpt", "missing", "last", "top"]) is None
+
+
+@pytest.mark.parametrize("pattern", ["ckpt/last", "ckpt/", "ckpt/la*"])
+@pytest.mark.parametrize(
+    ("target", "restored"),
+    [
+        ("../runs/7/state", {"ckpt/last": "-> ../runs/7/state"}),
+        ("{left}/runs/7/state", {"ckpt/last": "-> ../runs/7/state"}),
+        ("../newest/state", {"ckpt/last": "-> ../runs/7/state"}),
+        ("../runs/7", {"ckpt/last": "-> ../runs/7", "runs/7/base": "-> ../6", "runs/6": "older"}),
+    ],
+)
+def test_a_link_takes_along_what_it_leads_to(
+    tmp_path: Path, pattern: str, target: str, restored: dict[str, str]
+) -> None:
+    runs = {"runs/5": "oldest", "runs/6": "older", "runs/7/state": "7", "runs/7/base": "-> ../6"}
+    links = {"newest": "-> runs/7", "ckpt/last": f"-> {target.format(left=tmp_path / 'left')}"}
+    left = write_tree(tmp_path / "left", runs | links)
+    clean = write_tree(tmp_path / "clean", {"runs/README": "shipped"})
+    restore(str(packed(left, [pattern])), str(clean), [pattern], None, staging=str(tmp_path / "s"))
+    expected = {"runs/README": "shipped", "runs/7/state": "7", **restored}
+    assert tree(clean) == tree(write_tree(tmp_path / "expected", expected))
+
+
+def test_a_link_in_an_image_or_below_another_link_is_followed_too(tmp_path: Path) -> None:
+    files = {"runs/7": "weights", "runs/last": "-> /app/runs/7", "out": "-> runs"}
+    write_tree(tmp_path / "left/changes/app", files)
+    for pattern in ("runs/last", "out/last"):
+        (clean := tmp_path / pattern.replace("/", "-")).mkdir()
+        file = str(packed(tmp_path / "left", [pattern], below="changes/app"))
+        restore(file, str(clean), [pattern], None, staging=str(tmp_path / "s"), below="changes/app")
+        assert (clean / "changes/app" / pattern).read_text() == "weights"
+
+
+@pytest.mark.parametrize("target", ["../other/state", "{other}/state", "away/state", "last"])
+def test_a_link_that_leads_outside_is_named_and_never_followed(tmp_path: Path, target: str) -> None:
+    other = write_tree(tmp_path / "other", {"state": "theirs"})
+    links = {"last": f"-> {target.format(other=other)}", "away": "-> ../other"}
+    left = write_tree(tmp_path / "left", links | {"step": "7"})
+    with pytest.raises(Failure, match=r"left out last: it is a link to .* leads outside"):
+        packed(left, ["last"])
+    assert packed(left, ["last", "step"], replaces=True)
+    assert b"theirs" not in left.with_suffix(".tar").read_bytes()
 
 
 def test_one_that_lacks_a_file_replaces_no_other(
