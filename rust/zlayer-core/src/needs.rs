@@ -66,6 +66,12 @@ impl Needs {
         }
     }
 
+    /// Return the number of the run or version of each need that may be the reason; none once all are met.
+    pub fn awaited(&self) -> BTreeMap<String, u64> {
+        let open = self.bound.iter().filter(|(_, one)| !one.is_met && self.reason().is_some());
+        open.map(|(name, bound)| (name.clone(), bound.number)).collect()
+    }
+
     /// Say which one has failed, if any has.
     pub fn failure(&self) -> Option<&str> {
         self.reason().filter(|_| matches!(self.state, NeedsState::Failed(_)))

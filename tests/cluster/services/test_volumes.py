@@ -64,10 +64,34 @@ def test_a_change_says_what_its_counts_do_not(operator: Operator, tmp_path: Path
         operator.deploy("told", **KEYS, artifact=str(tmp_path))
     first, again = notes("rollback", "told"), notes("rollback", "told")
     assert "1 to be replaced with version 2" in first
+    assert "returning from version 3 to version 2, which differs in artifact" in first
     assert "made already" not in first
     assert "a rollback to version 2 was made already, and this goes no further" in again
     assert "its volumes stay" in notes("rm", "told", "--yes")
     operator.zlayerd("volume", "rm", "told.0.data", "--yes")
+
+
+def test_a_rollback_after_a_changed_secret_returns_to_the_earlier_code(operator: Operator) -> None:
+    def rolled_out(version: int) -> None:
+        def is_done() -> bool:
+            service = operator.service("rotated", wait=False)
+            return (service.version, service.phase) == (version, "done")
+
+        eventually(is_done, within=PATIENCE, what=f"version {version} is rolled out")
+
+    operator.zlayerd("secret", "put", "rotated", input="old")
+    for release in "12":
+        operator.deploy("rotated", env={"RELEASE": release}, env_from_secret={"KEY": "rotated"})
+        rolled_out(int(release))
+    operator.zlayerd("secret", "put", "rotated", input="new")
+    rolled_out(3)
+    notes = operator.call("POST", "services/rotated/rollback", json={}).json()["notes"]
+    said = "from version 3 to version 1, which differs in env.RELEASE; it gets the current values"
+    assert said in " ".join(notes)
+    rolled_out(1)
+    again = operator.call("POST", "services/rotated/rollback", json={})
+    assert "a rollback to version 1 was made already" in again.json()["detail"]
+    operator.call("DELETE", "services/rotated").raise_for_status()
 
 
 def test_a_slot_waits_for_the_node_of_its_volume(operator: Operator) -> None:

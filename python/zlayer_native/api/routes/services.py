@@ -92,7 +92,7 @@ class NamedScale(parsing.Body):
 class Target(parsing.Body):
     """The version to roll back to."""
 
-    #: Defaults to the previous version.
+    #: Defaults to the last version that ran with other settings.
     to: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
 
 
@@ -271,7 +271,7 @@ class Services:
         return Json(await change.scale(body.replicas))
 
     async def roll_back(self, request: Request, body: Target) -> Json[ServiceChanged]:
-        """Roll back to the version `to`, or to the previous version."""
+        """Roll back to the version `to`, or undo the last update. The notes say what differs."""
         return Json(await self._as_caller(request).roll_back(body.to))
 
     async def rebalance(

@@ -119,10 +119,13 @@ class ClusterServices(ProcessBound):
         return await self._change(name, "resume")
 
     async def rollback(self, name: str, to: int | None = None) -> ServiceChange:
-        """Roll back to version `to`, or by default to the previous version.
+        """Roll back to version `to`, or by default to the last one that ran with other settings.
+
+        The result's `notes` say what differs. A second rollback without `to` changes nothing.
 
         Raises:
             VersionNotFound: the version is no longer kept; `get` lists the available ones.
+            InvalidRequest: there is no `to`, and no update to undo.
         """
         return await self._change(name, "rollback", to=to)
 

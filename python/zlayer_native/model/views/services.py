@@ -126,7 +126,8 @@ class ServiceSummary:
         abandoned_version: version that the last update has turned back from; None if there is none.
         done_in_ms: 0 once the rollout is done, or the time until then if it waits only for time;
             otherwise None, as under a leader of a release before 0.2.0.
-        waiting: a version that waits for its needs, as `version`, `failed` and `text`; or None.
+        waiting: a version that waits for its needs, as `version`, `failed`, `text` and perhaps
+            `awaited`; or None.
     """
 
     name: str

@@ -29,7 +29,7 @@ use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
     Artifact, Disconnect, Health, Kind, Limit, Logs, Probe, ReplicaFile, Requirements, Restart,
-    RestartOn, Route, Run, Scheme, ServiceVerb, Spec, Volume,
+    RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL, Volume,
 };
 
 /// Level that brought services.
@@ -258,7 +258,8 @@ impl DesiredState {
         });
         let slots = volumes.into_iter().flat_map(|all| all.values());
         let of_volumes = slots.map(|own| if own.has_identities() { 6 } else { 5 });
-        let of_runs = of_runs.chain(of_volumes);
+        let has_history = record.is_some_and(|record| !record.history.is_empty());
+        let of_runs = of_runs.chain(of_volumes).chain(has_history.then_some(VERSION_HISTORY_LEVEL));
         highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }

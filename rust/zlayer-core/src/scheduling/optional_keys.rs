@@ -69,13 +69,9 @@ impl ServiceRequest {
     }
 }
 
-/// Whether all that hold the records of jobs read their results. In mode `static`, each node has a level of its own.
+/// Whether all that hold the records of jobs read their results.
 pub(super) fn keeps_results(state: &State) -> bool {
-    let is_behind = |node: &NodeRecord| {
-        node.inventory.as_ref().is_some_and(|known| known.feature_level < Some(RESULTS_LEVEL))
-    };
-    state.feature_level() >= RESULTS_LEVEL
-        && (state.lineages().is_empty() || !state.nodes().any(is_behind))
+    state.all_hold(RESULTS_LEVEL)
 }
 
 /// Whether a node runs processes, and would be skipped for a version with these keys.

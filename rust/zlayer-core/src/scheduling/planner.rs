@@ -289,7 +289,13 @@ impl Planner {
             return Err(Undecided::Busy);
         }
         let request = project_rules::admitted(state, request).map_err(Undecided::Refused)?;
-        let request = optional_keys::decided(state, request);
+        let mut request = optional_keys::decided(state, request);
+        if let (ServiceVerb::RollBack { to: None }, Some(known)) =
+            (&request.verb, state.service(&request.name))
+        {
+            let refused = |error| Undecided::Refused(service_refusal(&known.name, error));
+            request.verb = known.rollback_verb().map_err(refused)?;
+        }
         let ServiceRequest { name, verb, actor, .. } = &request;
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {

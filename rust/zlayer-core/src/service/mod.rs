@@ -14,6 +14,7 @@ mod process;
 mod record;
 mod requirements;
 mod results;
+mod rollback;
 mod route;
 mod runs;
 mod slots;
@@ -38,6 +39,8 @@ pub use record::{
     VERSIONS_KEPT, VersionRecord,
 };
 pub use requirements::Requirements;
+pub use rollback::Rollback;
+pub(crate) use rollback::VERSION_HISTORY_LEVEL;
 pub use route::Route;
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};

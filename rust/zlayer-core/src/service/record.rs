@@ -50,6 +50,9 @@ pub struct ServiceRecord {
     pub versions: BTreeMap<u64, Arc<VersionRecord>>,
     /// The way to the newest version.
     pub rollout: Rollout,
+    /// [`ServiceRecord::proven_versions`] as of the last entry. Of feature level 6; empty for a job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<u64>,
     /// The version that waits for its needs. The rollout stays with the one before it, if there is any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting: Option<Box<WaitingVersion>>,
@@ -242,8 +245,10 @@ impl ServiceRecord {
         let spare: Vec<u64> =
             self.versions.keys().copied().filter(|version| !in_use(*version)).collect();
         let surplus = spare.len().saturating_sub(VERSIONS_KEPT);
-        for version in &spare[..surplus] {
-            self.versions.remove(version);
+        // Restarts must not push out the version that a rollback returns to.
+        let earlier = (surplus > 0).then(|| self.earlier_version()).flatten();
+        for version in spare.into_iter().filter(|one| Some(*one) != earlier).take(surplus) {
+            self.versions.remove(&version);
         }
     }
 

@@ -55,6 +55,7 @@ impl ServiceRecord {
             wanted: 0,
             versions: BTreeMap::from([(1, version.into())]),
             rollout: Rollout::new(None, 1),
+            history: Vec::new(),
             waiting: None,
             addresses: BTreeMap::new(),
             slots: BTreeMap::new(),
@@ -219,7 +220,7 @@ impl ServiceRecord {
     }
 
     /// The version that ran everywhere last; none while the first one is on its way.
-    fn proven(&self) -> Option<u64> {
+    pub(super) fn proven(&self) -> Option<u64> {
         match self.rollout.phase {
             Phase::Done => Some(self.rollout.to),
             _ => self.rollout.from,

@@ -101,6 +101,10 @@ pub(crate) struct RunSummary {
     /// Number of tasks whose outputs are stored.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) outputs: usize,
+    /// While it waits for its needs, or after one has failed: by name, the run of each needed job that has not ended as needed,
+    /// and the version of each needed service (0 for any).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) awaited: BTreeMap<String, u64>,
     /// Number of tasks that have a stored checkpoint; absent if none has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) checkpoints: Option<usize>,

@@ -1,5 +1,7 @@
 //! Services and their replicas, as users see them.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use zlayer_core::desired::Superseded;
 use zlayer_core::placement::ReasonKind;
@@ -144,7 +146,7 @@ pub(crate) struct ServiceOverview {
     pub(crate) version: u64,
     pub(crate) phase: ShownPhase,
     pub(crate) paused: bool,
-    /// Version that a rollback would restore; null if there is none, or if the service is already returning to it.
+    /// Version that a rollback would restore; null if there is none, or if the last rollout was a rollback.
     pub(crate) rollback_to: Option<u64>,
     pub(crate) revision: u64,
     /// The first thing that the service is waiting for, with its deadline, and the latest error of a failed update.
@@ -173,6 +175,9 @@ pub(crate) struct WaitingView {
     pub(crate) failed: bool,
     /// What it waits for, or what has failed.
     pub(crate) text: String,
+    /// By name, the run of each needed job that has not succeeded, and the version of each needed service (0 for any).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) awaited: BTreeMap<String, u64>,
 }
 
 /// A page of services, sorted by name.
@@ -192,6 +197,10 @@ pub(crate) struct VersionView {
     pub(crate) by: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) note: Option<Box<VersionNote>>,
+    /// Whether it is known to have been rolled out in full, and has not been undone. Absent while the leader runs a release
+    /// before 0.3.0.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) proven: bool,
 }
 
 /// A replica.

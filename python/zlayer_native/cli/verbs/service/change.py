@@ -133,16 +133,20 @@ def rollback(
             "--to",
             metavar="VERSION",
             min=1,
-            help="Version to roll back to; defaults to the one that ran before.",
+            help="Version to roll back to; defaults to the last one that ran with other settings.",
         ),
     ] = None,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Roll back to an earlier version; `inspect` lists the available versions.
+    """Undo the last update, or return to any version that `inspect` lists.
 
-    Example:
+    It says which version it returns to, and what differs. Restarts and changed secrets do not count
+    as updates. A second rollback goes no further back unless you name a version.
+
+    Examples:
+        zlayerd service rollback web
         zlayerd service rollback web --to 3
     """
     body = {} if to is None else {"to": to}

@@ -20,6 +20,7 @@ mod results;
 mod resuming;
 mod retention;
 mod rig;
+mod rollbacks;
 mod runs;
 mod scripts;
 mod services;

@@ -14,6 +14,13 @@ impl State {
         self.feature_level
     }
 
+    /// Whether all that hold the records of services read the fields of this level. In mode `static`, each node has its own level.
+    pub fn all_hold(&self, level: FeatureLevel) -> bool {
+        let mut inventories = self.nodes().filter_map(|node| node.inventory.as_ref());
+        self.feature_level >= level
+            && (self.lineages().is_empty() || inventories.all(|it| it.feature_level >= Some(level)))
+    }
+
     /// Return whether an operator holds the active feature level.
     pub fn is_feature_level_held(&self) -> bool {
         self.feature_level_held

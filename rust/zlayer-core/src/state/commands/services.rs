@@ -16,7 +16,7 @@ use crate::record::{Inventory, Liveness, NodeId};
 use crate::rollout::{Phase, Rollout};
 use crate::service::{
     Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceStep, ServiceVerb, Spec,
-    VersionRecord, no_earlier_run,
+    VERSION_HISTORY_LEVEL, VersionRecord, no_earlier_run,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -164,6 +164,8 @@ impl State {
         }
         // Nothing is refused from here on.
         let released = self.pin_secrets(&mut service);
+        let has_history = service.job.is_none() && self.all_hold(VERSION_HISTORY_LEVEL);
+        service.history = if has_history { service.proven_versions() } else { Vec::new() };
         self.last_fence = fence;
         self.note_volumes(&service, step);
         self.next_service_id = self.next_service_id.max(service.id + 1);

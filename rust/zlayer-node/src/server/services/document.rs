@@ -136,6 +136,7 @@ pub(super) fn summary(
         version: one.version,
         failed: one.needs.failure().is_some(),
         text: one.to_string(),
+        awaited: one.needs.awaited(),
     });
     let message = message(fleet, service, memory, now)
         .map(|one| one.text)
@@ -157,9 +158,7 @@ pub(super) fn summary(
         version,
         phase: phase(service.rollout.phase),
         paused: service.rollout.paused,
-        rollback_to: (service.declared() != version)
-            .then_some(version)
-            .or(service.rollout.former()),
+        rollback_to: service.rollback().version(),
         waiting,
         revision: service.revision,
         message,
@@ -297,11 +296,13 @@ pub(super) fn service(
     let avoid = memory.failures.avoided(now);
     let room = wanted_room(service, &memory.pending_slots, &avoid)?;
     let name_of = |id: NodeId| names.get(&id).map_or("", String::as_str);
+    let proven = service.proven_versions();
     let versions = service.versions.iter().map(|(version, record)| VersionView {
         version: *version,
         at_ms: record.at_ms,
         by: record.by.clone(),
         note: record.note.clone(),
+        proven: proven.contains(version),
     });
     let endpoints = fleet.reachability.endpoints(service, &fleet.view);
     let replicas = service.replicas().map(|(slot, record)| {

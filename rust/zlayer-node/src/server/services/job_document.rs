@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
+use zlayer_core::needs::Needs;
 use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
@@ -238,6 +239,7 @@ impl<'a> JobDocument<'a> {
             busy_ms: run.measured.1,
             usage: run.history.as_ref().and_then(|history| history.usage),
             outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
+            awaited: run.needs.as_deref().map(Needs::awaited).unwrap_or_default(),
             checkpoints: run
                 .history
                 .as_ref()

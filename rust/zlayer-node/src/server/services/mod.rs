@@ -20,6 +20,7 @@ mod reasons;
 mod remarks;
 mod resuming;
 mod revivals;
+mod rollback_remarks;
 mod run_ends;
 mod run_results;
 pub(super) mod scheduler;

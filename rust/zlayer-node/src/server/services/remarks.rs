@@ -6,6 +6,8 @@ use zlayer_core::scheduling::Decision;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 
+use super::rollback_remarks;
+
 /// Return the remarks on a change that `state` does not have yet.
 pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) -> Vec<String> {
     let after = &decision.service;
@@ -13,8 +15,10 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
     let remarks = match verb {
         _ if after.intent == Intent::Remove => [dependents(state, after), kept_volumes(after)],
         ServiceVerb::Apply { .. } => [moved_tag(before, after), replacements(decision)],
-        ServiceVerb::RollBack { to: None } => [repeated_rollback(before), replacements(decision)],
-        ServiceVerb::RollBack { .. } | ServiceVerb::Restart => [None, replacements(decision)],
+        ServiceVerb::RollBack { to } => {
+            [Some(rollback_remarks::describe(before, *to)), replacements(decision)]
+        }
+        ServiceVerb::Restart => [None, replacements(decision)],
         _ => [None, None],
     };
     remarks.into_iter().flatten().collect()
@@ -47,18 +51,6 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
         new.digests.iter().find(|(arch, one)| old.digests.get(*arch) != Some(one))?;
     let was = old.digests.get(arch).filter(|_| old.reference == new.reference)?;
     Some(format!("the tag {} has moved from {was} to {digest}", new.reference))
-}
-
-/// It names no version to go to: the one before may be one that failed.
-fn repeated_rollback(before: &ServiceRecord) -> Option<String> {
-    let version = before.rollout.target();
-    (before.declared() == version && before.rollout.former().is_none()).then(|| {
-        format!(
-            "a rollback to version {version} was made already, and this goes no further; \
-             choose another with `--to`: {} lists them",
-            Advice::new(AdviceVerb::ServiceInspect, &before.name)
-        )
-    })
 }
 
 /// Say that replicas will be replaced, if the first step starts and stops none: their nodes prepare the version first.

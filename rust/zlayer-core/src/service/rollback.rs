@@ -1,0 +1,128 @@
+//! Where a rollback leads if it names no version.
+//!
+//! It undoes the last change of settings, and only returns to a version that has been rolled out in full. A restart or a new
+//! secret makes a version with the same settings, so such versions count as one. A second rollback changes nothing.
+
+use crate::rollout::Phase;
+
+use super::error::{ServiceError, invalid};
+use super::record::ServiceRecord;
+use super::verb::ServiceVerb;
+
+/// Level that brought [`ServiceRecord::history`].
+pub(crate) const VERSION_HISTORY_LEVEL: u32 = 6;
+
+/// What a rollback that names no version does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rollback {
+    /// It drops the version that waits for its needs, and keeps this one.
+    Keeps(u64),
+    /// It reverses the last rollout, which began at this version.
+    Reverses(u64),
+    /// It returns to this version, which has the last other settings.
+    Returns(u64),
+    /// Nothing: the last rollout was a rollback.
+    MadeAlready,
+    /// Nothing: all earlier versions that are known to have run have the same settings.
+    OnlyRestarts,
+    /// Nothing: no earlier version is known to have run.
+    NoEarlier,
+}
+
+impl Rollback {
+    /// Return the version that runs afterwards; none if nothing changes.
+    pub fn version(self) -> Option<u64> {
+        match self {
+            Self::Keeps(version) | Self::Reverses(version) | Self::Returns(version) => {
+                Some(version)
+            }
+            Self::MadeAlready | Self::OnlyRestarts | Self::NoEarlier => None,
+        }
+    }
+}
+
+impl ServiceRecord {
+    /// Decide what a rollback that names no version does.
+    pub fn rollback(&self) -> Rollback {
+        let (rollout, target) = (&self.rollout, self.rollout.target());
+        if self.declared() != target {
+            return Rollback::Keeps(target);
+        }
+        if rollout.goes_back {
+            return Rollback::MadeAlready;
+        }
+        let Some(from) = rollout.from else {
+            return self.earlier_version().map_or(Rollback::NoEarlier, Rollback::Returns);
+        };
+        let is_halted = rollout.is_held() || rollout.paused && rollout.phase != Phase::Done;
+        if !is_halted && !self.history_until(target).contains(&from) {
+            Rollback::MadeAlready
+        } else if rollout.phase != Phase::Done || !self.is_same(from, target) {
+            // Until a restart is done, the version before it still has the earlier values of its secrets.
+            Rollback::Reverses(from)
+        } else {
+            self.earlier_version().map_or(Rollback::OnlyRestarts, Rollback::Returns)
+        }
+    }
+
+    /// Return the verb for the log that makes [`ServiceRecord::rollback`] happen. Servers of every release apply it alike.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] after a return to a named version: every verb would change something.
+    pub(crate) fn rollback_verb(&self) -> Result<ServiceVerb, ServiceError> {
+        let to = match self.rollback() {
+            Rollback::MadeAlready if !self.rollout.goes_back => {
+                return invalid("to", self.repeated_rollback());
+            }
+            Rollback::Returns(version) => Some(version),
+            Rollback::OnlyRestarts => Some(self.rollout.target()),
+            _ => None,
+        };
+        Ok(ServiceVerb::RollBack { to })
+    }
+
+    /// Explain [`Rollback::MadeAlready`].
+    pub fn repeated_rollback(&self) -> String {
+        let further = self.earlier_version().map_or_else(
+            || "name another version with `--to`".to_owned(),
+            |earlier| format!("`--to {earlier}` returns to the version before it"),
+        );
+        let version = self.rollout.target();
+        format!(
+            "a rollback to version {version} was made already, and this goes no further; {further}"
+        )
+    }
+
+    /// Return the last version that was rolled out in full before the target, and has other settings.
+    pub fn earlier_version(&self) -> Option<u64> {
+        let target = self.rollout.target();
+        self.history_until(target).into_iter().rfind(|one| !self.is_same(*one, target))
+    }
+
+    /// Return the kept versions that were rolled out in full and not undone, oldest first.
+    pub fn proven_versions(&self) -> Vec<u64> {
+        self.proven().map(|version| self.history_until(version)).unwrap_or_default()
+    }
+
+    /// Return the history as it is once `version` has been rolled out: a return undoes the versions after it.
+    fn history_until(&self, version: u64) -> Vec<u64> {
+        let mut history = self.history.clone();
+        history.retain(|one| self.versions.contains_key(one));
+        if history.is_empty() {
+            history.extend(self.rollout.from);
+        }
+        if let Some(at) = history.iter().position(|one| *one == version) {
+            history.truncate(at);
+        } else {
+            // A restart gets a higher number than a version that waits meanwhile.
+            let is_earlier = |one| self.versions.range(..version).any(|v| self.is_same(*v.0, one));
+            history.retain(|one| *one < version || is_earlier(*one));
+        }
+        history.push(version);
+        history
+    }
+
+    fn is_same(&self, one: u64, other: u64) -> bool {
+        self.spec(one).ok() == self.spec(other).ok()
+    }
+}
