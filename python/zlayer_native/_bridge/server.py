@@ -362,7 +362,10 @@ class Server(Requests):
         return _document(self._node.secret_holder(sha256))
 
     def service_spec(self, name: str, version: int) -> Document[Spec] | None:
-        """The declaration of a version of a service, or None if that version is not kept."""
+        """The declaration of a version of a service, or None if that version is not kept.
+
+        Version 0 stands for the one that an `apply` is compared with, also of a job.
+        """
         return _document(self._node.service_spec(name, version, self.scope))
 
     def projects(self, name: str | None = None) -> Document[views.ProjectViews]:

@@ -564,6 +564,9 @@ pub struct Transition {
     /// Changes since the last one of this node that were not proposed, because they came too fast.
     #[serde(default)]
     pub folded: u32,
+    /// The node's own end has closed or reset its connection. Of feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed_by_peer: bool,
 }
 
 /// Outcome of applying a command. JSON form: `{"type": "redeemed", …}`.

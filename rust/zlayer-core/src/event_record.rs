@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::qualified_name::project_of;
 use crate::record::{NodeId, Reason};
+use crate::released_texts;
 use crate::time::UnixMs;
 
 /// Class of an event. Each class is kept by itself, so that much of one does not displace another.
@@ -240,6 +241,9 @@ pub struct EventRecord {
     /// Changes of this node's liveness since its last event that have none of their own, because they came too fast.
     #[serde(default)]
     pub folded: u32,
+    /// The second word of `detail` is the qualified name of a secret. Of feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub names_secret: bool,
 }
 
 impl EventRecord {
@@ -263,7 +267,7 @@ impl EventRecord {
             EventKind::SecretChanged | EventKind::SecretRemoved => 0,
             EventKind::ReplicaEntered => 1,
             EventKind::ServiceChanged | EventKind::Conflict
-                if self.detail.starts_with("secret ") =>
+                if self.names_secret || released_texts::names_secret(&self.detail) =>
             {
                 1
             }

@@ -29,6 +29,7 @@ pub mod project;
 pub mod qualified_name;
 pub mod reconcile;
 pub mod record;
+pub mod released_texts;
 pub mod retention;
 pub mod rollout;
 pub mod running_time;

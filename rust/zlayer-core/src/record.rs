@@ -194,6 +194,9 @@ pub struct NodeRecord {
     /// More about it, for people; may be empty. Of feature level 3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
+    /// It is suspect because its own end has closed or reset the connection. Of feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed_by_peer: bool,
     /// Time since which the node has this liveness.
     pub since_ms: UnixMs,
     /// When the token was redeemed.

@@ -68,6 +68,7 @@ pub fn guard_spec(
         exact_requirements: _,
         env_from_secret: _,
         files: _,
+        certificates: _,
         build: _,
         volumes: _,
         allow: _,

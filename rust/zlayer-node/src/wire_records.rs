@@ -139,6 +139,7 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
             v1::ReplicaCause::Unsupported => Some(ReplicaCause::Unsupported),
             v1::ReplicaCause::OutputsWait => Some(ReplicaCause::OutputsWait),
             v1::ReplicaCause::CheckpointGone => Some(ReplicaCause::CheckpointGone),
+            v1::ReplicaCause::NoProgram => Some(ReplicaCause::NoProgram),
             v1::ReplicaCause::NeedsGone => Some(ReplicaCause::NeedsGone),
             v1::ReplicaCause::PortTaken => Some(ReplicaCause::PortTaken(port(replica.taken_port))),
         },
@@ -220,6 +221,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
             Some(ReplicaCause::Unsupported) => v1::ReplicaCause::Unsupported,
             Some(ReplicaCause::OutputsWait) => v1::ReplicaCause::OutputsWait,
             Some(ReplicaCause::CheckpointGone) => v1::ReplicaCause::CheckpointGone,
+            Some(ReplicaCause::NoProgram) => v1::ReplicaCause::NoProgram,
             Some(ReplicaCause::NeedsGone) => v1::ReplicaCause::NeedsGone,
             Some(ReplicaCause::PortTaken(_)) => v1::ReplicaCause::PortTaken,
         }

@@ -125,6 +125,7 @@ impl Journal {
             ttl_ms: 0,
             detail: String::new(),
             folded: 0,
+            closed_by_peer: false,
         };
         self.apply(now, Command::Transition { items: vec![item] });
         true

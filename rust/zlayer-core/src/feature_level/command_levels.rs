@@ -3,7 +3,7 @@
 use super::spec_levels::highest;
 use crate::api_token::ApiScope;
 use crate::batch::BATCH_LEVEL;
-use crate::command::Command;
+use crate::command::{Command, Transition};
 use crate::desired::DesiredState;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
@@ -11,7 +11,18 @@ use crate::needs::NeedsStep;
 use crate::record::TokenRole;
 use crate::service::{ServiceVerb, VOLUME_IDENTITY_LEVEL};
 
+/// Level of [`Transition::closed_by_peer`].
+const CLOSED_BY_PEER_LEVEL: FeatureLevel = 6;
+
 impl Command {
+    /// Return the command for these liveness changes, as a log at this active level can record it.
+    pub fn transition_at(active: FeatureLevel, mut items: Vec<Transition>) -> Self {
+        for item in &mut items {
+            item.closed_by_peer &= active >= CLOSED_BY_PEER_LEVEL;
+        }
+        Self::Transition { items }
+    }
+
     /// Return the lowest active level at which the command may enter the log. A new command gets the next version's
     /// level here; the match has no wildcard, so that none is forgotten.
     pub fn min_level(&self) -> FeatureLevel {
@@ -55,6 +66,9 @@ impl Command {
             Self::Redeem { .. } => ("redeem", 1),
             Self::RenewCertificate { .. } => ("renew_certificate", 1),
             Self::NoteCertificate { .. } => ("note_certificate", 3),
+            Self::Transition { items } if items.iter().any(|item| item.closed_by_peer) => {
+                ("transition", CLOSED_BY_PEER_LEVEL)
+            }
             Self::Transition { .. } => ("transition", 1),
             Self::SetDraining { force: false, reason, .. } if reason.is_empty() => {
                 ("set_draining", 1)

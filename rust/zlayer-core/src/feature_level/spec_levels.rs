@@ -28,8 +28,9 @@ use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
-    Artifact, Disconnect, Health, Kind, Limit, Logs, Probe, ReplicaFile, Requirements, Restart,
-    RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL, Volume,
+    Artifact, Disconnect, Health, Kind, Limit, Logs, MIDDLEWARES_LEVEL, Probe, ReplicaFile,
+    Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL,
+    Volume,
 };
 
 /// Level that brought services.
@@ -47,6 +48,7 @@ impl Spec {
             self.worker_level(),
             if self.keeps_results() { RESULTS_LEVEL } else { FIRST },
             if self.place.affinity == Affinity::Auto { 6 } else { FIRST },
+            if self.has_middlewares() { MIDDLEWARES_LEVEL } else { FIRST },
         ])
     }
 
@@ -82,6 +84,7 @@ impl Spec {
             build,
             volumes,
             route,
+            certificates,
             allow,
             job,
         } = self;
@@ -107,7 +110,11 @@ impl Spec {
             highest(files.values().map(|(ReplicaFile::Content(_) | ReplicaFile::Secret(_))| 4)),
             if build.is_empty() { FIRST } else { 5 },
             highest(volumes.values().map(|Volume { host: _, read_only: _, at: _ }| 5)),
-            route.as_deref().map_or(FIRST, |Route { hosts: _, path: _, port: _ }| 5),
+            // Workers do not get the middlewares: see `Spec::min_level`.
+            route
+                .as_deref()
+                .map_or(FIRST, |Route { hosts: _, path: _, port: _, middlewares: _ }| 5),
+            if certificates.is_empty() { FIRST } else { 6 },
             if allow.is_empty() { FIRST } else { 4 },
             if needs.is_empty() && note.is_none() { FIRST } else { NEEDS_LEVEL },
             restart_level(restart),

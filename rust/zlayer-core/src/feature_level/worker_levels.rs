@@ -65,7 +65,15 @@ impl Spec {
         if self.place.affinity == Affinity::Auto {
             spec.to_mut().place.affinity = Affinity::Spread;
         }
+        if self.has_middlewares() {
+            spec.to_mut().route.iter_mut().for_each(|route| route.middlewares.clear());
+        }
         spec
+    }
+
+    /// Whether its route has middlewares.
+    pub(crate) fn has_middlewares(&self) -> bool {
+        self.route.as_ref().is_some_and(|route| !route.middlewares.is_empty())
     }
 
     /// Whether it has `keep_results_for_ms`.
@@ -99,7 +107,7 @@ impl Spec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::Health;
+    use crate::service::{Health, Route};
 
     #[test]
     fn a_probe_with_the_address_needs_a_worker_that_sets_it() {
@@ -115,5 +123,15 @@ mod tests {
             headers: [].into(),
         });
         assert_eq!(spec.demand().feature_level, ADDRESS_FROM);
+    }
+
+    #[test]
+    fn middlewares_need_new_servers_and_no_new_worker() {
+        let mut spec = Spec::new(Run::Exec(vec!["web".into()]));
+        let (hosts, middlewares) = (vec!["shop.test".into()], vec!["staff".into()]);
+        let route = Route { hosts, path: "/".into(), port: "http".into(), middlewares };
+        spec.route = Some(Box::new(route));
+        assert_eq!((spec.min_level(), spec.demand().feature_level), (6, 5));
+        assert_eq!(spec.for_workers().min_level(), 5);
     }
 }

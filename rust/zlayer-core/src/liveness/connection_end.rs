@@ -66,6 +66,11 @@ impl ConnectionEnd {
         Self::ALL.get(number as usize).copied().unwrap_or_default()
     }
 
+    /// Whether the other end has closed or reset the connection, so that the network is not at fault.
+    pub fn is_by_peer(self) -> bool {
+        matches!(self, Self::Closed | Self::Reset)
+    }
+
     /// Whether the server ended the connection because of a limit.
     pub fn is_limit(self) -> bool {
         matches!(

@@ -159,6 +159,8 @@ impl LivenessEngine {
             }
             _ => String::new(),
         };
+        let closed_by_peer =
+            (to, reason) == (State::Suspect, Reason::ConnectionLost) && node_state.end.is_by_peer();
         let epoch = node_state.epoch;
         let limits = self.limits;
         let folded = match self.nodes.get_mut(&node) {
@@ -176,6 +178,7 @@ impl LivenessEngine {
             ttl_ms,
             detail,
             folded,
+            closed_by_peer,
         }));
     }
 

@@ -2,12 +2,13 @@
 
 use super::report::{ReplicaCause, ReplicaState, ReplicaStatus};
 use crate::placement::Demand;
+use crate::released_texts::{self, Trouble};
 use crate::rollout::Cause;
 
 /// Decide what is to blame. `demand` is that of the replica's version.
 pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     match reported(status) {
-        ReplicaCause::Version => Cause::Version,
+        ReplicaCause::Version | ReplicaCause::NoProgram => Cause::Version,
         ReplicaCause::PortTaken(port) if !names_port(demand, port) => Cause::Passing,
         ReplicaCause::Node
         | ReplicaCause::Unsupported
@@ -25,6 +26,7 @@ pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -
         ReplicaCause::Unsupported => true,
         ReplicaCause::PortTaken(port) => !former.is_some_and(|former| names_port(former, port)),
         ReplicaCause::Version
+        | ReplicaCause::NoProgram
         | ReplicaCause::Node
         | ReplicaCause::OutputsWait
         | ReplicaCause::NeedsGone
@@ -34,15 +36,14 @@ pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -
 
 /// Whether a replica's program is missing or not executable: its worker could not start it, or a shell could not.
 pub(super) fn lacks_program(status: &ReplicaStatus) -> bool {
-    let detail = status.detail.as_str();
-    detail.starts_with("could not start: ") || matches!(detail, "exit code 126" | "exit code 127")
+    status.cause == Some(ReplicaCause::NoProgram) || released_texts::lacks_program(&status.detail)
 }
 
 /// Count how often a replica's program has exited, by its worker's report.
 pub(super) fn exit_count(status: &ReplicaStatus) -> u32 {
     let is_down = matches!(status.state, ReplicaState::Unhealthy | ReplicaState::Ended)
         && !status.detail.is_empty()
-        && reported(status) == ReplicaCause::Version;
+        && matches!(reported(status), ReplicaCause::Version | ReplicaCause::NoProgram);
     status.restarts.saturating_add(is_down.into())
 }
 
@@ -51,24 +52,12 @@ fn names_port(demand: &Demand, port: u16) -> bool {
 }
 
 fn reported(status: &ReplicaStatus) -> ReplicaCause {
-    status.cause.unwrap_or_else(|| of_released_text(&status.detail))
-}
-
-/// Recognise the details of workers that report no cause. Those workers are released, so this list never grows.
-fn of_released_text(detail: &str) -> ReplicaCause {
-    const LACKS: [&str; 3] = [
-        "there is no user ",
-        "only a worker that runs as root",
-        "this worker's version does not know",
-    ];
-    let port = (detail.strip_prefix("port "))
-        .and_then(|rest| rest.strip_suffix(" is in use by another process")?.parse().ok());
-    match port {
-        Some(port) => ReplicaCause::PortTaken(port),
-        None if LACKS.iter().any(|start| detail.starts_with(start)) => ReplicaCause::Unsupported,
-        None if detail.starts_with("stopped") => ReplicaCause::Node,
-        None => ReplicaCause::Version,
-    }
+    status.cause.unwrap_or_else(|| match released_texts::trouble_of(&status.detail) {
+        Trouble::PortTaken(port) => ReplicaCause::PortTaken(port),
+        Trouble::Unsupported => ReplicaCause::Unsupported,
+        Trouble::Stopped => ReplicaCause::Node,
+        Trouble::Other => ReplicaCause::Version,
+    })
 }
 
 #[cfg(test)]
@@ -87,6 +76,7 @@ mod tests {
         let demand = Demand { ports: vec![port("a", 80), port("b", 0)], ..Demand::default() };
         for (reported, cause, is_open) in [
             (ReplicaCause::Version, Cause::Version, false),
+            (ReplicaCause::NoProgram, Cause::Version, false),
             (ReplicaCause::Node, Cause::Node, false),
             (ReplicaCause::Unsupported, Cause::Node, true),
             (ReplicaCause::PortTaken(80), Cause::Node, true),
@@ -99,6 +89,14 @@ mod tests {
             }
         }
         assert!(!may_be_versions(&status("", Some(ReplicaCause::PortTaken(80))), Some(&demand)));
+    }
+
+    #[test]
+    fn a_missing_program_is_known_by_its_cause_or_by_the_words_of_a_released_worker() {
+        let missing = status("in other words", Some(ReplicaCause::NoProgram));
+        assert_eq!((lacks_program(&missing), exit_count(&missing)), (true, 1));
+        assert!(lacks_program(&status("exit code 127", Some(ReplicaCause::Version))));
+        assert!(!lacks_program(&status("exit code 1", Some(ReplicaCause::Version))));
     }
 
     #[test]

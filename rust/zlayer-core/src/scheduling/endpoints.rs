@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::liveness::ConnectionEnd;
 use crate::reconcile::View;
 use crate::record::{Liveness, NodeId, NodeRecord};
+use crate::released_texts;
 use crate::rollout::Stage;
 use crate::service::{ReplicaRecord, ServiceRecord};
 use crate::time::MonoMs;
@@ -39,16 +39,13 @@ struct Reach {
 }
 
 impl Reach {
-    /// `detail` is that of the node's record, which begins with how its connection ended.
-    fn new(address: &str, liveness: Liveness, detail: &str) -> Self {
-        let is_named = |end: &ConnectionEnd| detail.starts_with(&end.to_string());
+    fn new(address: &str, liveness: Liveness, closed_by_peer: bool) -> Self {
         Self {
             address: address.to_owned(),
             is_loopback: address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()),
             is_in_doubt: false,
             liveness,
-            is_silent: liveness == Liveness::Suspect
-                && ![ConnectionEnd::Closed, ConnectionEnd::Reset].iter().any(is_named),
+            is_silent: liveness == Liveness::Suspect && !closed_by_peer,
             is_restarting: false,
         }
     }
@@ -59,10 +56,9 @@ impl Reachability {
     pub(super) fn follow(&mut self, id: NodeId, record: Option<&NodeRecord>, now: MonoMs) {
         let reach = record.and_then(|record| {
             let is_in_doubt = record.inventory.as_ref()?.address_in_doubt;
-            Some(Reach {
-                is_in_doubt,
-                ..Reach::new(record.address()?, record.liveness, &record.detail)
-            })
+            let is_closed =
+                record.closed_by_peer || released_texts::is_closed_by_peer(&record.detail);
+            Some(Reach { is_in_doubt, ..Reach::new(record.address()?, record.liveness, is_closed) })
         });
         self.set(id, reach, now);
     }
@@ -167,14 +163,14 @@ impl Reachability {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::liveness::ConnectionEnd;
     use crate::record::Liveness::{Left, Ready, Suspect, Unreachable};
 
     const START: MonoMs = MonoMs(0);
 
     /// Change a node's liveness; if it is Suspect, its connection has ended like this.
     fn shift(fleet: &mut Reachability, id: NodeId, to: Liveness, end: ConnectionEnd, now: MonoMs) {
-        let detail = format!("{end}, 1.0 s after its last beat");
-        fleet.set(id, Some(Reach::new("10.0.0.1", to, &detail)), now);
+        fleet.set(id, Some(Reach::new("10.0.0.1", to, end.is_by_peer())), now);
     }
 
     fn set(fleet: &mut Reachability, id: NodeId, to: Liveness) {
@@ -263,15 +259,19 @@ mod tests {
     #[test]
     fn a_loopback_address_is_warned_of_only_while_there_are_others() {
         let mut fleet = Reachability::default();
-        fleet.set(0, Some(Reach::new("127.0.0.1", Ready, "")), START);
-        fleet.set(1, Some(Reach::new("::1", Ready, "")), START);
+        fleet.set(0, Some(Reach::new("127.0.0.1", Ready, false)), START);
+        fleet.set(1, Some(Reach::new("::1", Ready, false)), START);
         assert_eq!(fleet.warning(0), None);
         set(&mut fleet, 1, Ready);
         assert!(fleet.warning(0).is_some_and(|text| text.contains("--advertise")));
         assert_eq!(fleet.warning(1), None);
         fleet.set(1, None, START);
         assert_eq!(fleet.warning(0), None);
-        fleet.set(1, Some(Reach { is_in_doubt: true, ..Reach::new("10.0.0.1", Ready, "") }), START);
+        fleet.set(
+            1,
+            Some(Reach { is_in_doubt: true, ..Reach::new("10.0.0.1", Ready, false) }),
+            START,
+        );
         assert!(fleet.warning(1).is_some_and(|text| text.contains("NAT")));
     }
 }

@@ -44,6 +44,8 @@ impl NodeReport {
                 ReplicaCause::OutputsWait | ReplicaCause::NeedsGone | ReplicaCause::CheckpointGone
             ) {
                 *cause = ReplicaCause::Node;
+            } else if *cause == ReplicaCause::NoProgram {
+                *cause = ReplicaCause::Version;
             }
         }
     }
@@ -102,6 +104,8 @@ pub enum ReplicaCause {
     NeedsGone,
     /// No server has the checkpoint of a lane's next task.
     CheckpointGone,
+    /// The program is missing or not executable: the worker could not start it, or a shell could not.
+    NoProgram,
 }
 
 /// Where a replica is in its life.

@@ -101,6 +101,17 @@ pub(super) fn check(
     }
 }
 
+pub(super) fn check_certificates(
+    certificates: &BTreeMap<String, String>,
+    files: &BTreeMap<String, ReplicaFile>,
+) -> Result<(), ServiceError> {
+    let mut names = certificates.iter().flat_map(|(certificate, key)| [certificate, key]);
+    match names.find(|name| !files.contains_key(*name)) {
+        Some(name) => invalid("certificates", format!("{name:.80?} is not among its files")),
+        None => Ok(()),
+    }
+}
+
 fn is_word(text: &str, signs: &[u8]) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))

@@ -41,6 +41,7 @@ pub use record::{
 pub use requirements::Requirements;
 pub use rollback::Rollback;
 pub(crate) use rollback::VERSION_HISTORY_LEVEL;
+pub(crate) use route::MIDDLEWARES_LEVEL;
 pub use route::Route;
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};

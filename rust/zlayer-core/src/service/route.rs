@@ -3,11 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
+use crate::level_range::FeatureLevel;
 
 /// Most hosts of a route. Chosen.
 const HOSTS_MAX: usize = 16;
 
-/// Most bytes of a host, by RFC 1035, and of a path.
+/// Most middlewares of a route.
+const MIDDLEWARES_MAX: usize = 16;
+
+/// Feature level of [`Route::middlewares`].
+pub(crate) const MIDDLEWARES_LEVEL: FeatureLevel = 6;
+
+/// Most bytes of a host, by RFC 1035, of a path, and of a middleware.
 const TEXT_MAX: usize = 253;
 
 /// The requests that a proxy sends to a service. Its texts have no character that is special in a proxy's rules.
@@ -21,12 +28,15 @@ pub struct Route {
     pub path: String,
     /// Name of the port that gets the requests.
     pub port: String,
+    /// Middlewares of the proxy that requests pass, in this order: `NAME` or `NAME@PROVIDER`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub middlewares: Vec<String>,
 }
 
 impl Route {
     /// Check the route. `ports` are the names of the ports that a replica has.
     pub(super) fn check(&self, ports: &[&str]) -> Result<(), ServiceError> {
-        let Self { hosts, path, port } = self;
+        let Self { hosts, path, port, middlewares } = self;
         if !(1..=HOSTS_MAX).contains(&hosts.len()) || !hosts.iter().all(|host| is_host(host)) {
             return invalid("route.host", format!("1 to {HOSTS_MAX} DNS names in lower case"));
         }
@@ -37,8 +47,26 @@ impl Route {
             let why = format!("one of the service's ports ({})", ports.join(", "));
             return invalid("route.port", why);
         }
+        if middlewares.len() > MIDDLEWARES_MAX || !middlewares.iter().all(|one| is_middleware(one))
+        {
+            let why = format!(
+                "at most {MIDDLEWARES_MAX}, each NAME or NAME@PROVIDER, and none of the provider internal"
+            );
+            return invalid("route.middlewares", why);
+        }
         Ok(())
     }
+}
+
+fn is_middleware(text: &str) -> bool {
+    let is_word = |word: &str| {
+        !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+    };
+    let (name, provider) = text.split_once('@').unwrap_or((text, "file"));
+    text.len() <= TEXT_MAX
+        && is_word(name)
+        && is_word(provider)
+        && !provider.eq_ignore_ascii_case("internal")
 }
 
 fn is_host(text: &str) -> bool {
@@ -70,6 +98,15 @@ mod tests {
         }
         for path in ["", "a", "/a/", "//a", "/a/..", "/a`", "/{a}", "/%2f"] {
             assert!(!is_path(path), "{path:?}");
+        }
+    }
+
+    #[test]
+    fn a_middleware_is_a_name_with_any_provider_but_the_internal_one() {
+        assert!(is_middleware("staff") && is_middleware("shop-auth_1@kubernetescrd"));
+        for text in ["", "@file", "a@", "a@b@c", "a@internal", "a@Internal", "a,b", "a b", "{{a}}"]
+        {
+            assert!(!is_middleware(text), "{text:?}");
         }
     }
 }

@@ -124,6 +124,9 @@ pub struct Spec {
     /// The requests that a proxy sends to the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Box<Route>>,
+    /// Those `files` that are certificates, each with the file of its private key. A worker checks that the two fit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub certificates: BTreeMap<String, String>,
     /// Grants of each replica's own identity; without any, a replica has no identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Grant>,
@@ -216,6 +219,7 @@ impl Spec {
             build: Vec::new(),
             volumes: BTreeMap::new(),
             route: None,
+            certificates: BTreeMap::new(),
             allow: Vec::new(),
             job: None,
         }
@@ -426,6 +430,7 @@ impl Spec {
         self.check_build()?;
         volumes::check(&self.volumes, self.is_job())?;
         self.route.as_ref().map_or(Ok(()), |route| route.check(&ports))?;
+        files::check_certificates(&self.certificates, &self.files)?;
         if self.allow.len() > GRANTS_MAX {
             return invalid("allow", format!("at most {GRANTS_MAX} grants"));
         }
@@ -483,8 +488,12 @@ impl Spec {
         policy.replace.then(|| policy.lost_after_ms.max(stopped_after))
     }
 
-    /// Whether a worker that runs `former` has to fetch or install something before it can start this version.
+    /// Whether a worker that runs `former` has to fetch, install or check something before it can start this version.
     pub fn needs_preparation_after(&self, former: &Self) -> bool {
+        // The secrets may differ where the declarations do not.
+        if !self.certificates.is_empty() {
+            return true;
+        }
         // Only the worker knows which variables a build gets.
         if !self.build.is_empty() && self != former {
             return true;
@@ -510,6 +519,14 @@ impl Spec {
         let login = self.image.as_ref().and_then(|image| image.secret.as_deref());
         files::secret_uses(&self.env_from_secret, &self.files)
             .chain(login.map(|secret| SecretUse { secret, name: "", is_variable: false }))
+    }
+
+    /// Whether a secret is one of its `certificates`, or the key of one.
+    pub(crate) fn is_checked_secret(&self, secret: &str) -> bool {
+        let mut names = self.certificates.iter().flat_map(|(certificate, key)| [certificate, key]);
+        names.any(
+            |name| matches!(self.files.get(name), Some(ReplicaFile::Secret(own)) if own == secret),
+        )
     }
 
     /// The order in which a slot's replicas follow each other, and why it is not the declared one.

@@ -72,6 +72,12 @@ impl State {
         self.push_event(EventRecord { service: service.to_owned(), ..event });
     }
 
+    /// Append an event whose detail has the name of a secret as its second word. `service` may be empty.
+    pub(super) fn record_event_of_secret(&mut self, kind: EventKind, service: &str, detail: &str) {
+        let (event, names_secret) = (self.new_event(kind, 0, detail), self.feature_level >= 6);
+        self.push_event(EventRecord { service: service.to_owned(), names_secret, ..event });
+    }
+
     fn new_event(&self, kind: EventKind, node_id: NodeId, detail: &str) -> EventRecord {
         EventRecord {
             revision: 0,
@@ -84,6 +90,7 @@ impl State {
             detail: rules::cut(detail, DETAIL_MAX).to_owned(),
             actor: String::new(),
             folded: 0,
+            names_secret: false,
         }
     }
 

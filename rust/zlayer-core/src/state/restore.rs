@@ -137,6 +137,7 @@ impl State {
                 node.liveness = Liveness::Unreachable;
                 node.reason = Reason::NotReconnected;
                 node.detail.clear();
+                node.closed_by_peer = false;
                 node.epoch += 1;
             }
         }

@@ -187,7 +187,17 @@ fn renew(node_id: NodeId, old: u64, new: u64) -> Command {
 
 fn transition(node_id: NodeId, epoch: u64, to: Liveness, reason: Reason) -> Transition {
     let detail = String::new();
-    Transition { node_id, epoch, to, reason, incarnation: 0, ttl_ms: 0, detail, folded: 0 }
+    Transition {
+        node_id,
+        epoch,
+        to,
+        reason,
+        incarnation: 0,
+        ttl_ms: 0,
+        detail,
+        folded: 0,
+        closed_by_peer: false,
+    }
 }
 
 fn labels(pairs: &[(&str, &str)]) -> Labels {

@@ -57,6 +57,8 @@ struct RouteView<'a> {
     path: &'a str,
     /// Name of the port.
     port: &'a str,
+    /// Middlewares of the proxy that its requests pass.
+    middlewares: &'a [String],
     /// The versions whose replicas serve it.
     versions: Vec<u64>,
 }
@@ -72,15 +74,23 @@ impl<'a> RouteList<'a> {
     pub(crate) fn of(state: &'a State, scope: &Scope) -> Self {
         let mut items = Vec::new();
         for record in state.services_after("").filter(|record| scope.contains(&record.name)) {
-            for Route { hosts, path, port } in record.routes() {
+            for Route { hosts, path, port, middlewares } in record.routes() {
                 for host in hosts {
                     let serves = |own: &Route| {
-                        own.hosts.contains(host) && (&own.path, &own.port) == (path, port)
+                        own.hosts.contains(host)
+                            && (&own.path, &own.port, &own.middlewares) == (path, port, middlewares)
                     };
                     let all = record.versions.iter();
                     let all = all.filter(|(_, one)| one.spec.route.as_deref().is_some_and(serves));
                     let versions = all.map(|(number, _)| *number).collect();
-                    items.push(RouteView { service: &record.name, host, path, port, versions });
+                    items.push(RouteView {
+                        service: &record.name,
+                        host,
+                        path,
+                        port,
+                        middlewares,
+                        versions,
+                    });
                 }
             }
         }

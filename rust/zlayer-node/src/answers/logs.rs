@@ -34,5 +34,8 @@ pub(crate) struct LogsPart {
     pub(crate) skipped: u64,
     pub(crate) ended: bool,
     pub(crate) error: String,
+    /// The kind of error, if the worker names it: `unknown` or `deleted`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error_code: Option<String>,
     pub(crate) records: Vec<LogLine>,
 }

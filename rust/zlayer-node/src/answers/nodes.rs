@@ -169,6 +169,7 @@ impl EventView {
             detail,
             actor,
             folded,
+            names_secret: _,
         } = record;
         let class = kind.class();
         Self {

@@ -124,6 +124,7 @@ impl Bench {
                 ttl_ms: 0,
                 detail: String::new(),
                 folded: 0,
+                closed_by_peer: false,
             });
             let items = items.collect();
             self.propose(Command::Transition { items }).await;
@@ -226,6 +227,7 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
         ttl_ms: 0,
         detail: String::new(),
         folded: 0,
+        closed_by_peer: false,
     };
     let committed = bench.propose(Command::Transition { items: vec![left] }).await;
     assert_eq!(committed, Outcome::Transitioned { epochs: vec![Some(epoch + 1)] });

@@ -20,6 +20,9 @@ pub struct LogsAnswer {
     pub ended: bool,
     /// Why there is no output; empty if there is.
     pub error: String,
+    /// `unknown` if the worker knows of no such log, `deleted` if it had one; otherwise empty.
+    #[serde(default)]
+    pub error_code: String,
     /// Time in Unix milliseconds, stream and length of each record.
     pub records: Vec<(u64, String, usize)>,
     /// Of a job's lane: index of the task of each record.
@@ -30,7 +33,7 @@ pub struct LogsAnswer {
 impl LogsAnswer {
     /// Put the data of all records, which stands one after another, into them.
     pub(super) fn with_data(self, data: &[u8]) -> SendLogsRequest {
-        let Self { id, fence, next, skipped, ended, error, records, tasks } = self;
+        let Self { id, fence, next, skipped, ended, error, error_code, records, tasks } = self;
         let (mut rest, mut tasks) = (data, tasks.into_iter());
         let records = records.into_iter().map(|(at_ms, stream, length)| {
             let (data, after) = rest.split_at(length.min(rest.len()));
@@ -38,7 +41,7 @@ impl LogsAnswer {
             LogRecord { at_ms, stream, data: data.to_vec(), task: tasks.next().flatten() }
         });
         let records = records.collect();
-        SendLogsRequest { id, fence, records, next, skipped, ended, error }
+        SendLogsRequest { id, fence, records, next, skipped, ended, error, error_code }
     }
 }
 
@@ -55,6 +58,7 @@ mod tests {
             skipped: 0,
             ended: false,
             error: String::new(),
+            error_code: String::new(),
             records: vec![(7, "stdout".into(), 3), (8, "stderr".into(), 99)],
             tasks: vec![Some(4)],
         };

@@ -196,7 +196,7 @@ impl FleetWorld {
             return Ok(());
         }
         let items: Vec<_> = leader.transitions.drain(..count).collect();
-        let command = Command::Transition { items: items.clone() };
+        let command = Command::transition_at(server.state.feature_level(), items.clone());
         let epochs = match self.log.commit(self.now, server, command) {
             Outcome::Transitioned { epochs } => epochs,
             _ => vec![None; count],

@@ -26,7 +26,8 @@ impl World {
             }
             let answered = !std::mem::take(&mut self.server.loses_answer);
             self.server.in_flight = true;
-            let command = Command::Transition { items: items.clone() };
+            let command =
+                Command::transition_at(self.journal.state().feature_level(), items.clone());
             self.propose(command, Waiter::Engine { items, answered });
         }
     }

@@ -433,6 +433,9 @@ pub struct SendLogsRequest {
     /// Why the output can't be read; empty on success.
     #[prost(string, tag = "7")]
     pub error: ::prost::alloc::string::String,
+    /// With `error`: `unknown` if the worker knows of no such log, `deleted` if it had one; otherwise empty.
+    #[prost(string, tag = "8")]
+    pub error_code: ::prost::alloc::string::String,
 }
 /// A piece of output, as it was read. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -694,6 +697,8 @@ pub enum ReplicaCause {
     NeedsGone = 6,
     /// Of a lane: no server has the checkpoint of its next task.
     CheckpointGone = 7,
+    /// The program is missing or not executable. It counts against the version, after another node was tried.
+    NoProgram = 8,
 }
 impl ReplicaCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -710,6 +715,7 @@ impl ReplicaCause {
             Self::OutputsWait => "REPLICA_CAUSE_OUTPUTS_WAIT",
             Self::NeedsGone => "REPLICA_CAUSE_NEEDS_GONE",
             Self::CheckpointGone => "REPLICA_CAUSE_CHECKPOINT_GONE",
+            Self::NoProgram => "REPLICA_CAUSE_NO_PROGRAM",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -723,6 +729,7 @@ impl ReplicaCause {
             "REPLICA_CAUSE_OUTPUTS_WAIT" => Some(Self::OutputsWait),
             "REPLICA_CAUSE_NEEDS_GONE" => Some(Self::NeedsGone),
             "REPLICA_CAUSE_CHECKPOINT_GONE" => Some(Self::CheckpointGone),
+            "REPLICA_CAUSE_NO_PROGRAM" => Some(Self::NoProgram),
             _ => None,
         }
     }

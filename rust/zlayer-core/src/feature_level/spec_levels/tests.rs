@@ -21,7 +21,8 @@ use crate::time::UnixMs;
 const RELEASED: [(FeatureLevel, usize); 4] = [(2, 79), (3, 0), (4, 40), (5, 27)];
 
 /// Maps whose keys are the user's own.
-const FREE_MAPS: [&str; 7] = [
+const FREE_MAPS: [&str; 8] = [
+    "/certificates",
     "/job/needs_end",
     "/image/digests",
     "/env",

@@ -144,8 +144,17 @@ impl Rig {
 
     pub(super) fn shift(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
         let (epoch, detail) = (self.state.node(node_id).unwrap().epoch, String::new());
-        let item =
-            Transition { node_id, epoch, to, reason, incarnation: 1, ttl_ms: 0, detail, folded: 0 };
+        let item = Transition {
+            node_id,
+            epoch,
+            to,
+            reason,
+            incarnation: 1,
+            ttl_ms: 0,
+            detail,
+            folded: 0,
+            closed_by_peer: false,
+        };
         self.commit(Command::Transition { items: vec![item] });
     }
 

@@ -178,7 +178,7 @@ impl State {
             ItemKey::Node(id) => self.record_event(EventKind::Conflict, Some(*id), None, &detail),
             ItemKey::Secret(name) => {
                 let detail = format!("secret {name}: {detail}");
-                self.record_event(EventKind::Conflict, None, None, &detail);
+                self.record_event_of_secret(EventKind::Conflict, "", &detail);
             }
             ItemKey::ApiToken(name) => {
                 let detail = format!("API token {name}: {detail}");

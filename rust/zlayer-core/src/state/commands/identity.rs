@@ -79,6 +79,7 @@ impl State {
             liveness: Liveness::Suspect,
             reason: Reason::Enrolled,
             detail: String::new(),
+            closed_by_peer: false,
             since_ms: self.now,
             enrolled_ms: self.now,
             draining: false,

@@ -39,6 +39,7 @@ impl State {
         }
         node.liveness = item.to;
         node.reason = item.reason;
+        node.closed_by_peer = item.closed_by_peer;
         // Servers of the levels before could not read it.
         if self.feature_level >= 3 {
             rules::cut(&item.detail, REASON_DETAIL_MAX).clone_into(&mut node.detail);
@@ -274,6 +275,7 @@ impl State {
             liveness: Liveness::Suspect,
             reason: Reason::Enrolled,
             detail: String::new(),
+            closed_by_peer: false,
             since_ms: self.now,
             enrolled_ms: self.now,
             draining: false,

@@ -2,7 +2,8 @@
 
 use crate::command::Refusal;
 use crate::qualified_name::{local_name, project_of};
-use crate::service::{Intent, Route, ServiceRecord, ServiceVerb};
+use crate::record::NodeRecord;
+use crate::service::{Intent, MIDDLEWARES_LEVEL, Route, ServiceRecord, ServiceVerb};
 use crate::state::control_state::State;
 use crate::state::rules;
 
@@ -28,6 +29,9 @@ impl State {
             _ => None,
         };
         let Some(own) = spec.and_then(|spec| spec.route.as_ref()) else { return Ok(()) };
+        if !own.middlewares.is_empty() {
+            self.check_all_know_middlewares()?;
+        }
         for other in self.services.values().filter(|other| other.name != service.name) {
             for Route { hosts, path, .. } in other.routes() {
                 let Some(host) = hosts.iter().find(|host| own.hosts.contains(host)) else {
@@ -43,6 +47,23 @@ impl State {
                 };
                 return Err(rules::invalid("route.host", format!("{why}, or remove that route")));
             }
+        }
+        Ok(())
+    }
+
+    /// In mode `static` each node has its own level. An older one would keep the route as it was, without its middlewares.
+    fn check_all_know_middlewares(&self) -> Result<(), Refusal> {
+        let is_older = |node: &&NodeRecord| {
+            node.inventory.as_ref().is_some_and(|one| one.feature_level < Some(MIDDLEWARES_LEVEL))
+        };
+        if !self.lineages().is_empty()
+            && let Some(node) = self.nodes().find(is_older)
+        {
+            let why = format!(
+                "node {} runs an earlier release, and would serve the route without them: upgrade it first",
+                node.name
+            );
+            return Err(rules::invalid("route.middlewares", why));
         }
         Ok(())
     }

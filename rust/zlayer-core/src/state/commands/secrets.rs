@@ -101,7 +101,7 @@ impl State {
         Some((service, service.versions.get(&item.version)?))
     }
 
-    /// Return the version that will replace a node's replica, if the node may need this secret for its packages or its image.
+    /// Return the version that will replace a node's replica, if the node may need this secret for its packages, its image or its certificates.
     pub fn successor_with_secret(
         &self,
         node: NodeId,
@@ -114,8 +114,9 @@ impl State {
         let spec = &version.spec;
         let is_login = spec.image.as_ref().is_some_and(|one| one.secret.as_deref() == Some(secret));
         let is_variable = spec.env_from_secret.values().any(|name| name == secret);
-        let is_entitled = (is_login || spec.exact_requirements && is_variable)
-            && spec.place.selector.matches(&self.node(node)?.all_labels());
+        let is_entitled =
+            (is_login || spec.is_checked_secret(secret) || spec.exact_requirements && is_variable)
+                && spec.place.selector.matches(&self.node(node)?.all_labels());
         is_entitled.then_some(version)
     }
 
@@ -342,7 +343,7 @@ impl State {
             service.revision = self.applied_index;
             self.note_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
-            self.record_service_event(EventKind::ServiceChanged, &service.name, &detail);
+            self.record_event_of_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());
             self.services.insert(service.id, Arc::new(service));
         }

@@ -189,3 +189,17 @@ fn a_held_expiry_is_told() {
     assert_eq!((event.kind, event.node_id), (EventKind::ExpiryHeld, 0));
     assert!(event.detail.contains("40 of 100"), "{}", event.detail);
 }
+
+#[test]
+fn how_a_connection_ended_is_recorded_from_the_level_that_knows_it() {
+    for level in [5, 6] {
+        let mut log = Log::at_level(level);
+        log.token(1, 100);
+        log.enrol(1, 1);
+        let lost = transition(1_000, 0, Liveness::Suspect, Reason::ConnectionLost);
+        let items = vec![Transition { closed_by_peer: true, ..lost }];
+        let outcome = log.apply(Command::transition_at(level, items));
+        assert_eq!(outcome, Outcome::Transitioned { epochs: vec![Some(1)] });
+        assert_eq!(log.state.node(1_000).unwrap().closed_by_peer, level == 6);
+    }
+}

@@ -5,7 +5,7 @@ use crate::command::{Command, Outcome, Refusal};
 use crate::placement::Allocation;
 use crate::record::Value;
 use crate::secret::SealedSecret;
-use crate::service::{NewReplica, Run, ServiceStep, ServiceVerb, Spec};
+use crate::service::{NewReplica, ReplicaFile, Run, ServiceStep, ServiceVerb, Spec};
 
 fn id(number: u8) -> String {
     format!("{number:032x}")
@@ -114,4 +114,25 @@ fn without_a_vote_a_new_value_is_copied_with_the_versions_that_it_made() {
     decide(&|_| put(2, true));
     assert_eq!(other.state.secret("db").unwrap().value.id, id(2));
     assert_eq!(other.state.service("web").unwrap().versions[&2].secrets["db"], id(2));
+}
+
+#[test]
+fn a_worker_gets_the_certificates_of_the_next_version_and_none_of_its_other_secrets() {
+    for is_certificate in [false, true] {
+        let mut log = Log::at_level(6);
+        log.token(1, 100);
+        log.enrol(1, 1);
+        log.apply(put(1, true));
+        let mut spec = Spec::new(Run::Exec(vec!["true".into()]));
+        spec.files.insert("tls.pem".into(), ReplicaFile::Secret("db".into()));
+        spec.certificates.extend(is_certificate.then(|| ("tls.pem".into(), "tls.pem".into())));
+        let grant = Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new() };
+        let start = vec![NewReplica { slot: 0, version: 1, grant }];
+        let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
+        log.apply(change(&log, Some(verb), ServiceStep { start, ..ServiceStep::default() }));
+        assert_eq!(log.apply(put(2, true)), written(2, true, &["web"]));
+        let next = log.state.successor_with_secret(1_000, 1, "db");
+        assert_eq!(next.map(|one| one.secrets["db"].clone()), is_certificate.then(|| id(2)));
+        assert!(log.state.successor_with_secret(1_000, 1, "other").is_none());
+    }
 }

@@ -261,8 +261,13 @@ pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> 
 }
 
 /// The declaration of a version of a service; `None` if that version is not kept, or is a job's.
+///
+/// Version 0 stands for the one that an `apply` is compared with, also of a job.
 pub(crate) fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Vec<u8>> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned())?;
+    if version == 0 {
+        return service.spec(service.declared()).ok().map(bytes);
+    }
     service.spec(version).ok().filter(|_| service.job.is_none()).map(bytes)
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use zlayer_core::command::{Command, Outcome, Transition};
+use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::liveness::host_probe::QUICK_PROBE_MS;
 use zlayer_core::liveness::{CloseReason, Effect, Event};
 use zlayer_core::record::{Liveness, NodeId, Reason};
@@ -378,8 +379,9 @@ impl Ticker {
         }
         let count = self.queued.len().min(BATCH_MAX);
         let items: Vec<_> = self.queued.drain(..count).collect();
-        self.in_flight =
-            Some(Box::pin(commit(Arc::clone(&self.sessions.common.log), leader, items)));
+        let common = &self.sessions.common;
+        let level = common.state.with_state(zlayer_core::state::State::feature_level);
+        self.in_flight = Some(Box::pin(commit(Arc::clone(&common.log), leader, level, items)));
     }
 
     fn finish_commit(&mut self, items: &[Transition], result: Result<Outcome, ProposeError>) {
@@ -422,13 +424,14 @@ async fn committed(
 async fn commit(
     log: Arc<dyn ControlLog>,
     leader: LeaderId,
+    level: FeatureLevel,
     items: Vec<Transition>,
 ) -> (Vec<Transition>, Result<Outcome, ProposeError>) {
     let expires = items.iter().any(|item| item.reason == Reason::LeaseExpired);
     if expires && let Err(error) = log.confirm_leader().await {
         return (items, Err(error));
     }
-    let command = Command::Transition { items: items.clone() };
+    let command = Command::transition_at(level, items.clone());
     let result = log.propose_if_leader(leader, command).await;
     (items, result)
 }

@@ -234,8 +234,7 @@ impl Forwarder {
 
     /// Return the refusal for a request that the leader could not read, because it runs an earlier release.
     fn too_new(&self, request: &ControlRequest, why: &str) -> Option<Refusal> {
-        // The words of serde, which released servers pass on.
-        if !why.starts_with("unknown variant") && !why.starts_with("unknown field") {
+        if !zlayer_core::released_texts::is_unreadable_request(why) {
             return None;
         }
         self.admin.common.state.with_state(|state| match request {

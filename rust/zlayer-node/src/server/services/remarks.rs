@@ -50,7 +50,11 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     let (arch, digest) =
         new.digests.iter().find(|(arch, one)| old.digests.get(*arch) != Some(one))?;
     let was = old.digests.get(arch).filter(|_| old.reference == new.reference)?;
-    Some(format!("the tag {} has moved from {was} to {digest}", new.reference))
+    let effect = if after.job.is_some() { "makes a new version" } else { "restarts the service" };
+    Some(format!(
+        "the tag {} has moved from {was} to {digest}, which {effect}; with `pull: once`, that happens only with `--pull`",
+        new.reference
+    ))
 }
 
 /// Say that replicas will be replaced, if the first step starts and stops none: their nodes prepare the version first.

@@ -88,6 +88,7 @@ fn failed(query: &LogsQuery, why: &str) -> LogsPart {
         skipped: 0,
         ended: false,
         error: why.to_owned(),
+        error_code: None,
         records: Vec::new(),
     }
 }
@@ -121,6 +122,7 @@ fn document(answer: &SendLogsRequest) -> LogsPart {
         skipped: answer.skipped,
         ended: answer.ended,
         error: answer.error.clone(),
+        error_code: Some(answer.error_code.clone()).filter(|code| !code.is_empty()),
         records: answer.records.iter().map(record).collect(),
     }
 }

@@ -114,6 +114,7 @@ async fn transitions_come_through_snapshot_and_replay_alike() {
             ttl_ms: 10_000,
             detail: "détail".into(),
             folded: 0,
+            closed_by_peer: false,
         });
         let answer = propose(&log, Command::Transition { items: items.collect() }).await;
         assert_eq!(answer, Outcome::Transitioned { epochs: vec![Some(epoch + 1); 20] });

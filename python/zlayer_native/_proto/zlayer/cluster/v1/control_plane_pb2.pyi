@@ -93,6 +93,8 @@ class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaC
     """Of a lane: no server has the outputs that its tasks need."""
     REPLICA_CAUSE_CHECKPOINT_GONE: _ReplicaCause.ValueType  # 7
     """Of a lane: no server has the checkpoint of its next task."""
+    REPLICA_CAUSE_NO_PROGRAM: _ReplicaCause.ValueType  # 8
+    """The program is missing or not executable. It counts against the version, after another node was tried."""
 
 class ReplicaCause(_ReplicaCause, metaclass=_ReplicaCauseEnumTypeWrapper):
     """Why a replica is not running, according to its worker."""
@@ -113,6 +115,8 @@ REPLICA_CAUSE_NEEDS_GONE: ReplicaCause.ValueType  # 6
 """Of a lane: no server has the outputs that its tasks need."""
 REPLICA_CAUSE_CHECKPOINT_GONE: ReplicaCause.ValueType  # 7
 """Of a lane: no server has the checkpoint of its next task."""
+REPLICA_CAUSE_NO_PROGRAM: ReplicaCause.ValueType  # 8
+"""The program is missing or not executable. It counts against the version, after another node was tried."""
 Global___ReplicaCause: _TypeAlias = ReplicaCause  # noqa: Y015
 
 class _Preparation:
@@ -1007,6 +1011,7 @@ class SendLogsRequest(_message.Message):
     SKIPPED_FIELD_NUMBER: _builtins.int
     ENDED_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    ERROR_CODE_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     """`id` of the request."""
     fence: _builtins.int
@@ -1019,6 +1024,8 @@ class SendLogsRequest(_message.Message):
     """No more output will follow."""
     error: _builtins.str
     """Why the output can't be read; empty on success."""
+    error_code: _builtins.str
+    """With `error`: `unknown` if the worker knows of no such log, `deleted` if it had one; otherwise empty."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogRecord]:
         """The output, at most 192 KiB."""
@@ -1033,10 +1040,11 @@ class SendLogsRequest(_message.Message):
         skipped: _builtins.int = ...,
         ended: _builtins.bool = ...,
         error: _builtins.str = ...,
+        error_code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended", b"ended", "error", b"error", "fence", b"fence", "id", b"id", "next", b"next", "records", b"records", "skipped", b"skipped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended", b"ended", "error", b"error", "error_code", b"error_code", "fence", b"fence", "id", b"id", "next", b"next", "records", b"records", "skipped", b"skipped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

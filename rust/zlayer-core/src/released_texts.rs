@@ -1,0 +1,50 @@
+//! The only place where a text for people is read: what 0.2.0 and earlier releases send or have stored, without a code.
+//!
+//! Those releases do not change, so nothing here does, whatever today's wording is. New facts get a field or a code.
+
+/// What a worker that reports no cause has described.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trouble {
+    PortTaken(u16),
+    Unsupported,
+    Stopped,
+    Other,
+}
+
+/// Recognise the detail of a replica whose worker reports no cause.
+pub(crate) fn trouble_of(detail: &str) -> Trouble {
+    const LACKS: [&str; 3] = [
+        "there is no user ",
+        "only a worker that runs as root",
+        "this worker's version does not know",
+    ];
+    let port = (detail.strip_prefix("port "))
+        .and_then(|rest| rest.strip_suffix(" is in use by another process")?.parse().ok());
+    match port {
+        Some(port) => Trouble::PortTaken(port),
+        None if LACKS.iter().any(|start| detail.starts_with(start)) => Trouble::Unsupported,
+        None if detail.starts_with("stopped") => Trouble::Stopped,
+        None => Trouble::Other,
+    }
+}
+
+/// Whether the detail of a replica says that its program is missing or not executable.
+pub(crate) fn lacks_program(detail: &str) -> bool {
+    detail.starts_with("could not start: ") || matches!(detail, "exit code 126" | "exit code 127")
+}
+
+/// Whether the detail of a suspect node says that its own end has closed or reset the connection.
+pub(crate) fn is_closed_by_peer(detail: &str) -> bool {
+    detail.starts_with("connection closed by peer")
+        || detail.starts_with("connection reset by peer")
+}
+
+/// Whether the second word of the detail of a service's change, or of a conflict, is the name of a secret.
+pub(crate) fn names_secret(detail: &str) -> bool {
+    detail.starts_with("secret ")
+}
+
+/// Whether a leader's error says that it could not read a request. These are the words of serde.
+pub fn is_unreadable_request(why: &str) -> bool {
+    why.starts_with("unknown variant") || why.starts_with("unknown field")
+}
