@@ -114,6 +114,7 @@ def test_the_reader_of_rust_sees_every_kind_of_variant() -> None:
         "written",
         "batch",
         "secret_written",
+        "secrets_written",
         "locked",
         "queued",
         "released",

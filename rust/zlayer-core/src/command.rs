@@ -17,7 +17,7 @@ use crate::record::{
     Value,
 };
 use crate::secret::SealedSecret;
-use crate::service::{ServiceStep, ServiceVerb, VolumeChange};
+use crate::service::{ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
 use crate::time::UnixMs;
 
 pub use refusal::Refusal;
@@ -410,6 +410,20 @@ pub enum Command {
         /// Its value, encrypted.
         value: SealedSecret,
     },
+    /// Sets several secrets of one project, or none of them. Each service that uses other values gets one new version. Answers
+    /// `SecretsWritten`. Of feature level 6.
+    PutSecrets {
+        /// Their values, encrypted, by name.
+        values: std::collections::BTreeMap<String, SealedSecret>,
+    },
+    /// Switches the volumes of several held slots to copies on one node, or none of them. Answers `Done`, also to a repeat. Of
+    /// feature level 6.
+    SwitchVolumes {
+        /// The node that has the copies.
+        node_id: NodeId,
+        /// The copies of each slot.
+        slots: Vec<SlotCopies>,
+    },
     /// Forgets a named volume that no replica has; its folder is the caller's to delete. Answers `Done`.
     RemoveVolume {
         /// Qualified name of its service.
@@ -616,6 +630,17 @@ pub enum Outcome {
         restarted: Vec<String>,
         /// Names of those that keep the old value, because their project no longer allows them as they are.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        outdated: Vec<String>,
+    },
+    /// Outcome of `PutSecrets`.
+    SecretsWritten {
+        /// Number of values that each secret has had, by name.
+        versions: std::collections::BTreeMap<String, u64>,
+        /// Names of the secrets that had another value, or none.
+        changed: Vec<String>,
+        /// Names of the services that got a new version.
+        restarted: Vec<String>,
+        /// Names of those that keep the old values, because their project no longer allows them as they are.
         outdated: Vec<String>,
     },
     /// Outcome of `AcquireLock`.

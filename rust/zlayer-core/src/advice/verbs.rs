@@ -88,6 +88,8 @@ verbs! {
     VolumeDiscardFound => Volume, Member, "volume rm {subject} --node {argument}";
     /// Go on with an export of a volume whose data is gone.
     VolumeImport => Volume, Member, "volume import {subject} --node NODE --file ARCHIVE";
+    /// Move a volume to the node of another.
+    VolumeMove => Volume, Member, "volume move {subject} --to {argument}";
     /// Move the replicas and the volumes off a node.
     NodeMoveVolumes => Cluster, Admin, "node drain {subject} --move-volumes";
     /// Set a secret.

@@ -110,6 +110,7 @@ impl Command {
             Self::RevokeApiToken { .. } => ("revoke_api_token", 3),
             Self::PutSecret { value, .. } if value.for_job => ("put_secret", 6),
             Self::PutSecret { .. } => ("put_secret", 4),
+            Self::PutSecrets { .. } => ("put_secrets", 6),
             Self::RemoveSecret { .. } => ("remove_secret", 4),
             Self::NoteAccess { .. } => ("note_access", 5),
             Self::NoteServerSecret { .. } => ("note_server_secret", 3),
@@ -141,6 +142,7 @@ impl Command {
             }
             Self::RemoveVolume { .. } => ("remove_volume", 5),
             Self::ChangeVolumes { .. } => ("change_volumes", VOLUME_IDENTITY_LEVEL),
+            Self::SwitchVolumes { .. } => ("switch_volumes", VOLUME_IDENTITY_LEVEL),
             Self::Adopt { items } => ("adopt", highest(items.iter().map(DesiredState::min_level))),
             Self::NoteLeaders { .. } => ("note_leaders", 2),
             Self::ByLeader { command, .. } if command.changes_api_token() => ("by_leader", 4),

@@ -109,7 +109,8 @@ impl Spec {
             if env_from_secret.is_empty() { FIRST } else { 4 },
             highest(files.values().map(|(ReplicaFile::Content(_) | ReplicaFile::Secret(_))| 4)),
             if build.is_empty() { FIRST } else { 5 },
-            highest(volumes.values().map(|Volume { host: _, read_only: _, at: _ }| 5)),
+            if self.has_shared_volumes() { 6 } else { FIRST },
+            highest(volumes.values().map(|Volume { host: _, shared: _, read_only: _, at: _ }| 5)),
             // Workers do not get the middlewares: see `Spec::min_level`.
             route
                 .as_deref()

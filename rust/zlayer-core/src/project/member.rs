@@ -1,7 +1,7 @@
 //! Members whose tokens have accounts of their own, and what colleagues may not do to their work.
 
 use crate::qualified_name::local_name;
-use crate::service::{ServiceRecord, Spec};
+use crate::service::{ServiceRecord, SlotVolumes, Spec, VolumeOwner, volume_name};
 
 /// The token that makes a request.
 #[derive(Debug, Clone, Copy)]
@@ -66,5 +66,30 @@ impl<'a> Member<'a> {
     pub fn check_volumes(self, service: &ServiceRecord, deed: &str) -> Result<(), String> {
         let mut specs = service.current_specs().filter(|spec| spec.has_named_volumes());
         specs.try_for_each(|spec| self.check_use(&service.name, spec, deed))
+    }
+
+    /// Check that this member may use recorded volumes, whatever their service declares now, and also once it is removed.
+    ///
+    /// # Errors
+    /// The refusal for people.
+    pub fn check_recorded<'v>(
+        self,
+        key: &str,
+        slots: impl Iterator<Item = (u32, &'v SlotVolumes)>,
+        is_meant: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
+        for (slot, own) in slots {
+            for (name, VolumeOwner { token, user }) in &own.owners {
+                if is_meant(name) && (self.name, self.user) != (token.as_str(), Some(user.as_str()))
+                {
+                    let who = if self.name == token { "a token with that account" } else { token };
+                    return Err(format!(
+                        "volume {} belongs to the account {user} of token {token}: only {who} or an admin may use it",
+                        local_name(&volume_name(key, slot, name))
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 }

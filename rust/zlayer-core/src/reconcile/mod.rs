@@ -28,7 +28,7 @@ mod slots;
 pub(crate) use change::release;
 pub use change::{Change, JobChange, STARTS_MAX};
 pub use job::{Surroundings, missed_until, reconcile_job};
-pub use observed::{Loss, Observed, Unconfirmed, View};
+pub use observed::{Loss, Observed, SharedView, Unconfirmed, View};
 pub(crate) use places::node_of;
 pub use plan::{reconcile, reconcile_unheard};
 #[cfg(feature = "planted-bugs")]

@@ -1,12 +1,13 @@
 //! What the leader sees.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::job::TaskOutcome;
-use crate::placement::{Avoid, ServiceId};
+use crate::placement::{Avoid, Demand, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Exits, Preparation, Stage};
-use crate::service::{Spec, Volumes};
+use crate::service::{ServiceRecord, Spec, Volumes};
 use crate::sharing::Quotas;
 use crate::time::MonoMs;
 
@@ -45,6 +46,18 @@ pub struct Unconfirmed {
     pub ttl_ms: u64,
 }
 
+/// Stands for the node of replicas that must not start on any. No node has this id.
+const NOWHERE: NodeId = 0;
+
+/// What holds for the shared volumes of the service that is being decided on, by their names.
+#[derive(Debug, Clone, Default)]
+pub struct SharedView {
+    /// Those whose users stop, and stay stopped, while they are copied.
+    pub held: BTreeSet<String>,
+    /// Those that have no record, each with the node that is chosen for it; none if it must not be made now.
+    pub new: BTreeMap<String, Option<NodeId>>,
+}
+
 /// What the leader sees of the fleet.
 #[derive(Debug, Clone, Default)]
 pub struct View {
@@ -76,6 +89,8 @@ pub struct View {
     pub held: BTreeSet<u32>,
     /// Slots of the service that must not make new volumes: their data may be on some node already.
     pub withheld: BTreeSet<u32>,
+    /// What holds for the service's shared volumes.
+    pub shared: SharedView,
     /// Nodes on which this version of the service failed lately.
     pub avoid: BTreeMap<NodeId, Avoid>,
     /// [`crate::state::State::first_service_since_restore`].
@@ -99,6 +114,39 @@ impl View {
     /// Whether its volumes keep a slot from starting this version.
     pub(super) fn bars(&self, slot: u32, spec: &Spec) -> bool {
         self.held.contains(&slot) || self.withheld.contains(&slot) && spec.has_named_volumes()
+    }
+
+    /// Return the only node on which its shared volumes let a version of a service start.
+    pub(crate) fn shared_node(&self, service: &str, spec: &Spec) -> Option<NodeId> {
+        let is_held = self.holds_shared(spec).then_some(NOWHERE);
+        let new = spec.shared_volumes().filter_map(|name| self.shared.new.get(name));
+        let recorded = self.volumes.shared(service, spec.shared_volumes()).map(|(_, own)| own.node);
+        let mut nodes = new.map(|node| node.unwrap_or(NOWHERE)).chain(recorded).chain(is_held);
+        let first = nodes.next()?;
+        Some(if nodes.chain(spec.place.node).all(|node| node == first) { first } else { NOWHERE })
+    }
+
+    /// Return [`Spec::demand`], limited to the node of the version's shared volumes.
+    pub fn demand<'a>(&self, service: &ServiceRecord, spec: &'a Spec) -> Cow<'a, Demand> {
+        let mut demand = spec.demand();
+        if let Some(node) = self.shared_node(&service.name, spec) {
+            demand.to_mut().node = Some(node);
+        }
+        demand
+    }
+
+    /// Whether a shared volume of this version is being copied.
+    pub(super) fn holds_shared(&self, spec: &Spec) -> bool {
+        self.shared.held.iter().any(|name| spec.shares(name))
+    }
+
+    /// Whether a replica has to stop because a shared volume is being copied, or is on another node. In mode `static`, two parts
+    /// of a cut network may each have chosen one.
+    pub(super) fn evicts(&self, service: &ServiceRecord, version: u64, node: NodeId) -> bool {
+        service.spec(version).is_ok_and(|spec| {
+            let mut recorded = self.volumes.shared(&service.name, spec.shared_volumes());
+            self.holds_shared(spec) || recorded.any(|(_, own)| own.node != node)
+        })
     }
 
     /// Return the exits of a replica since it was last healthy for `update.healthy_for`, and for ten seconds at least.

@@ -48,7 +48,7 @@ impl<'a> Places<'a> {
             return;
         }
         let Departures { outgoing, predecessors } = Departures::of(self.plan, self.change, &slots);
-        let (demand, mut seekers) = (spec.demand(), Vec::new());
+        let (demand, mut seekers) = (self.plan.view.demand(service, spec), Vec::new());
         let avoid = self.avoided(version);
         for slot in self.within_quota(slots, (version, &demand), &predecessors, &outgoing) {
             let (predecessor, home) =
@@ -291,6 +291,9 @@ pub(crate) fn node_of(
     {
         return Some(own.node);
     }
+    if let Some(node) = view.shared_node(&service.name, spec) {
+        return Some(node);
+    }
     match (spec.kind, spec.place.affinity) {
         (Kind::PerNode, _) => Some(NodeId::from(slot)),
         (Kind::Service, Affinity::Pin) => service
@@ -342,7 +345,13 @@ pub(super) fn set_aside_vacant(
         let room = |spec: &Spec| {
             let allowed = ending.saturating_add(quota.places(holder, &spec.place) as usize);
             fleet
-                .room_after(service.id, &spec.demand(), most as u32, &BTreeMap::new(), &outgoing)
+                .room_after(
+                    service.id,
+                    &plan.view.demand(service, spec),
+                    most as u32,
+                    &BTreeMap::new(),
+                    &outgoing,
+                )
                 .min(allowed)
         };
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);

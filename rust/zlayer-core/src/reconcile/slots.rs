@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Fleet, PlacementReason};
+use crate::placement::{Affinity, Fleet, PlacementReason};
 use crate::record::NodeId;
 use crate::rollout::{
     Cause, Exits, Mobility, Phase, Preparation, ReplicaView, SlotView, Stage, Wait, WaitFor,
@@ -56,7 +56,7 @@ impl Plan<'_> {
         let is_held = |slot: &u32| {
             self.service.slots.get(slot).is_some_and(|slot| slot.replicas.contains(replica))
         };
-        if !spec.singleton && self.view.held.iter().any(is_held) {
+        if !spec.singleton && (self.view.held.iter().any(is_held) || self.view.holds_shared(spec)) {
             return Some(loss.since);
         }
         // No other node has its data, so it may as well run on.
@@ -125,7 +125,10 @@ impl Plan<'_> {
                 }
             }
             let is_held = self.view.held.contains(&slot);
-            for view in views.iter_mut().filter(|view| self.stops_at_once(view, is_held)) {
+            let is_held = |view: &ReplicaView| {
+                is_held || self.view.evicts(self.service, view.version, view.node)
+            };
+            for view in views.iter_mut().filter(|view| self.stops_at_once(view, is_held(view))) {
                 change.stop.push(view.fence);
                 view.stage = Stage::Stopping { since: self.now };
             }
@@ -202,7 +205,10 @@ impl Plan<'_> {
         if serves && is_barred {
             return Preparation::UnderWay;
         }
-        if !serves || self.leaves(replica) || !fleet.suits(node, &self.spec.demand()) {
+        if !serves
+            || self.leaves(replica)
+            || !fleet.suits(node, &self.view.demand(self.service, self.spec))
+        {
             return Preparation::Ready;
         }
         match self.view.successors.get(&replica.fence) {
@@ -213,19 +219,21 @@ impl Plan<'_> {
 
     /// Whether a replica has named volumes that bind its successor, too.
     fn keeps_volumes(&self, replica: &ReplicaRecord) -> bool {
-        self.spec.has_named_volumes()
-            && self.service.spec(replica.version).is_ok_and(Spec::has_named_volumes)
+        let own = || self.service.spec(replica.version);
+        self.spec.has_named_volumes() && own().is_ok_and(Spec::has_named_volumes)
+            || self.spec.shared_volumes().any(|name| own().is_ok_and(|own| own.shares(name)))
     }
 
     fn takes_target(&self, node: NodeId, fleet: &Fleet) -> bool {
-        fleet.is_available(node) && fleet.suits(node, &self.spec.demand())
+        fleet.is_available(node) && fleet.suits(node, &self.view.demand(self.service, self.spec))
     }
 
     /// Name the volumes as the reason of a wait, where they are.
     pub(super) fn explained(&self, wait: Wait, fleet: &Fleet) -> Wait {
         match wait.what {
             WaitFor::Preparation { slot, node }
-                if self.spec.has_named_volumes() && !self.takes_target(node, fleet) =>
+                if (self.spec.has_named_volumes() || self.spec.has_shared_volumes())
+                    && !self.takes_target(node, fleet) =>
             {
                 Wait { what: WaitFor::Volumes { slot, node }, ..wait }
             }
@@ -248,7 +256,10 @@ impl Plan<'_> {
     /// Whether a replica stops without waiting for a successor.
     fn stops_at_once(&self, view: &ReplicaView, is_held: bool) -> bool {
         // A pinned slot has no other node to go to.
-        let is_pinned = view.leaves && self.spec.is_pinned();
+        // One that is only now given a shared volume has that volume's node.
+        let is_bound = self.spec.place.affinity == Affinity::Pin || self.spec.has_named_volumes();
+        let had_shared = || self.service.spec(view.version).is_ok_and(Spec::has_shared_volumes);
+        let is_pinned = view.leaves && (is_bound || self.spec.has_shared_volumes() && had_shared());
         let is_forced = is_pinned || self.view.forced.contains(&view.node);
         let is_awaited = self.view.planted.is(PlanBug::UnhealthyMoveAwaited);
         match view.stage {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::shared_volumes::Choice;
 use crate::command::{Command, Refusal};
 use crate::needs::NeedsStep;
 use crate::project::Member;
@@ -58,6 +59,8 @@ pub struct Draft {
     pub(super) needs: Vec<NeedsStep>,
     /// It has a schedule that must start no runs, because its version is outdated: see [`crate::state::State::outdated`].
     pub(super) is_suspended: bool,
+    /// Where its new shared volumes could go.
+    pub(super) choices: Vec<Choice>,
 }
 
 /// A decision about one service, to be committed.

@@ -55,6 +55,10 @@ pub struct FleetState {
     pub identifies: bool,
     /// The holds on volumes, by service and slot, as of the last decision about the service.
     pub(super) holds: BTreeMap<String, BTreeMap<u32, SeenHold>>,
+    /// The nodes that a new shared volume should go to, and until when, by its key.
+    pub(super) preferred: BTreeMap<String, (BTreeSet<NodeId>, MonoMs)>,
+    /// The users of each new shared volume that no node suits all of, by its key, as of the last decision about one.
+    pub(super) unplaced: BTreeMap<String, String>,
     /// The services and jobs as they were last committed, to say who holds what.
     pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker has carried out, as it said last.

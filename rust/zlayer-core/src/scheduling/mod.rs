@@ -31,6 +31,9 @@ mod queue;
 mod report;
 mod resting;
 mod revival;
+mod shared_groups;
+mod shared_moves;
+mod shared_volumes;
 mod stopped_tasks;
 mod volume_reasons;
 mod volumes;
@@ -47,6 +50,8 @@ pub use planner::Planner;
 pub use queue::{Listed, MIN_RUN_MS, ProjectTotals, Queued};
 pub use report::{DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor};
 pub use revival::{cancelled_for, revives_runs};
+pub use shared_moves::Move;
+pub use shared_volumes::Announced;
 
 #[cfg(test)]
 mod job_tests;

@@ -71,7 +71,7 @@ impl FleetState {
         let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
         let mut bound = slots.iter().filter(|_| is_pinned);
         let pinned = bound.find_map(|slot| node_of(service, *slot, spec, &self.fleet, &self.view));
-        self.fleet.misses(service.id, &spec.demand(), pinned, avoid)
+        self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid)
     }
 
     /// Describe misses. It takes one pass over the replicas of the services on their nodes.
@@ -231,7 +231,7 @@ impl FleetState {
     /// # Errors
     /// The whole text, if the gang would not fit even then.
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
-        let (id, demand) = (wanted.service.id, &*wanted.spec.demand());
+        let (id, demand) = (wanted.service.id, &*self.view.demand(wanted.service, wanted.spec));
         let mut empty = self.fleet.emptied();
         let most = empty.place(id, demand, count, &BTreeMap::new()).len();
         if most < count as usize {

@@ -17,6 +17,7 @@ use super::next_look::next_look;
 use super::queue::Queue;
 use super::report::NodeReport;
 use super::resting::RestingJobs;
+use super::shared_volumes::Announced;
 use super::{optional_keys, project_rules};
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Command, Refusal};
@@ -191,9 +192,8 @@ impl Planner {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
         self.touch(names);
         if state.node(node).is_some() {
-            let mut names = self.fleet.disks.take(node, &report.volumes);
-            names.retain(|name| state.service(name).is_some());
-            self.touch(names);
+            let keys = self.fleet.disks.take(node, &report.volumes);
+            self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|one| one.name.clone()));
         }
         self.note_remarks(state, node, report);
         self.note_left(state, node, report);
@@ -331,6 +331,7 @@ impl Planner {
         project_rules::check(state, &request, &service).map_err(Undecided::Refused)?;
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
         state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
+        self.fleet.check_shared(state, &service, verb).map_err(Undecided::Refused)?;
         state.check_routes_of(&service, verb).map_err(Undecided::Refused)?;
         let wanted_before = known.map_or(0, |known| known.wanted);
         if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
@@ -366,7 +367,8 @@ impl Planner {
         let is_suspended = service.job_spec().is_some_and(|job| job.schedule.is_some())
             && self.fleet.view.has_owners_level
             && state.outdated(&service, service.rollout.target()).is_some();
-        Ok(Draft { if_revision: service.revision, service, request, needs, is_suspended })
+        let choices = self.fleet.choices(state, &service);
+        Ok(Draft { if_revision: service.revision, service, request, needs, is_suspended, choices })
     }
 
     /// Decide on a service; nothing if it is as it should be.
@@ -374,7 +376,8 @@ impl Planner {
     /// Until it is told what became of the decision ([`Planner::committed`], [`Planner::undone`] or [`Planner::lost`]), the
     /// planner decides nothing else about the service.
     pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
-        let Draft { service, if_revision, request, needs, is_suspended } = draft;
+        let Draft { service, if_revision, request, needs, is_suspended, choices } = draft;
+        self.fleet.look_at_shared(&service, choices, now);
         if !needs.is_empty() {
             self.services.entry(service.name.clone()).or_default().needs = needs;
         }
@@ -466,7 +469,7 @@ impl Planner {
                 }
             }
             memory.look_at = next_look(&self.fleet, &service, &change, now);
-            self.queue.set(&service, &change, memory);
+            self.queue.set(&service, &change, memory, &self.fleet.view);
         }
         self.conclude(service, change, if_revision, request)
     }
@@ -481,7 +484,9 @@ impl Planner {
     ) -> Option<Decision> {
         // Only copies of one name are ever compared, and no two of them are made in the same millisecond.
         let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
-        let volumes = self.fleet.volume_notes(&service, &change.start, new_id);
+        let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
+        let now = Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|one| one.dry_run));
+        volumes.extend(self.fleet.shared_notes(&service, &change.start, (new_id, now)));
         let memory = self.services.entry(service.name.clone()).or_default();
         if memory.look_at.is_some() {
             self.timed.insert(service.name.clone());
@@ -605,6 +610,19 @@ impl Planner {
             .chain(self.next_expiry())
             .chain(self.reserve_at.filter(|_| !self.must_load))
             .min()
+    }
+
+    /// Check that these declarations of one project can share their volumes, before the first of them is applied.
+    ///
+    /// # Errors
+    /// Why they can't.
+    pub fn announce(
+        &mut self,
+        state: &State,
+        all: Vec<Announced>,
+        now: MonoMs,
+    ) -> Result<(), String> {
+        self.fleet.announce(state, all, now)
     }
 
     /// Return the fleet as the leader sees it.

@@ -7,7 +7,7 @@ use super::owners;
 use crate::command::Refusal;
 use crate::job::JobVerb;
 use crate::project::{DEFAULT, project_of};
-use crate::service::{ServiceRecord, ServiceVerb};
+use crate::service::{ServiceRecord, ServiceVerb, shared_key};
 use crate::state::{State, service_refusal};
 
 /// Return the request with its project's settings in the spec that it applies, if any.
@@ -38,6 +38,7 @@ pub(super) fn check(
     if matches!(request.verb, ServiceVerb::Apply { .. }) && !request.dry_run {
         check_artifacts(state, &project.name, before, after)?;
     }
+    check_recorded_volumes(state, request, before, after).map_err(not_own)?;
     let Some(before) = before else { return Ok(()) };
     check_version(state, request, before, after)?;
     // The next version's account would be given all that is in them.
@@ -47,6 +48,24 @@ pub(super) fn check(
         request.member().check_volumes(before, deed).map_err(not_own)?;
     }
     if request.force { Ok(()) } else { owners::check(state, &request.actor, before, after) }
+}
+
+/// Refuse to start a version on a volume that belongs to another member's account: it would be given all that is in it.
+fn check_recorded_volumes(
+    state: &State,
+    request: &ServiceRequest,
+    before: Option<&ServiceRecord>,
+    after: &ServiceRecord,
+) -> Result<(), String> {
+    let applied = matches!(request.verb, ServiceVerb::Apply { .. }).then(|| after.declared());
+    let version = applied.or_else(|| started_version(&request.verb, before?, after));
+    let spec = version.and_then(|version| after.spec(version).ok());
+    let Some(spec) = spec.filter(|_| !request.is_admin) else { return Ok(()) };
+    let (member, volumes) = (request.member(), state.volumes());
+    let is_named = |name: &str| spec.named_volumes().any(|one| one == name);
+    member.check_recorded(&after.name, volumes.slots_of(&after.name), is_named)?;
+    let mut keys = spec.shared_volumes().map(|name| shared_key(&after.name, name));
+    keys.try_for_each(|key| member.check_recorded(&key, volumes.slots_of(&key), |_| true))
 }
 
 /// Knowing a hash is not enough to get the artifact.

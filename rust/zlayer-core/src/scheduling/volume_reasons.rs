@@ -5,7 +5,9 @@ use crate::placement::PlacementReason;
 use crate::project::local_name;
 use crate::record::NodeId;
 use crate::rollout::Stage;
-use crate::service::{DiskVolume, ServiceRecord, SlotVolumes, Spec};
+use crate::service::{
+    DiskVolume, ServiceRecord, SlotVolumes, Spec, shared_key, shared_name, volume_name,
+};
 
 use super::fleet_state::FleetState;
 use super::obstacles::Wanted;
@@ -18,47 +20,71 @@ impl FleetState {
     /// Say why a replica that has a node does not run on its volumes.
     pub fn volume_trouble(&self, service: &ServiceRecord) -> Option<Explanation> {
         let mut slots = self.view.volumes.slots_of(&service.name);
-        slots.find_map(|(slot, own)| {
+        let of_slots = slots.find_map(|(slot, own)| {
             let replica = service.slots.get(&slot)?.replicas.last()?;
             let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
             let serves = matches!(stage, Some(Stage::Healthy { .. }))
                 && !self.view.not_ready.contains(&own.node);
             let spec = service.spec(replica.version).ok().filter(|_| !serves)?;
-            self.trouble_of_slot(service, spec, slot)
+            self.trouble_of_slot(&service.name, spec, slot)
+        });
+        of_slots.or_else(|| {
+            let spec = service.spec(service.rollout.target()).ok();
+            let spec = spec.filter(|spec| spec.has_shared_volumes())?;
+            service.replicas().find(|(_, replica)| {
+                let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+                !matches!(stage, Some(Stage::Healthy { .. }))
+                    || self.view.not_ready.contains(&replica.grant.node)
+            })?;
+            self.trouble_of_shared(service, spec)
         })
+    }
+
+    fn trouble_of_shared(&self, service: &ServiceRecord, spec: &Spec) -> Option<Explanation> {
+        let mut keys = spec.shared_volumes().map(|name| shared_key(&service.name, name));
+        keys.find_map(|key| self.trouble_of_slot(&key, spec, 0))
     }
 
     /// Say why its volumes keep a slot without a node.
     pub(super) fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<Explanation> {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
+        if spec.has_shared_volumes() {
+            let why = self.trouble_of_shared(service, spec);
+            if let Some(why) = why.or_else(|| self.lack_of_one_node(service, spec)) {
+                return Some(why);
+            }
+        }
         let slots = if spec.has_named_volumes() { slots } else { &[] };
         let mut explained = slots.iter().take(EXPLAINED_MAX);
-        if let Some(why) = explained.find_map(|slot| self.trouble_of_slot(service, spec, *slot)) {
+        if let Some(why) =
+            explained.find_map(|slot| self.trouble_of_slot(&service.name, spec, *slot))
+        {
             return Some(why);
         }
         let own = |slot: &u32| Some((*slot, self.view.volumes.of_slot(&service.name, *slot)?));
-        let (slot, own) = slots.iter().find_map(own)?;
-        let name = format!("{}.{slot}.{}", local_name(&service.name), own.names.keys().next()?);
+        let (name, own) = if let Some((slot, own)) = slots.iter().find_map(own) {
+            (volume_name(local_name(&service.name), slot, own.names.keys().next()?), own)
+        } else {
+            let (name, own) =
+                self.view.volumes.shared(&service.name, spec.shared_volumes()).next()?;
+            (name.to_owned(), own)
+        };
         let mut misses = self.fleet.misses(service.id, &spec.demand(), Some(own.node), avoid);
         misses.retain(|miss| miss.node == own.node && miss.reason != PlacementReason::NotChosen);
         let why = self.obstacles(wanted, misses).pop()?.text;
         Some(format!("volume {name} is on node {}: {why}", self.names.of(own.node)).into())
     }
 
-    /// Say what keeps a slot from its data, unless it is only that its node has no room or is closed.
-    fn trouble_of_slot(
-        &self,
-        service: &ServiceRecord,
-        spec: &Spec,
-        slot: u32,
-    ) -> Option<Explanation> {
-        let own = self.view.volumes.of_slot(&service.name, slot);
-        let seen = self.holds.get(&service.name).and_then(|holds| holds.get(&slot));
+    /// Say what keeps a slot of a service from its data, or all users from the shared volume with this key, unless it is only that its node has no room or is closed.
+    fn trouble_of_slot(&self, key: &str, spec: &Spec, slot: u32) -> Option<Explanation> {
+        let own = self.view.volumes.of_slot(key, slot);
+        let seen = self.holds.get(key).and_then(|holds| holds.get(&slot));
         let is_held =
             own.is_some_and(|own| own.hold.is_some()) && seen.is_none_or(|seen| !seen.has_ended);
-        let found = self.found_of(&service.name);
-        spec.named_volumes().find_map(|name| {
-            let volume = format!("{}.{slot}.{name}", service.name);
+        let found = self.found_of(key);
+        let shared = shared_name(key);
+        spec.named_volumes().filter(|_| shared.is_none()).chain(shared).find_map(|name| {
+            let volume = volume_name(key, slot, name);
             let shown = local_name(&volume);
             if is_held {
                 return Some(format!("volume {shown} is being copied").into());
@@ -89,7 +115,7 @@ impl FleetState {
                 (format!("is on node {node}, which was removed"), "")
             } else if self.view.lost.contains_key(&own.node) {
                 (format!("is on node {node}, which is lost"), "start that node; or ")
-            } else if self.has_data(&service.name, slot, name) == Some(false) {
+            } else if self.has_data(key, slot, name) == Some(false) {
                 (format!("is missing on node {node}"), "mount or restore its disk; or ")
             } else {
                 return None;
@@ -122,6 +148,6 @@ impl FleetState {
 
     /// Make advice about a found copy. It has the node's id, since a machine that enrols again keeps its name.
     fn on_copy(verb: AdviceVerb, node: NodeId, copy: &DiskVolume) -> Advice {
-        Advice::new(verb, format!("{}.{}.{}", copy.service, copy.slot, copy.name)).with(node)
+        Advice::new(verb, volume_name(&copy.service, copy.slot, &copy.name)).with(node)
     }
 }

@@ -59,8 +59,14 @@ impl FleetState {
 
     /// Set [`crate::reconcile::View::held`] and `withheld` for a decision about this service.
     pub(super) fn look_at_volumes(&mut self, service: &ServiceRecord, now: MonoMs) {
-        let before = self.holds.remove(&service.name).unwrap_or_default();
-        let holds: BTreeMap<u32, SeenHold> = (self.view.volumes.slots_of(&service.name))
+        self.view.held = self.held_slots(&service.name, now);
+        self.view.withheld = self.withheld(service, now);
+    }
+
+    /// Return the slots of a service or of a shared volume whose holds have been renewed lately.
+    pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> BTreeSet<u32> {
+        let before = self.holds.remove(key).unwrap_or_default();
+        let holds: BTreeMap<u32, SeenHold> = (self.view.volumes.slots_of(key))
             .filter_map(|(slot, own)| {
                 let hold = own.hold?;
                 let known = before.get(&slot).filter(|seen| seen.hold == hold);
@@ -68,12 +74,21 @@ impl FleetState {
                 Some((slot, SeenHold { hold, since, has_ended: now.since(since) >= HOLD_MS }))
             })
             .collect();
-        let held = holds.iter().filter(|(_, seen)| !seen.has_ended).map(|(slot, _)| *slot);
-        self.view.held = held.collect();
-        self.view.withheld = self.withheld(service, now);
+        let held =
+            holds.iter().filter(|(_, seen)| !seen.has_ended).map(|(slot, _)| *slot).collect();
         if !holds.is_empty() {
-            self.holds.insert(service.name.clone(), holds);
+            self.holds.insert(key.to_owned(), holds);
         }
+        held
+    }
+
+    /// Whether the cluster was restored a moment ago, and a node has yet to report its disk.
+    pub(super) fn is_early(&self, now: MonoMs) -> bool {
+        self.view.unconfirmed.iter().any(|(node, doubt)| {
+            !self.has_reported(*node)
+                && !self.view.not_ready.contains(node)
+                && now.since(doubt.since) < RESTORED_MS
+        })
     }
 
     /// Return the slots that would make a new volume, although its data may be there already.
@@ -86,11 +101,7 @@ impl FleetState {
             return BTreeSet::new();
         }
         let found = self.found_of(&service.name);
-        let is_early = self.view.unconfirmed.iter().any(|(node, doubt)| {
-            !self.has_reported(*node)
-                && !self.view.not_ready.contains(node)
-                && now.since(doubt.since) < RESTORED_MS
-        });
+        let is_early = self.is_early(now);
         let of_copies = found.iter().flat_map(|(node, copy)| {
             [Some(copy.slot), u32::try_from(*node).ok().filter(|_| spec.kind == Kind::PerNode)]
         });
@@ -152,6 +163,7 @@ impl FleetState {
             name: name.to_owned(),
             node,
             identity,
+            shared: false,
         };
         notes.into_iter().map(into_note).collect()
     }

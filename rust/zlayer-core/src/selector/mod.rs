@@ -48,6 +48,22 @@ impl Selector {
         self.requirements.iter().all(|requirement| requirement.matches(labels))
     }
 
+    /// Whether no labels at all could meet both, because of what they say of one key.
+    pub fn excludes(&self, other: &Self) -> bool {
+        let both = || self.requirements.iter().chain(&other.requirements);
+        self.keys().any(|key| {
+            let rules = || both().filter(|one| one.key == key);
+            let named = rules().flat_map(|one| match &one.condition {
+                ValueRule::In(values) => values.iter().cloned().collect(),
+                _ => Vec::new(),
+            });
+            // No selector can name this value, so it stands for all that they do not name.
+            let values = named.chain(["?".to_owned()]);
+            let labels = values.map(|value| [(key.to_owned(), value)].into_iter().collect());
+            !labels.chain([Labels::new()]).any(|labels| rules().all(|one| one.matches(&labels)))
+        })
+    }
+
     /// The requirement that these labels do not meet, the first in order of the text.
     pub fn unmet(&self, labels: &Labels) -> Option<&Requirement> {
         self.requirements.iter().find(|requirement| !requirement.matches(labels))

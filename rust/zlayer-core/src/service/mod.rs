@@ -17,6 +17,7 @@ mod results;
 mod rollback;
 mod route;
 mod runs;
+mod shared_volumes;
 mod slots;
 mod spec;
 mod step;
@@ -43,14 +44,17 @@ pub use rollback::Rollback;
 pub(crate) use rollback::VERSION_HISTORY_LEVEL;
 pub(crate) use route::MIDDLEWARES_LEVEL;
 pub use route::Route;
+pub(crate) use shared_volumes::may_hold;
+pub use shared_volumes::{shared_key, shared_name, volume_name};
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};
 pub use verb::ServiceVerb;
 pub use volume_identity::{
-    DiskVolume, HOLD_MS, Hold, VOLUME_IDENTITY_LEVEL, VolumeChange, VolumeIdentity, VolumeNote,
+    DiskVolume, HOLD_MS, Hold, SlotCopies, VOLUME_IDENTITY_LEVEL, VolumeChange, VolumeIdentity,
+    VolumeNote,
 };
 pub(crate) use volumes::is_volume_name;
-pub use volumes::{ServiceVolumes, SlotVolumes, Volume, Volumes};
+pub use volumes::{ServiceVolumes, SlotVolumes, Volume, VolumeOwner, Volumes};
 
 #[cfg(test)]
 mod tests;

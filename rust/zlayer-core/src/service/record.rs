@@ -14,6 +14,7 @@ use crate::time::UnixMs;
 
 use super::error::ServiceError;
 use super::note::VersionNote;
+use super::shared_volumes::shared_key;
 use super::spec::{Kind, Spec};
 
 /// Versions that are kept beside those that run. Chosen.
@@ -179,6 +180,22 @@ impl ServiceRecord {
         };
         let waiting = self.waiting.as_ref().map(|waiting| waiting.version);
         versions.into_iter().flatten().chain(waiting).filter_map(|version| self.spec(version).ok())
+    }
+
+    /// Return the declarations that may get replicas without a further request to a job: a finished one has none.
+    pub fn pending_specs(&self) -> impl Iterator<Item = &Spec> {
+        let is_open =
+            self.job.is_none() || self.job_spec().is_some_and(|job| job.schedule.is_some());
+        let runs = self.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
+        let of_runs = runs.collect::<BTreeSet<u64>>().into_iter();
+        let current = self.current_specs().filter(move |_| is_open);
+        current.chain(of_runs.filter_map(|version| self.spec(version).ok()))
+    }
+
+    /// Return the keys of the shared volumes that any kept version names.
+    pub fn shared_keys(&self) -> BTreeSet<String> {
+        let names = self.versions.values().flat_map(|version| version.spec.shared_volumes());
+        names.map(|name| shared_key(&self.name, name)).collect()
     }
 
     /// All replicas, by slot.

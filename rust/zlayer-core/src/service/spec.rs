@@ -19,7 +19,7 @@ use super::note::VersionNote;
 use super::process::{Health, Limit, Logs, Restart, check_signal, is_command};
 use super::requirements::Requirements;
 use super::route::Route;
-use super::volumes::{self, Volume};
+use super::volumes::{self, Volume, VolumeOwner};
 
 /// Most words of a command. Chosen.
 const WORDS_MAX: usize = 256;
@@ -266,6 +266,11 @@ impl Spec {
         if self.update.parallel == 0 {
             return invalid("update.parallel", "at least 1");
         }
+        if let Some(name) = self.shared_volumes().next().filter(|_| self.kind == Kind::PerNode) {
+            let why =
+                "a shared volume is on one node, so a per_node service can't have it: use host";
+            return invalid(&format!("volumes.{name}"), why);
+        }
         if self.singleton && self.kind == Kind::PerNode {
             return invalid("singleton", "a per_node service can't be a singleton");
         }
@@ -455,7 +460,31 @@ impl Spec {
 
     /// Return the names of the volumes that belong to a slot.
     pub fn named_volumes(&self) -> impl Iterator<Item = &str> {
-        self.volumes.iter().filter(|(_, one)| one.host.is_none()).map(|(name, _)| name.as_str())
+        self.volumes
+            .iter()
+            .filter(|(_, one)| one.host.is_none() && !one.shared)
+            .map(|(name, _)| name.as_str())
+    }
+
+    /// Return the names of the volumes that belong to its project.
+    pub fn shared_volumes(&self) -> impl Iterator<Item = &str> {
+        self.volumes.iter().filter(|(_, one)| one.shared).map(|(name, _)| name.as_str())
+    }
+
+    /// Whether it names any of those.
+    pub fn has_shared_volumes(&self) -> bool {
+        self.shared_volumes().next().is_some()
+    }
+
+    /// Whether it names this one.
+    pub fn shares(&self, name: &str) -> bool {
+        self.volumes.get(name).is_some_and(|one| one.shared)
+    }
+
+    /// Return the member whose own account its replicas give their volumes to.
+    pub(crate) fn volume_owner(&self) -> Option<VolumeOwner> {
+        let user = self.user.as_ref().filter(|_| !self.owner.is_empty())?;
+        Some(VolumeOwner { token: self.owner.clone(), user: user.clone() })
     }
 
     /// Whether its slots have volumes of their own.
@@ -465,7 +494,9 @@ impl Spec {
 
     /// Whether a slot stays on the node that it first ran on.
     pub fn is_pinned(&self) -> bool {
-        self.place.affinity == Affinity::Pin || self.has_named_volumes()
+        self.place.affinity == Affinity::Pin
+            || self.has_named_volumes()
+            || self.has_shared_volumes()
     }
 
     /// Return the headers of an HTTP probe: the declared ones, and by default the route's host.

@@ -83,6 +83,24 @@ pub struct VolumeNote {
     pub node: NodeId,
     /// Which copy of the data is its own.
     pub identity: VolumeIdentity,
+    /// It is the shared volume of this name, not one of the slot's own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
+}
+
+/// New copies of one slot's volumes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct SlotCopies {
+    /// Qualified name of their service, or the key of a shared volume.
+    pub service: String,
+    /// Their slot.
+    pub slot: u32,
+    /// Random number of the operation that holds the slot.
+    pub token: u64,
+    /// Their ids, by the names of the volumes.
+    pub ids: BTreeMap<String, u64>,
 }
 
 /// A copy of a volume on a worker's disk.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
+use super::shared_volumes::{may_hold, shared_key};
 use super::volume_identity::{DiskVolume, Hold, VolumeIdentity};
 use crate::labels::is_name;
-use crate::qualified_name::is_qualified;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
@@ -26,6 +26,9 @@ pub struct Volume {
     /// An existing path on the node; none for a named volume, which the worker makes for the slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+    /// It is one folder of the project, for all services and jobs that name it. Of feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
     /// A container may not write to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
@@ -52,6 +55,19 @@ pub struct SlotVolumes {
     /// is void once this is higher. A backup from before the move has no higher number, so it can't bring stale data back.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failed_moves: u32,
+    /// The members whose own accounts had them last, by name. That outlasts the declaration and the service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub owners: BTreeMap<String, VolumeOwner>,
+}
+
+/// The member of a project whose own account a volume belongs to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeOwner {
+    /// Name of the member's token.
+    pub token: String,
+    /// Its account.
+    pub user: String,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -62,7 +78,14 @@ fn is_zero(number: &u32) -> bool {
 impl SlotVolumes {
     /// Make the record of a slot that has no volumes yet.
     pub fn on(node: NodeId) -> Self {
-        Self { node, names: [].into(), identities: [].into(), hold: None, failed_moves: 0 }
+        Self {
+            node,
+            names: [].into(),
+            identities: [].into(),
+            hold: None,
+            failed_moves: 0,
+            owners: [].into(),
+        }
     }
 
     /// Return the id of a volume's own copy; 0 if it has none yet.
@@ -72,7 +95,18 @@ impl SlotVolumes {
 
     /// Whether it has anything that servers before feature level 6 can't read.
     pub fn has_identities(&self) -> bool {
-        !self.identities.is_empty() || self.hold.is_some() || self.failed_moves > 0
+        !self.identities.is_empty()
+            || self.hold.is_some()
+            || self.failed_moves > 0
+            || !self.owners.is_empty()
+    }
+
+    /// Note whose account a volume is given to; none for the project's.
+    pub(crate) fn set_owner(&mut self, name: &str, owner: Option<VolumeOwner>) {
+        match owner {
+            Some(owner) => self.owners.insert(name.to_owned(), owner),
+            None => self.owners.remove(name),
+        };
     }
 
     /// Go on with the data as it was.
@@ -86,7 +120,7 @@ impl SlotVolumes {
 impl DiskVolume {
     /// Whether its names are valid ones, and so are safe to show.
     pub fn is_valid(&self) -> bool {
-        is_qualified(&self.service) && is_volume_name(&self.name) && self.id != 0
+        may_hold(&self.service, self.slot, &self.name) && is_volume_name(&self.name) && self.id != 0
     }
 }
 
@@ -111,6 +145,15 @@ impl Volumes {
     /// Return those of one slot.
     pub fn of_slot(&self, service: &str, slot: u32) -> Option<&SlotVolumes> {
         self.0.get(service)?.get(&slot)
+    }
+
+    /// Return the records of the shared volumes with these names in a service's project.
+    pub fn shared<'a>(
+        &'a self,
+        service: &'a str,
+        names: impl Iterator<Item = &'a str>,
+    ) -> impl Iterator<Item = (&'a str, &'a SlotVolumes)> {
+        names.filter_map(move |name| Some((name, self.of_slot(&shared_key(service, name), 0)?)))
     }
 
     /// Return a copy of those of one service.
@@ -170,7 +213,7 @@ pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<
         return invalid("volumes", format!("at most {DECLARED_MAX}"));
     }
     let (mut variables, mut targets) = (BTreeSet::new(), BTreeSet::new());
-    for (name, Volume { host, at, .. }) in volumes {
+    for (name, Volume { host, shared, at, .. }) in volumes {
         if !is_volume_name(name) {
             return invalid("volumes", "names of 1 to 63 letters, digits, '-' and '_'");
         }
@@ -178,7 +221,10 @@ pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<
         if !variables.insert(name.to_ascii_uppercase().replace('-', "_")) {
             return invalid(&field, "another volume has the same variable: rename one");
         }
-        if is_job && host.is_none() {
+        if *shared && host.is_some() {
+            return invalid(&field, "a path of the host can't be `shared`: remove one of the two");
+        }
+        if is_job && host.is_none() && !shared {
             return invalid(&field, "a job can't have a named volume: use host, or outputs");
         }
         if !host.iter().chain(at).all(|path| is_plain_path(path)) {

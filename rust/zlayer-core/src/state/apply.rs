@@ -170,6 +170,8 @@ impl State {
             }
             Command::RevokeApiToken { name } => self.revoke_api_token(name),
             Command::PutSecret { name, value } => self.put_secret(name, value, actor),
+            Command::PutSecrets { values } => self.put_secrets(values, actor),
+            Command::SwitchVolumes { node_id, slots } => self.switch_volumes(*node_id, slots),
             Command::RemoveVolume { service, slot, name } => {
                 self.remove_volume(service, *slot, name)
             }

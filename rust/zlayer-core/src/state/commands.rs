@@ -17,6 +17,7 @@ mod runs;
 pub(super) mod secrets;
 pub(super) mod servers;
 pub(super) mod services;
+pub(super) mod shared_volumes;
 pub(super) mod tokens;
 pub(super) mod values;
 mod volume_changes;

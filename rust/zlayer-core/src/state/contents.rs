@@ -22,7 +22,7 @@ use crate::command::Refusal;
 use crate::labels::NAME_RULE;
 use crate::project::is_qualified;
 use crate::record::{CERTIFICATES_KEPT, CertificateRecord, NodeRecord, TokenRecord};
-use crate::service::{ServiceRecord, is_volume_name};
+use crate::service::{ServiceRecord, is_volume_name, may_hold};
 
 /// Largest index, revision or node id: what no cluster reaches, and leaves room to count on.
 const COUNTER_MAX: u64 = 1 << 62;
@@ -96,8 +96,8 @@ impl State {
                 why: printable(&why),
             })?;
         }
-        for (service, _, own) in self.volumes.slots() {
-            if !is_qualified(service) || !own.names.keys().all(|name| is_volume_name(name)) {
+        for (service, slot, own) in self.volumes.slots() {
+            if !own.names.keys().all(|name| may_hold(service, slot, name) && is_volume_name(name)) {
                 let record = quoted("a volume of", service);
                 return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
             }

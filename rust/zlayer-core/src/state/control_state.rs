@@ -76,6 +76,8 @@ pub struct State {
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
     pub(super) volumes: Volumes,
+    /// Names of the services and jobs that keep a version with a shared volume, by its key. Derived from the services.
+    pub(super) sharers: BTreeMap<String, BTreeSet<String>>,
     pub(super) ledger: Ledger,
     /// Changes of desired state, in a cluster without a vote.
     pub(super) lineages: BTreeMap<ItemKey, Lineage>,
@@ -119,6 +121,7 @@ impl State {
             last_fence: 0,
             assignments: AssignmentIndex::default(),
             volumes: Volumes::default(),
+            sharers: BTreeMap::new(),
             ledger: Ledger::default(),
             lineages: BTreeMap::new(),
             superseded: BTreeMap::new(),

@@ -304,13 +304,7 @@ impl TryFrom<StateSnapshot> for State {
                 return Err(StateSnapshotError::Token(rules::cut(&name, 64).to_owned()));
             }
         }
-        let mut servers = BTreeMap::new();
-        for server in snapshot.servers {
-            let id = server.id;
-            if servers.insert(id, Arc::new(server)).is_some() {
-                return Err(StateSnapshotError::Server(id));
-            }
-        }
+        let servers = servers_of(snapshot.servers)?;
         let locks: BTreeMap<_, _> =
             snapshot.locks.into_iter().map(|lock| (lock.name.clone(), Arc::new(lock))).collect();
         let (services, service_ids) = services_of(snapshot.services, snapshot.next_service_id)?;
@@ -357,6 +351,7 @@ impl TryFrom<StateSnapshot> for State {
             feature_level: snapshot.feature_level,
             feature_level_held: snapshot.feature_level_held,
             ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
+            sharers: super::commands::shared_volumes::sharers_of(services.values()),
             services,
             service_ids,
             next_service_id: snapshot.next_service_id,
@@ -390,6 +385,19 @@ fn services_of(
         }
     }
     Ok((services, ids))
+}
+
+fn servers_of(
+    records: Vec<ServerRecord>,
+) -> Result<BTreeMap<NodeId, Arc<ServerRecord>>, StateSnapshotError> {
+    let mut servers = BTreeMap::new();
+    for server in records {
+        let id = server.id;
+        if servers.insert(id, Arc::new(server)).is_some() {
+            return Err(StateSnapshotError::Server(id));
+        }
+    }
+    Ok(servers)
 }
 
 fn keys_of(snapshot: &StateSnapshot) -> Result<KeyIndex, StateSnapshotError> {

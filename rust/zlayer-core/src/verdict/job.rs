@@ -82,7 +82,7 @@ impl RunFacts {
             let needed = if is_gang { count } else { 1 };
             let mut waiting = planner.memory(&service.name).into_iter().flat_map(|one| &one.runs);
             facts.never_fits = waiting.any(|(of, missing)| *of == number && *missing > 0)
-                && !fleet.fleet.could_ever_hold(&spec.demand(), needed);
+                && !fleet.fleet.could_ever_hold(&fleet.view.demand(service, spec), needed);
         }
         facts
     }

@@ -124,7 +124,8 @@ impl ServiceFacts {
     pub fn check_fit(&mut self, fleet: &FleetState, service: &ServiceRecord) {
         let Ok(spec) = service.spec(service.rollout.target()) else { return };
         let needed = if spec.kind == Kind::Service { service.wanted } else { 1 };
-        self.never_fits = self.pending > 0 && !fleet.fleet.could_ever_hold(&spec.demand(), needed);
+        self.never_fits = self.pending > 0
+            && !fleet.fleet.could_ever_hold(&fleet.view.demand(service, spec), needed);
     }
 
     /// Count the wanted slots by the best that their replicas do. `start_ms` is the time that a start may take.

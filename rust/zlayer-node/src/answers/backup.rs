@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use zlayer_core::reconcile::missed_until;
+use zlayer_core::service::volume_name;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
 
@@ -39,7 +40,7 @@ impl BackupWork {
             found.due.extend(due.map(|at| (service.name.clone(), at)));
         }
         for (service, slot, own) in state.volumes().slots() {
-            found.volumes.extend(own.names.keys().map(|name| format!("{service}.{slot}.{name}")));
+            found.volumes.extend(own.names.keys().map(|name| volume_name(service, slot, name)));
         }
         found
     }

@@ -11,7 +11,7 @@ use zlayer_core::time::UnixMs;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct VolumeView<'a> {
-    /// Qualified name of its service, which may have been removed.
+    /// Qualified name of its service, which may have been removed; for a shared volume, of `_NAME`.
     service: &'a str,
     slot: u32,
     name: &'a str,
@@ -20,6 +20,8 @@ struct VolumeView<'a> {
     node_name: Option<&'a str>,
     created_ms: UnixMs,
     state: VolumeUse,
+    /// Qualified names of the services and jobs that declare it.
+    users: Vec<&'a str>,
 }
 
 /// All named volumes, sorted by service, slot and name.
@@ -41,6 +43,7 @@ impl<'a> VolumeList<'a> {
                 node_name: state.node(own.node).map(|node| node.name.as_str()),
                 created_ms: *created_ms,
                 state: state.volume_use(service, slot, name),
+                users: state.volume_users(service, name).map(|user| user.name.as_str()).collect(),
             })
         });
         Self { items: items.collect() }

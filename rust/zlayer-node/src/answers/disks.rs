@@ -13,7 +13,7 @@ pub(crate) struct DisksView<'a> {
     pub(crate) identifies: bool,
     /// Copies that no record names.
     pub(crate) found: Vec<FoundCopy<'a>>,
-    /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`.
+    /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared one's service is `_NAME`.
     pub(crate) missing: Vec<String>,
     /// The records of the service that was asked for.
     pub(crate) records: Vec<VolumeRecord<'a>>,
@@ -21,8 +21,20 @@ pub(crate) struct DisksView<'a> {
     pub(crate) is_per_node: bool,
     /// The node that the slot could move to; null if there is none, or the service was removed.
     pub(crate) target: Option<NodeId>,
-    /// Why there is none; otherwise empty.
+    /// Why there is none, or why the announced declarations can't be applied together; otherwise empty.
     pub(crate) obstacle: String,
+    /// The other slots that have to move with it, because of shared volumes.
+    pub(crate) tied: Vec<TiedSlot>,
+}
+
+/// A slot with volumes, or a shared volume.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct TiedSlot {
+    pub(crate) service: String,
+    pub(crate) slot: u32,
+    /// Name of one of its volumes.
+    pub(crate) name: String,
 }
 
 /// A copy that no record names.

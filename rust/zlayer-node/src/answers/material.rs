@@ -24,6 +24,8 @@ pub(crate) struct SecretView<'a> {
     pub(crate) for_job: bool,
     /// Names of the services that use it.
     pub(crate) services: Vec<&'a str>,
+    /// Those of them that are jobs.
+    pub(crate) jobs: Vec<&'a str>,
 }
 
 /// All secrets, sorted by name.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::Announced;
 
 /// Which volumes to tell of.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,4 +15,7 @@ pub struct VolumesQuery {
     pub move_slot: Option<u32>,
     /// The only node to consider for that.
     pub move_to: Option<NodeId>,
+    /// Declarations of one project that are about to be applied: check that they can share their volumes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub announced: Vec<Announced>,
 }

@@ -179,6 +179,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::NoteServerSecret { .. }
         | Command::NoteInventory { .. }
         | Command::ChangeVolumes { .. }
+        | Command::SwitchVolumes { .. }
         | Command::AcquireLock { .. }
         | Command::ReleaseLocks { .. } => true,
         // The second one would be refused, or would be another event.
@@ -187,6 +188,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::RemoveProject { .. }
         | Command::RevokeApiToken { .. }
         | Command::PutSecret { .. }
+        | Command::PutSecrets { .. }
         | Command::RemoveSecret { .. }
         | Command::NoteAccess { .. }
         | Command::AdvanceCaRotation { .. }

@@ -120,9 +120,10 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Whether a lane is preempted, or its node is drained by force.
+    /// Whether a lane is preempted, its node is drained by force, or a shared volume of it is being copied.
     pub(super) fn is_forced(&self, replica: &ReplicaRecord) -> bool {
         self.around.view.forced.contains(&replica.grant.node)
+            || self.around.view.evicts(self.service, replica.version, replica.grant.node)
             || self.around.view.reservations.preempted.contains(&replica.fence)
     }
 }

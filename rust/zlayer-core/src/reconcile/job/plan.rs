@@ -55,7 +55,8 @@ pub fn reconcile_job(
     for &number in &current {
         let Some(run) = job.runs.get(&number) else { continue };
         let Ok(spec) = after.spec(run.version) else { continue };
-        let (demand, service, change, step) = (&*spec.demand(), &after, &mut change, &mut step);
+        let (demand, service, change, step) =
+            (&*view.demand(service, spec), &after, &mut change, &mut step);
         let is_heeded = !view.planted.is(PlanBug::BrokenNodeUsed);
         let avoided = avoided.get(&number).filter(|_| is_heeded).map_or(&[][..], Vec::as_slice);
         let mut plan =

@@ -125,6 +125,29 @@ fn a_colleague_does_not_take_over_a_service_with_volumes() {
 }
 
 #[test]
+fn a_volume_stays_its_owners_when_it_is_no_longer_declared() {
+    for shared in [false, true] {
+        let mut rig = lab(20);
+        let plain = Spec { job: None, ..job(0, array(1)) };
+        let volumes = [("data".into(), Volume { shared, ..Volume::default() })].into();
+        let db = Spec { volumes, ..plain.clone() };
+        rig.apply("lab..db", db.clone());
+        for verb in [apply(plain), ServiceVerb::Remove] {
+            rig.pass(200);
+            rig.caller = ("ada", false);
+            rig.ask("lab..db", verb).unwrap();
+            rig.pass(12_000);
+            rig.caller = ("bob", true);
+            let why = rig.ask("lab..db", apply(db.clone())).unwrap_err();
+            assert!(why.contains("belongs to the account u-ada of token ada"), "{why}");
+        }
+        assert!(rig.state.service("lab..db").is_none());
+        rig.caller = ("ada", false);
+        rig.apply("lab..db", db);
+    }
+}
+
+#[test]
 fn a_worker_of_an_earlier_release_gets_none_of_it() {
     let mut rig = lab(20);
     rig.lose(1_000);

@@ -24,6 +24,7 @@ mod rollbacks;
 mod runs;
 mod scripts;
 mod services;
+mod shared_volumes;
 mod sharing;
 mod volumes;
 mod worker;

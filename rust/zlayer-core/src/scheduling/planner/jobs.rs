@@ -7,7 +7,7 @@ use crate::record::NodeId;
 use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
-use crate::scheduling::next_look::LOOK_MS;
+use crate::scheduling::next_look::{LOOK_MS, ROOM_LOOK_MS};
 use crate::scheduling::optional_keys::keeps_results;
 use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState};
 use crate::service::ServiceRecord;
@@ -158,8 +158,11 @@ impl Planner {
             let calendar = calendar.map(|ms| now.plus(ms.clamp(1, CALENDAR_LOOK_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
             let soon = is_time_open.then(|| now.plus(LOOK_MS));
-            memory.look_at = losses.chain(calendar).chain(soon).min();
-            if self.queue.set(&service, &change, memory) {
+            // No event says that a hold has gone unrenewed, or that a new volume may be made now.
+            let awaits_volume = !view.shared.held.is_empty() || !view.shared.new.is_empty();
+            let again = (awaits_volume && !memory.runs.is_empty()).then(|| now.plus(ROOM_LOOK_MS));
+            memory.look_at = losses.chain(calendar).chain(soon).chain(again).min();
+            if self.queue.set(&service, &change, memory, &self.fleet.view) {
                 self.reserve_at = Some(now);
             }
         }

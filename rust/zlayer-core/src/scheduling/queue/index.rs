@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::job::{JobRecord, JobSpec};
 use crate::placement::Demand;
-use crate::reconcile::Change;
+use crate::reconcile::{Change, View};
 use crate::scheduling::memory::ServiceMemory;
 use crate::service::{Kind, ServiceRecord};
 use crate::sharing::{Account, Age};
@@ -61,6 +61,7 @@ impl Queue {
         service: &ServiceRecord,
         change: &Change,
         memory: &ServiceMemory,
+        view: &View,
     ) -> bool {
         let (before, name) = (self.remove(&service.name), Arc::<str>::from(service.name.as_str()));
         let runs = service.job.iter().flat_map(JobRecord::unfinished);
@@ -85,7 +86,7 @@ impl Queue {
             let queued = Queued {
                 name: Arc::clone(&name),
                 run,
-                demand: spec.demand().into_owned(),
+                demand: view.demand(service, spec).into_owned(),
                 held: held as u32,
                 missing,
                 needed: job.map_or(1, JobSpec::lanes_needed),

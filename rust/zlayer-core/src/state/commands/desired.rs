@@ -9,7 +9,7 @@ use crate::desired::{DesiredItem, DesiredState, ItemKey, Lineage, Superseded};
 use crate::event_record::EventKind;
 use crate::job::JobRecord;
 use crate::record::NodeId;
-use crate::service::ServiceRecord;
+use crate::service::{ServiceRecord, shared_key};
 use crate::state::control_state::{Applied, State};
 use crate::state::digest::Digest;
 use crate::state::rules;
@@ -41,7 +41,12 @@ impl State {
             self.last_fence = before;
         }
         let outcome = outcome?;
-        if let Outcome::SecretWritten { restarted, .. } = &outcome {
+        for key in further_keys_of(command) {
+            self.lineages.entry(key).or_default().advance(leader, is_backed);
+        }
+        if let Outcome::SecretWritten { restarted, .. }
+        | Outcome::SecretsWritten { restarted, .. } = &outcome
+        {
             for name in restarted {
                 let lineage = self.lineages.entry(ItemKey::Service(name.clone())).or_default();
                 lineage.advance(leader, is_backed);
@@ -138,6 +143,7 @@ impl State {
             }
         }
         self.ledger.replace(before.as_deref(), after.as_ref(), self.now);
+        self.note_sharer(before.as_deref(), after.as_ref());
         // A job is copied after each batch of outcomes.
         let is_job = after.as_ref().is_some_and(|service| service.job.is_some());
         if let Some(job) = after.as_ref().and_then(|service| service.job.as_ref()) {
@@ -309,11 +315,33 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
         Command::PutSecret { name, .. } | Command::RemoveSecret { name } => {
             Some(ItemKey::Secret(name.clone()))
         }
+        Command::PutSecrets { values } => values.keys().next().cloned().map(ItemKey::Secret),
+        Command::SwitchVolumes { slots, .. } => {
+            slots.first().map(|first| ItemKey::Service(first.service.clone()))
+        }
         Command::CreateApiToken { name, .. }
         | Command::RotateApiToken { name, .. }
         | Command::RevokeApiToken { name } => Some(ItemKey::ApiToken(name.clone())),
         Command::By { command, .. } | Command::ByLeader { command, .. } => key_of(command),
         _ => None,
+    }
+}
+
+/// Return the items that a command changes beside that of [`key_of`].
+pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
+    match command {
+        Command::ChangeService { name, step, .. } => {
+            let shared = step.volumes.iter().filter(|note| note.shared);
+            shared.map(|note| ItemKey::Service(shared_key(name, &note.name))).collect()
+        }
+        Command::PutSecrets { values } => {
+            values.keys().skip(1).cloned().map(ItemKey::Secret).collect()
+        }
+        Command::SwitchVolumes { slots, .. } => {
+            slots.iter().skip(1).map(|one| ItemKey::Service(one.service.clone())).collect()
+        }
+        Command::By { command, .. } | Command::ByLeader { command, .. } => further_keys_of(command),
+        _ => Vec::new(),
     }
 }
 

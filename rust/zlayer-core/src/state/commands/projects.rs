@@ -7,6 +7,7 @@ use crate::event_record::EventKind;
 use crate::project::{
     DEFAULT, ProjectRecord, SEPARATOR, StoredProject, local_name, project_of, qualify,
 };
+use crate::service::shared_name;
 use crate::service::{ServiceRecord, is_sha256};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -145,7 +146,11 @@ impl State {
         };
         let tokens = self.api_tokens().filter(|token| token.project.as_deref() == Some(name));
         let slots = self.volumes.slots().filter(|(service, ..)| project_of(service) == name);
-        let volumes: Vec<String> = slots.map(|(one, slot, _)| format!("{one}.{slot}")).collect();
+        let volumes: Vec<String> = (slots.map(|(one, slot, _)| match shared_name(one) {
+            Some(shared) => format!("the project ({shared})"),
+            None => format!("{one}.{slot}"),
+        }))
+        .collect();
         let kinds = [
             listed("services", work(false)),
             listed("jobs", work(true)),

@@ -32,6 +32,13 @@ const SEALED_BYTES_MAX: usize = VALUE_BYTES_MAX + 12 + 16;
 /// Most earlier values of one secret. Derived: in mode `static` the whole record is copied in one entry.
 const EARLIER_MAX: usize = 8;
 
+/// Most secrets that one command sets, and most bytes of their values. Chosen: an entry of the log stays below a megabyte.
+const AT_ONCE_MAX: usize = 64;
+const AT_ONCE_BYTES_MAX: usize = 256 << 10;
+
+/// Values by the qualified names of their secrets.
+type Values = BTreeMap<String, SealedSecret>;
+
 /// Services that a refusal names.
 const NAMED_MAX: usize = 5;
 
@@ -228,46 +235,87 @@ impl State {
         value: &SealedSecret,
         actor: &str,
     ) -> Applied {
-        self.existing_project(project_of(name))?;
-        let known = self.secret(name);
-        let changed = known.is_none_or(|known| known.value.id != value.id);
-        let version = known.map_or(0, |known| known.version).saturating_add(u64::from(changed));
-        if known.is_some_and(|known| if known.value.for_job { changed } else { value.for_job }) {
-            let why = format!(
-                "secret {} exists, and one that belongs to a job can't be changed",
-                local_name(name)
-            );
-            return Err(rules::invalid("name", why));
+        let values = [(name.to_owned(), value.clone())].into();
+        let changed = !self.store_secrets(&values, actor)?.is_empty();
+        if changed && value.for_job {
+            self.drop_abandoned_secrets();
         }
-        if changed {
-            let others = known.into_iter().flat_map(SecretRecord::values);
-            let secret = SecretRecord {
-                name: name.to_owned(),
-                version,
-                updated_ms: self.now,
-                updated_by: actor.to_owned(),
-                value: value.clone(),
-                earlier: self.pinned_values(name, others.filter(|other| other.id != value.id)),
-            };
-            check_secret(&secret)?;
-            self.check_room_for(&secret)?;
-            self.check_variables_take(&secret)?;
-            self.record_secret_event(&secret);
-            self.record_secret(secret);
-            if value.for_job {
-                self.drop_abandoned_secrets();
-            }
-        }
-        let (restarted, outdated) = self.restart_users(name, &value.id, actor);
+        let version = self.secret(name).map_or(0, |secret| secret.version);
+        let (restarted, outdated) = self.restart_users(project_of(name), &values, actor);
         Ok(Outcome::SecretWritten { version, changed, restarted, outdated })
     }
 
-    fn check_room_for(&self, secret: &SecretRecord) -> Result<(), Refusal> {
+    pub(in crate::state) fn put_secrets(&mut self, values: &Values, actor: &str) -> Applied {
+        let bytes: usize = values.values().map(|value| value.sealed.0.len()).sum();
+        let most = AT_ONCE_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - VALUE_BYTES_MAX);
+        if !(1..=AT_ONCE_MAX).contains(&values.len()) || bytes > most {
+            let why =
+                format!("1 to {AT_ONCE_MAX} secrets, of at most {AT_ONCE_BYTES_MAX} bytes in all");
+            return Err(rules::invalid("values", why));
+        }
+        let project = values.keys().next().map_or(DEFAULT, |first| project_of(first));
+        if values.iter().any(|(name, value)| project_of(name) != project || value.for_job) {
+            return Err(rules::invalid("values", "secrets of one project that belong to no job"));
+        }
+        let changed = self.store_secrets(values, actor)?;
+        let stored = values.keys().filter_map(|name| self.secret(name));
+        let versions = stored.map(|secret| (secret.name.clone(), secret.version)).collect();
+        let (restarted, outdated) = self.restart_users(project, values, actor);
+        Ok(Outcome::SecretsWritten { versions, changed, restarted, outdated })
+    }
+
+    /// Store all of these values, or none; return the names of the secrets that have changed.
+    fn store_secrets(&mut self, values: &Values, actor: &str) -> Result<Vec<String>, Refusal> {
+        let mut changed = Vec::new();
+        for (name, value) in values {
+            self.existing_project(project_of(name))?;
+            let known = self.secret(name);
+            let is_changed = known.is_none_or(|known| known.value.id != value.id);
+            if known
+                .is_some_and(|known| if known.value.for_job { is_changed } else { value.for_job })
+            {
+                let why = format!(
+                    "secret {} exists, and one that belongs to a job can't be changed",
+                    local_name(name)
+                );
+                return Err(rules::invalid("name", why));
+            }
+            if is_changed {
+                let others = known.into_iter().flat_map(SecretRecord::values);
+                let secret = SecretRecord {
+                    name: name.clone(),
+                    version: known.map_or(0, |known| known.version).saturating_add(1),
+                    updated_ms: self.now,
+                    updated_by: actor.to_owned(),
+                    value: value.clone(),
+                    earlier: self.pinned_values(name, others.filter(|other| other.id != value.id)),
+                };
+                check_secret(&secret)?;
+                changed.push(secret);
+            }
+        }
+        self.check_room_for(&changed)?;
+        // Of several, the refusal has to say which one is meant.
+        let field = |secret: &SecretRecord| match values.len() {
+            1 => "value".to_owned(),
+            _ => format!("values.{}", local_name(&secret.name)),
+        };
+        changed.iter().try_for_each(|secret| self.check_variables_take(secret, &field(secret)))?;
+        let names = changed.iter().map(|secret| secret.name.clone()).collect();
+        for secret in changed {
+            self.record_secret_event(&secret);
+            self.record_secret(secret);
+        }
+        Ok(names)
+    }
+
+    fn check_room_for(&self, new: &[SecretRecord]) -> Result<(), Refusal> {
         // Those of jobs are counted apart, so that they never crowd out the others.
-        let for_job = secret.value.for_job;
-        let counts =
-            |other: &&SecretRecord| other.name != secret.name && other.value.for_job == for_job;
-        let all = || self.secrets().filter(counts).chain([secret]);
+        let Some(for_job) = new.first().map(|secret| secret.value.for_job) else { return Ok(()) };
+        let counts = |other: &&SecretRecord| {
+            new.iter().all(|one| one.name != other.name) && other.value.for_job == for_job
+        };
+        let all = || self.secrets().filter(counts).chain(new);
         let bytes = all().flat_map(SecretRecord::values).map(|value| value.sealed.0.len()).sum();
         let limits = [
             (
@@ -290,7 +338,7 @@ impl State {
     }
 
     /// Refuse a binary value for a secret that a service has in a variable.
-    fn check_variables_take(&self, secret: &SecretRecord) -> Result<(), Refusal> {
+    fn check_variables_take(&self, secret: &SecretRecord, field: &str) -> Result<(), Refusal> {
         let QualifiedName { project, name } = QualifiedName::of(&secret.name);
         let own = self.services.values().filter(|one| project_of(&one.name) == project);
         for service in own.filter(|_| !secret.value.is_text) {
@@ -301,20 +349,28 @@ impl State {
                     local_name(&service.name),
                     used.name
                 );
-                return Err(rules::invalid("value", why));
+                return Err(rules::invalid(field, why));
             }
         }
         Ok(())
     }
 
-    /// Make a new version of each service whose target has another value of the secret; return their names, and the names
+    /// Make a new version of each service whose target has another value of any of the secrets; return their names, and the names
     /// of those that get none: they have an account, a path or another setting that their project has withdrawn.
-    fn restart_users(&mut self, secret: &str, id: &str, actor: &str) -> (Vec<String>, Vec<String>) {
-        let QualifiedName { project, name } = QualifiedName::of(secret);
-        let is_behind = |version: &VersionRecord| {
-            version.spec.secret_uses().any(|used| used.secret == name)
-                && version.secrets.get(secret).is_none_or(|pinned| pinned != id)
+    fn restart_users(
+        &mut self,
+        project: &str,
+        values: &Values,
+        actor: &str,
+    ) -> (Vec<String>, Vec<String>) {
+        let lacking = |version: &VersionRecord| {
+            let lacks = |(secret, value): &(&String, &SealedSecret)| {
+                version.spec.secret_uses().any(|used| used.secret == local_name(secret))
+                    && version.secrets.get(*secret).is_none_or(|pinned| *pinned != value.id)
+            };
+            values.iter().filter(lacks).map(|(secret, _)| secret.as_str()).collect::<Vec<_>>()
         };
+        let is_behind = |version: &VersionRecord| !lacking(version).is_empty();
         let behind = self.services.values().filter(|one| target(one).is_some_and(is_behind));
         let has_rules = project != DEFAULT && self.feature_level() >= OWNERS_LEVEL;
         let is_admitted = |one: &Arc<ServiceRecord>| {
@@ -342,6 +398,7 @@ impl State {
             released.append(&mut self.pin_secrets(&mut service));
             service.revision = self.applied_index;
             self.note_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
+            let secret = target(&before).map(lacking).unwrap_or_default().join(", ");
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
             self.record_event_of_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());

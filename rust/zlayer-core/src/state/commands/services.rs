@@ -153,7 +153,9 @@ impl State {
         if let Some(verb) = verb {
             self.check_routes_of(&service, verb)?;
         }
-        if step.start.iter().any(|new| self.misses_volumes(&service, new)) {
+        if step.start.iter().any(|new| {
+            self.misses_volumes(&service, new) || self.misses_shared(&service, step, new)
+        }) {
             return Err(Refusal::ServiceBusy { name: name.to_owned() });
         }
         let mut fence = self.last_fence;
@@ -168,6 +170,7 @@ impl State {
         service.history = if has_history { service.proven_versions() } else { Vec::new() };
         self.last_fence = fence;
         self.note_volumes(&service, step);
+        self.note_shared(&service, step);
         self.next_service_id = self.next_service_id.max(service.id + 1);
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));
@@ -187,10 +190,12 @@ impl State {
             step.job.iter().for_each(|step| self.record_preemptions(&service, &step.preempted));
         }
         if service.intent == Intent::Remove && service.slots.is_empty() {
+            self.note_sharer(known.as_deref(), None);
             self.service_ids.remove(name);
             self.services.remove(&service.id);
             self.drop_secrets_of(&service);
         } else {
+            self.note_sharer(known.as_deref(), Some(&service));
             self.service_ids.insert(name.to_owned(), service.id);
             self.services.insert(service.id, Arc::new(service));
         }

@@ -1,13 +1,15 @@
 //! Rules of moves, imports and adoptions: a slot changes its data only while it has no replica, under a hold that has not ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::project::{is_qualified, local_name, project_of};
+use crate::project::{local_name, project_of};
 use crate::record::NodeId;
-use crate::service::{Hold, SlotVolumes, VolumeChange, VolumeIdentity, is_volume_name};
+use crate::service::{
+    Hold, SlotCopies, SlotVolumes, VolumeChange, VolumeIdentity, is_volume_name, may_hold,
+    shared_name, volume_name,
+};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
@@ -20,11 +22,12 @@ impl State {
         token: u64,
         change: &VolumeChange,
     ) -> Applied {
-        if !is_qualified(service) {
+        let shared = shared_name(service);
+        if !may_hold(service, slot, shared.unwrap_or_default()) {
             return Err(rules::invalid("service", "the name of a service"));
         }
         let (mut all, now) = (self.volumes.of_service(service), self.now);
-        let label = format!("{}.{slot}", local_name(service));
+        let label = shared.map_or_else(|| format!("{}.{slot}", local_name(service)), str::to_owned);
         let hold = all.get(&slot).and_then(|own| own.hold);
         let is_own = hold.is_some_and(|hold| hold.token == token);
         let interrupted = || {
@@ -42,7 +45,10 @@ impl State {
                 own.end_hold();
                 own.hold =
                     Some(Hold { token, renewals: 0, renewed_ms: now, is_handed_over: false });
-                Some(format!("stop slot {slot} for a copy of its volumes"))
+                Some(match shared {
+                    Some(name) => format!("stop for a copy of the shared volume {name}"),
+                    None => format!("stop slot {slot} for a copy of its volumes"),
+                })
             }
             (VolumeChange::Renew | VolumeChange::HandOver, Some(own)) if is_own => {
                 if let Some(hold) = &mut own.hold {
@@ -53,14 +59,16 @@ impl State {
             }
             (VolumeChange::Release, Some(own)) => {
                 own.end_hold();
-                Some(format!("start slot {slot} again with the same volumes"))
+                Some(match shared {
+                    Some(name) => format!("start again with the same shared volume {name}"),
+                    None => format!("start slot {slot} again with the same volumes"),
+                })
             }
             (VolumeChange::Switch { node_id, ids }, own) => {
-                let is_repeat = |own: &SlotVolumes| {
-                    own.node == *node_id && ids.iter().all(|(name, id)| own.id_of(name) == *id)
-                };
                 match own {
-                    Some(own) if !is_own && is_repeat(own) => return Ok(Outcome::Done),
+                    Some(own) if !is_own && is_switched(own, *node_id, ids) => {
+                        return Ok(Outcome::Done);
+                    }
                     Some(_) if !is_own => return Err(interrupted()),
                     // A slot without volumes can't be held, and says so with the token 0.
                     None if token != 0 => return Err(interrupted()),
@@ -73,7 +81,8 @@ impl State {
                     own.identities.insert(name.clone(), VolumeIdentity { id: *id, made: true });
                 }
                 let names = ids.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-                Some(format!("switch volume {names} of slot {slot} to a copy on node {node_id}"))
+                let of = shared.map_or_else(|| format!(" of slot {slot}"), |_| String::new());
+                Some(format!("switch volume {names}{of} to a copy on node {node_id}"))
             }
             _ => return Err(interrupted()),
         };
@@ -81,12 +90,43 @@ impl State {
         self.set_volumes(service, all);
         if let Some(detail) = detail {
             // What the leader has decided for the slot meanwhile must not enter the log.
-            if let Some(record) = self.service_ids.get(service)
-                && let Some(record) = self.services.get_mut(record)
-            {
-                Arc::make_mut(record).revision = self.applied_index;
+            for id in self.users_of(service).map(|user| user.id).collect::<Vec<_>>() {
+                if let Some(record) = self.services.get_mut(&id) {
+                    Arc::make_mut(record).revision = self.applied_index;
+                }
             }
-            self.record_service_event(EventKind::ServiceChanged, service, &detail);
+            self.record_volume_event(service, &detail);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Switch several slots in one step: a service whose volumes were on two nodes could not run.
+    pub(in crate::state) fn switch_volumes(
+        &mut self,
+        node_id: NodeId,
+        slots: &[SlotCopies],
+    ) -> Applied {
+        let mut seen = BTreeSet::new();
+        for SlotCopies { service, slot, token, ids } in slots {
+            let own = self.volumes.of_slot(service, *slot).filter(|_| seen.insert((service, slot)));
+            match own {
+                Some(own)
+                    if own.hold.is_some_and(|hold| hold.token == *token)
+                        && ids.keys().eq(own.names.keys()) =>
+                {
+                    self.check_switch((service, *slot), node_id, ids)?;
+                }
+                Some(own) if own.hold.is_none() && is_switched(own, node_id, ids) => {}
+                _ => {
+                    let why =
+                        "their users were not kept stopped, so nothing was changed: try again";
+                    return Err(rules::invalid("volume", why));
+                }
+            }
+        }
+        for SlotCopies { service, slot, token, ids } in slots {
+            let change = VolumeChange::Switch { node_id, ids: ids.clone() };
+            self.change_volumes((service, *slot), *token, &change)?;
         }
         Ok(Outcome::Done)
     }
@@ -97,7 +137,8 @@ impl State {
         node_id: NodeId,
         ids: &BTreeMap<String, u64>,
     ) -> Result<(), Refusal> {
-        if ids.is_empty() || !ids.iter().all(|(name, id)| is_volume_name(name) && *id != 0) {
+        let is_valid = |name: &str| is_volume_name(name) && may_hold(service, slot, name);
+        if ids.is_empty() || !ids.iter().all(|(name, id)| is_valid(name) && *id != 0) {
             return Err(rules::invalid("ids", "names of volumes, each with an id above 0"));
         }
         self.existing_project(project_of(service))?;
@@ -108,9 +149,14 @@ impl State {
         let known = own.into_iter().flat_map(|own| own.names.keys());
         let is_used = |name: &&String| self.volume_use(service, slot, name) == VolumeUse::InUse;
         if let Some(name) = ids.keys().chain(known).find(is_used) {
-            return Err(Refusal::VolumeInUse { name: format!("{service}.{slot}.{name}") });
+            return Err(Refusal::VolumeInUse { name: volume_name(service, slot, name) });
         }
         let is_new = |name: &&String| own.is_none_or(|own| !own.names.contains_key(*name));
         self.check_volume_count(ids.keys().filter(is_new).count())
     }
+}
+
+/// Whether a slot has these copies already.
+fn is_switched(own: &SlotVolumes, node_id: NodeId, ids: &BTreeMap<String, u64>) -> bool {
+    own.node == node_id && ids.iter().all(|(name, id)| own.id_of(name) == *id)
 }

@@ -1,5 +1,7 @@
 //! Rules of named volumes: the first replica that gets one records it, and only an operator removes it.
 
+use std::sync::Arc;
+
 use serde::Serialize;
 
 use crate::advice::{Advice, AdviceVerb};
@@ -10,7 +12,7 @@ use crate::qualified_name::{DEFAULT, QualifiedName};
 use crate::record::NodeId;
 use crate::service::{
     Intent, Kind, NewReplica, ServiceRecord, ServiceStep, ServiceVerb, ServiceVolumes, SlotVolumes,
-    Spec, VOLUME_IDENTITY_LEVEL, VolumeNote, Volumes,
+    Spec, VOLUME_IDENTITY_LEVEL, VolumeNote, Volumes, shared_key, shared_name, volume_name,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -42,6 +44,9 @@ impl State {
 
     /// Return whether a named volume is needed.
     pub fn volume_use(&self, service: &str, slot: u32, name: &str) -> VolumeUse {
+        if shared_name(service).is_some() {
+            return self.shared_use(service, name);
+        }
         let Some(service) = self.service(service) else { return VolumeUse::Unused };
         let has = |spec: &Spec| spec.named_volumes().any(|one| one == name);
         let mut replicas = service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
@@ -55,7 +60,36 @@ impl State {
         }
     }
 
-    /// Return the volumes whose replicas a drain of the node leaves running, as `SERVICE.SLOT.NAME`.
+    fn shared_use(&self, key: &str, name: &str) -> VolumeUse {
+        let mut is_wanted = false;
+        for user in self.users_of(key) {
+            let has = |spec: &Spec| spec.shares(name);
+            if user.replicas().any(|(_, replica)| user.spec(replica.version).is_ok_and(has)) {
+                return VolumeUse::InUse;
+            }
+            let runs = user.intent == Intent::Run && (user.wanted > 0 || user.job.is_some());
+            is_wanted |= runs && user.pending_specs().any(has);
+        }
+        if is_wanted { VolumeUse::Wanted } else { VolumeUse::Unused }
+    }
+
+    /// Return the services and jobs that declare a volume, or have a replica with it.
+    pub fn volume_users<'a>(
+        &'a self,
+        service: &'a str,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a ServiceRecord> {
+        let has = move |spec: &Spec| match shared_name(service) {
+            Some(_) => spec.shares(name),
+            None => spec.named_volumes().any(|one| one == name),
+        };
+        self.users_of(service).map(AsRef::as_ref).filter(move |user: &&ServiceRecord| {
+            user.current_specs().any(has)
+                || user.replicas().any(|(_, replica)| user.spec(replica.version).is_ok_and(has))
+        })
+    }
+
+    /// Return the qualified names of the volumes whose replicas a drain of the node leaves running.
     pub fn volumes_holding(&self, node: NodeId) -> Vec<String> {
         let assigned = self.assignments(node).filter(|_| !self.volumes.is_empty());
         let mut names = Vec::new();
@@ -64,8 +98,11 @@ impl State {
             let spec = service.spec(item.version).ok().filter(|spec| spec.kind == Kind::Service);
             let own = spec.into_iter().flat_map(Spec::named_volumes);
             names.extend(own.map(|name| format!("{}.{}.{name}", service.name, item.slot)));
+            let shared = spec.into_iter().flat_map(Spec::shared_volumes);
+            names.extend(shared.map(|name| volume_name(&shared_key(&service.name, name), 0, name)));
         }
         names.sort();
+        names.dedup();
         names
     }
 
@@ -95,7 +132,7 @@ impl State {
     }
 
     /// Refuse this many new volumes if they are too many.
-    pub(super) fn check_volume_count(&self, new: usize) -> Result<(), Refusal> {
+    pub(crate) fn check_volume_count(&self, new: usize) -> Result<(), Refusal> {
         let all = || self.volumes.slots().map(|(_, _, one)| one.names.len()).sum::<usize>();
         if new > 0 && new + all() > VOLUMES_MAX {
             let what = "named volumes".into();
@@ -113,7 +150,9 @@ impl State {
         let mut names = slots.flat_map(|(service, slot, own)| {
             let QualifiedName { project, name: service } = QualifiedName::of(service);
             let project = if project == DEFAULT { String::new() } else { format!("{project}/") };
-            own.names.keys().map(move |name| format!("{project}{service}.{slot}.{name}"))
+            own.names
+                .keys()
+                .map(move |name| format!("{project}{}", volume_name(service, slot, name)))
         });
         let listed = names.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
         let Some(record) = self.node(node).filter(|_| !listed.is_empty()) else { return Ok(()) };
@@ -142,6 +181,10 @@ impl State {
     pub(super) fn set_volumes(&mut self, service: &str, all: ServiceVolumes) {
         let before = self.volumes.clone();
         self.volumes.set(service, all);
+        let identities = |all: &Volumes| all.of_slot(service, 0).map(|own| own.identities.clone());
+        if shared_name(service).is_some() && identities(&before) != identities(&self.volumes) {
+            self.assign_again(service);
+        }
         let Some(record) = self.service(service).cloned() else { return };
         for (slot, own) in self.volumes.slots_of(service) {
             if before.of_slot(service, slot).is_some_and(|old| old.identities != own.identities) {
@@ -168,16 +211,24 @@ impl State {
                 let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
                 all.entry(new.slot).and_modify(SlotVolumes::end_hold);
             }
-            for name in service.spec(new.version).into_iter().flat_map(Spec::named_volumes) {
-                let own = self.volumes.of_slot(&service.name, new.slot);
-                if own.is_none_or(|own| !own.names.contains_key(name)) {
+            let Ok(spec) = service.spec(new.version) else { continue };
+            for name in spec.named_volumes() {
+                let (own, owner) =
+                    (self.volumes.of_slot(&service.name, new.slot), spec.volume_owner());
+                if own.is_none_or(|own| {
+                    !own.names.contains_key(name) || own.owners.get(name) != owner.as_ref()
+                }) {
                     let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
                     let first = SlotVolumes::on(new.grant.node);
-                    all.entry(new.slot).or_insert(first).names.insert(name.to_owned(), self.now);
+                    let own = all.entry(new.slot).or_insert(first);
+                    own.names.entry(name.to_owned()).or_insert(self.now);
+                    own.set_owner(name, owner);
                 }
             }
         }
-        for VolumeNote { slot, name, node, identity } in &step.volumes {
+        for VolumeNote { slot, name, node, identity, .. } in
+            step.volumes.iter().filter(|note| !note.shared)
+        {
             let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
             if let Some(own) = all.get_mut(slot)
                 && own.node == *node
@@ -201,7 +252,7 @@ impl State {
         slot: u32,
         name: &str,
     ) -> Applied {
-        let whole = format!("{}.{slot}.{}", rules::cut(service, 128), rules::cut(name, 64));
+        let whole = volume_name(rules::cut(service, 128), slot, rules::cut(name, 64));
         let mut all = self.volumes.of_service(service);
         if all.get_mut(&slot).and_then(|own| own.names.remove(name)).is_none() {
             return Err(Refusal::VolumeNotFound { name: whole });
@@ -209,11 +260,30 @@ impl State {
         if self.volume_use(service, slot, name) == VolumeUse::InUse {
             return Err(Refusal::VolumeInUse { name: whole });
         }
-        all.entry(slot).and_modify(|own| own.identities.retain(|one, _| one != name));
+        if let Some(own) = all.get_mut(&slot) {
+            own.identities.remove(name);
+            own.owners.remove(name);
+        }
         all.retain(|_, own| !own.names.is_empty());
         self.volumes.set(service, all);
-        let detail = format!("remove volume {name} of slot {slot}");
-        self.record_service_event(EventKind::ServiceChanged, service, &detail);
+        let detail = match shared_name(service) {
+            Some(_) => format!("remove the shared volume {name}"),
+            None => format!("remove volume {name} of slot {slot}"),
+        };
+        self.record_volume_event(service, &detail);
         Ok(Outcome::Done)
+    }
+
+    /// Record a change of volumes for each of their users, or else under their key.
+    pub(super) fn record_volume_event(&mut self, key: &str, detail: &str) {
+        let is_concerned = |user: &&Arc<ServiceRecord>| {
+            !user.slots.is_empty() || user.pending_specs().next().is_some()
+        };
+        let users = self.users_of(key).filter(is_concerned).map(|user| user.name.clone());
+        let mut names: Vec<String> = users.collect();
+        names.extend(names.is_empty().then(|| key.to_owned()));
+        for name in names {
+            self.record_service_event(EventKind::ServiceChanged, &name, detail);
+        }
     }
 }

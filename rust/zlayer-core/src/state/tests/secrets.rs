@@ -136,3 +136,35 @@ fn a_worker_gets_the_certificates_of_the_next_version_and_none_of_its_other_secr
         assert!(log.state.successor_with_secret(1_000, 1, "other").is_none());
     }
 }
+
+#[test]
+fn several_secrets_change_together_or_not_at_all_and_make_one_version() {
+    let put_both = |number: u8, is_text: bool| {
+        let value = |is_text| {
+            let sealed = Value(vec![number]);
+            SealedSecret { id: id(number), key_id: id(0), is_text, for_job: false, sealed }
+        };
+        let values = [("cert".into(), value(true)), ("key".into(), value(is_text))].into();
+        Command::PutSecrets { values }
+    };
+    let mut log = Log::at_level(6);
+    log.apply(put_both(1, true));
+    let mut spec = Spec::new(Run::Exec(vec!["true".into()]));
+    spec.env_from_secret = [("CERT".into(), "cert".into()), ("KEY".into(), "key".into())].into();
+    let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
+    let command = change(&log, Some(verb), ServiceStep::default());
+    log.apply(command);
+    let refused = log.apply(put_both(2, false));
+    assert!(format!("{refused:?}").contains("values.key"), "{refused:?}");
+    assert!(log.state.secrets().all(|secret| secret.version == 1));
+    let written = Outcome::SecretsWritten {
+        versions: [("cert".into(), 2), ("key".into(), 2)].into(),
+        changed: vec!["cert".into(), "key".into()],
+        restarted: vec!["web".into()],
+        outdated: Vec::new(),
+    };
+    assert_eq!(log.apply(put_both(2, true)), written);
+    let web = log.state.service("web").unwrap();
+    assert_eq!(web.newest(), 2);
+    assert!(web.versions[&2].secrets.values().eq([&id(2), &id(2)]));
+}

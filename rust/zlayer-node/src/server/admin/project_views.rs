@@ -73,6 +73,12 @@ pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Memb
         Some(fence) => member.check_entry(service, fence),
         None => member.check_volumes(service, "use its volumes").map(|()| None),
     });
+    let checked = checked.and_then(|lanes| {
+        let recorded = |state: &State| {
+            member.check_recorded(name, state.volumes().slots_of(name), |_| fence.is_none())
+        };
+        admin.common.state.with_state(recorded).map(|()| lanes)
+    });
     let (refusal, lanes) = checked.map_or_else(|why| (Some(why), None), |lanes| (None, lanes));
     bytes(&Access { exists: service.is_some(), refusal, lanes })
 }

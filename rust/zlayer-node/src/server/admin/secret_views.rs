@@ -19,6 +19,10 @@ pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
             updated_by: &secret.updated_by,
             key_id: &secret.value.key_id,
             for_job: secret.value.for_job,
+            jobs: (users.get(secret.name.as_str()).into_iter().flatten())
+                .filter(|user| state.service(user).is_some_and(|one| one.job.is_some()))
+                .map(|user| scope.name(user))
+                .collect(),
             services: users
                 .remove(secret.name.as_str())
                 .into_iter()

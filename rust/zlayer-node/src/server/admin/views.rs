@@ -170,7 +170,8 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
         let spec = service.spec(service.rollout.target()).ok()?;
         (spec.kind == Kind::Service
             && spec.place.affinity == Affinity::Pin
-            && !spec.has_named_volumes())
+            && !spec.has_named_volumes()
+            && !spec.has_shared_volumes())
         .then_some(&service.name)
     });
     let pinned: BTreeSet<&String> = pinned.collect();

@@ -284,10 +284,7 @@ async fn lead(cluster: &Arc<StaticCluster>, admin: &Arc<Admin>, request: Control
     if admin.services.leadership.borrow().own.is_none() {
         return Err(ProposeError::NoLeader.into());
     }
-    let key = desired_key_of(&command);
-    let outcome = admin.common.log.propose(cluster.decided(&admin.common, command)).await?;
-    if let Some(key) = key {
-        cluster.copy_to_others(&admin.common, &key).await;
-    }
+    let outcome = admin.common.log.propose(cluster.decided(&admin.common, command.clone())).await?;
+    cluster.copy_changes(&admin.common, &command).await;
     Ok(outcome.into())
 }

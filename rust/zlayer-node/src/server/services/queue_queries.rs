@@ -57,7 +57,7 @@ pub(crate) async fn usage(
 pub(super) async fn answer(
     services: &Arc<Services>,
     project: Option<String>,
-    read: impl FnOnce(&Planner, &StateView, MonoMs) -> Option<AdminResponse> + Send + 'static,
+    read: impl FnOnce(&mut Planner, &StateView, MonoMs) -> Option<AdminResponse> + Send + 'static,
 ) -> Result<AdminResponse, AdminError> {
     services.common.log.confirm_leader().await?;
     let leader = leader_or_error(services)?;

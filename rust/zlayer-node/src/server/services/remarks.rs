@@ -21,7 +21,19 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         ServiceVerb::Restart => [None, replacements(decision)],
         _ => [None, None],
     };
-    remarks.into_iter().flatten().collect()
+    remarks.into_iter().flatten().chain(other_folder(before, after)).collect()
+}
+
+/// The warning for a volume that keeps its name, and is another folder from now on.
+fn other_folder(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
+    let (old, new) = (before.spec(before.declared()).ok()?, after.spec(after.declared()).ok()?);
+    let now_shared = old.named_volumes().find(|name| new.shares(name));
+    let name = now_shared.or_else(|| new.named_volumes().find(|name| old.shares(name)))?;
+    Some(format!(
+        "with or without `shared`, {name} is another volume, which does not have the former one's \
+         data: export and import it; {} lists both",
+        Advice::new(AdviceVerb::VolumeLs, &after.name)
+    ))
 }
 
 /// The warning for the removal of something that others need.
@@ -38,7 +50,8 @@ fn dependents(state: &State, service: &ServiceRecord) -> Option<String> {
 }
 
 fn kept_volumes(service: &ServiceRecord) -> Option<String> {
-    let has_any = service.spec(service.rollout.target()).ok()?.has_named_volumes();
+    let spec = service.spec(service.rollout.target()).ok()?;
+    let has_any = spec.has_named_volumes() || spec.has_shared_volumes();
     let list = Advice::new(AdviceVerb::VolumeLs, &service.name);
     has_any.then(|| format!("its volumes stay: {list} lists them"))
 }

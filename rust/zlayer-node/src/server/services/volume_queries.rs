@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use zlayer_core::scheduling::FleetState;
+use zlayer_core::scheduling::{FleetState, Move};
 use zlayer_core::service::Kind;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
 
 use super::queue_queries::answer;
 use super::state::Services;
-use crate::answers::disks::{DisksView, FoundCopy, VolumeRecord};
+use crate::answers::disks::{DisksView, FoundCopy, TiedSlot, VolumeRecord};
 use crate::requests::{AdminError, AdminResponse, VolumesQuery};
 
 /// Found copies in one answer at most. Chosen: it stays below the limit of a message between servers.
@@ -18,11 +18,15 @@ const FOUND_MAX: usize = 5_000;
 /// Compare what workers have reported with the records.
 pub(crate) async fn volumes(
     services: &Arc<Services>,
-    query: VolumesQuery,
+    mut query: VolumesQuery,
 ) -> Result<AdminResponse, AdminError> {
     answer(services, None, move |planner, state, now| {
-        let (fleet, time) = (planner.fleet(), planner.time(now));
-        Some(state.with_state(|state| AdminResponse::document(&view(fleet, state, time, &query))))
+        Some(state.with_state(|state| {
+            let refusal = planner.announce(state, std::mem::take(&mut query.announced), now).err();
+            let mut view = view(planner.fleet(), state, planner.time(now), &query);
+            view.obstacle = refusal.unwrap_or(view.obstacle);
+            AdminResponse::document(&view)
+        }))
     })
     .await
 }
@@ -59,8 +63,18 @@ fn view<'a>(
     }
     let service = asked.and_then(|name| state.service(name));
     let spec = service.and_then(|service| service.spec(service.rollout.target()).ok());
-    let target = service.zip(query.move_slot);
-    let target = target.map(|(service, slot)| fleet.target_of_move(service, slot, query.move_to));
+    let moved = asked.zip(query.move_slot);
+    let shared = moved.and_then(|one| fleet.shared_move(state, one, query.move_to));
+    let (slots, target) = shared.map(|Move { slots, target }| (slots, target)).unzip();
+    let own = service.zip(query.move_slot);
+    let target =
+        target.or_else(|| own.map(|(one, slot)| fleet.target_of_move(one, slot, query.move_to)));
+    let others =
+        slots.into_iter().flatten().filter(|(key, slot)| moved != Some((key.as_str(), *slot)));
+    let tied = others.filter_map(|(service, slot)| {
+        let name = state.volumes().of_slot(&service, slot)?.names.keys().next()?.clone();
+        Some(TiedSlot { service, slot, name })
+    });
     DisksView {
         identifies: fleet.identifies,
         found: found.take(FOUND_MAX).collect(),
@@ -69,5 +83,6 @@ fn view<'a>(
         is_per_node: spec.is_some_and(|spec| spec.kind == Kind::PerNode),
         target: target.clone().and_then(Result::ok),
         obstacle: target.and_then(Result::err).unwrap_or_default(),
+        tied: tied.collect(),
     }
 }

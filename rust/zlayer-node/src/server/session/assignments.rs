@@ -78,9 +78,15 @@ fn parts(
         let mut wire = assignment_to_wire(item);
         if !state.volumes().is_empty()
             && let Some(service) = state.service_by_id(item.service)
-            && let Some(own) = state.volumes().of_slot(&service.name, item.slot)
+            && let Ok(spec) = service.spec(item.version)
+            && !spec.volumes.is_empty()
         {
-            wire.volumes = identities_to_wire(own);
+            let own = state.volumes().of_slot(&service.name, item.slot);
+            wire.volumes = own.map(identities_to_wire).unwrap_or_default();
+            // The slot may have had a volume of its own under the name of a shared one.
+            wire.volumes.retain(|one| !spec.shares(&one.name));
+            let shared = state.volumes().shared(&service.name, spec.shared_volumes());
+            wire.volumes.extend(shared.flat_map(|(_, own)| identities_to_wire(own)));
             bytes +=
                 wire.volumes.iter().map(|one| ASSIGNMENT_BYTES + one.name.len()).sum::<usize>();
         }

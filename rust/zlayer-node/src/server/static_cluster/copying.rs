@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::desired::ItemKey;
 use zlayer_core::record::NodeId;
+use zlayer_core::state::{desired_key_of, further_keys_of};
 use zlayer_raft::{ProposeError, Target, TransportError};
 
 use super::cluster::StaticCluster;
@@ -41,9 +42,19 @@ impl StaticCluster {
         Command::ByLeader { leader: self.node_id, is_backed, command: Box::new(command) }
     }
 
+    /// Copy all that a command has changed to the others, and return those that lack its main item. That goes last: a replica
+    /// needs the record of its shared volume.
+    pub(crate) async fn copy_changes(&self, common: &Common, command: &Command) -> Vec<NodeId> {
+        for key in further_keys_of(command) {
+            self.copy_to_others(common, &key).await;
+        }
+        let Some(key) = desired_key_of(command) else { return Vec::new() };
+        self.copy_to_others(common, &key).await
+    }
+
     /// Copy the desired state of one service or node to all others; return the ids of those that do not have it. They get it
     /// when they answer their probes again.
-    pub(crate) async fn copy_to_others(&self, common: &Common, key: &ItemKey) -> Vec<NodeId> {
+    async fn copy_to_others(&self, common: &Common, key: &ItemKey) -> Vec<NodeId> {
         let Some(item) = common.state.with_state(|state| state.desired_item(key)) else {
             return Vec::new();
         };

@@ -7,7 +7,6 @@ use tokio::sync::watch;
 use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
-use zlayer_core::state::desired_key_of;
 use zlayer_raft::Leadership;
 
 use super::cluster::StaticCluster;
@@ -53,10 +52,7 @@ impl Mode for StaticCluster {
         common: &'a Common,
         command: &'a Command,
     ) -> BoxFuture<'a, Vec<NodeId>> {
-        Box::pin(async move {
-            let Some(key) = desired_key_of(command) else { return Vec::new() };
-            self.copy_to_others(common, &key).await
-        })
+        Box::pin(self.copy_changes(common, command))
     }
 
     fn probed(&self, common: &Common) -> Option<Probed> {

@@ -11,7 +11,7 @@ use zlayer_core::service::{
 use zlayer_core::time::{MonoMs, UnixMs};
 
 use super::bug::VolumeBug;
-use super::machine::{Machine, SERVICE, VOLUME};
+use super::machine::{Machine, SERVICE, SHARED, VOLUME};
 use super::truth::{Checked, EMPTY, Truth};
 use crate::Ms;
 use crate::journal::{EPOCH_MS, Journal};
@@ -49,6 +49,8 @@ impl fmt::Display for VolumeSummary {
 
 pub(super) struct Cluster {
     pub(super) now: Ms,
+    /// The name under which the volumes are recorded.
+    pub(super) key: &'static str,
     pub(super) journal: Journal,
     pub(super) planner: Planner,
     pub(super) machines: Vec<Machine>,
@@ -61,13 +63,15 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(rng: SimRng, bug: Option<VolumeBug>) -> Self {
+    pub(super) fn new(rng: SimRng, bug: Option<VolumeBug>, is_shared: bool) -> Self {
+        let key = if is_shared { SHARED } else { SERVICE };
         let mut cluster = Self {
+            key,
             now: 0,
             journal: Journal::new(),
             planner: Planner::default(),
             machines: (0..MACHINES)
-                .map(|_| Machine { is_up: true, ..Machine::default() })
+                .map(|_| Machine { is_up: true, key, ..Machine::default() })
                 .collect(),
             truth: Truth::default(),
             rng,
@@ -110,7 +114,7 @@ impl Cluster {
     }
 
     pub(super) fn record(&self, slot: u32) -> Option<SlotVolumes> {
-        self.journal.state().volumes().of_slot(SERVICE, slot).cloned()
+        self.journal.state().volumes().of_slot(self.key, slot).cloned()
     }
 
     /// Return the machine that a stream to this node reaches.
@@ -128,21 +132,32 @@ impl Cluster {
     /// Propose a step of an operation on a slot; return whether the log took it.
     pub(super) fn change(&mut self, slot: u32, token: u64, change: VolumeChange) -> bool {
         let fact = (change != VolumeChange::Renew).then(|| format!("slot {slot}: {change:?}"));
-        let command = Command::ChangeVolumes { service: SERVICE.to_owned(), slot, token, change };
+        let command = Command::ChangeVolumes { service: self.key.to_owned(), slot, token, change };
         let outcome = self.journal.apply(self.now, command);
         self.facts.extend(fact.map(|fact| (self.now, format!("{fact}: {outcome:?}"))));
         outcome == Outcome::Done
     }
 
-    /// Declare the service with so many replicas; return whether the leader could decide.
+    /// Declare the service with so many replicas; return whether the leader could decide. A second user of a shared volume comes
+    /// and goes with that number.
     pub(super) fn declare(&mut self, replicas: u32) -> Checked<bool> {
         self.step()?;
         let mut spec = Spec::new(Run::Exec(vec!["database".into()]));
-        spec.volumes.insert(VOLUME.to_owned(), Volume::default());
+        spec.volumes
+            .insert(VOLUME.to_owned(), Volume { shared: self.key == SHARED, ..Volume::default() });
         (spec.update.healthy_for_ms, spec.update.parallel) = (0, 3);
+        let verb = ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) };
+        if self.key == SHARED {
+            self.ask("web", if replicas == 2 { ServiceVerb::Remove } else { verb.clone() })?;
+        }
+        self.note(format!("apply with {replicas} replicas"));
+        self.ask(SERVICE, verb)
+    }
+
+    fn ask(&mut self, name: &str, verb: ServiceVerb) -> Checked<bool> {
         let request = ServiceRequest {
-            name: SERVICE.to_owned(),
-            verb: ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) },
+            name: name.to_owned(),
+            verb,
             actor: String::new(),
             user: None,
             is_admin: false,
@@ -151,17 +166,19 @@ impl Cluster {
             if_revision: None,
         };
         let now = MonoMs(self.now);
+        self.planner.follow(self.journal.state(), now);
         let draft = self.planner.draft(self.journal.state(), &request, now).ok();
         let Some(decision) = draft.and_then(|draft| self.planner.decide(draft, now)) else {
             return Ok(false);
         };
-        self.note(format!("apply with {replicas} replicas"));
         self.commit(&decision).map(|()| true)
     }
 
     fn commit(&mut self, decision: &Decision) -> Checked {
         let change = &decision.change;
-        let start: Vec<_> = change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
+        let slot = |own: u32| if self.key == SHARED { 0 } else { own };
+        let start: Vec<_> =
+            change.start.iter().map(|new| (slot(new.slot), new.grant.node)).collect();
         for (slot, _) in &start {
             // No leader can know of data that the log has forgotten, and that no worker has reported to it.
             let last = self.truth.last(*slot);

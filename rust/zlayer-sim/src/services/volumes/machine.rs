@@ -13,6 +13,8 @@ use super::truth::{Checked, Content, EMPTY, Truth};
 /// Names of the service and of its volume.
 pub(super) const SERVICE: &str = "db";
 pub(super) const VOLUME: &str = "data";
+/// The key of that volume where it is shared.
+pub(super) const SHARED: &str = "_data";
 
 /// A copy of one slot's volume.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +38,8 @@ impl Data {
 pub(super) struct Machine {
     pub(super) node: NodeId,
     pub(super) is_up: bool,
+    /// The name under which the volumes are recorded.
+    pub(super) key: &'static str,
     /// The volumes' folders, by slot.
     pub(super) disk: BTreeMap<u32, Data>,
     /// Whole copies beside them, by slot and id.
@@ -77,8 +81,11 @@ impl Machine {
         let revision = assigned.map_or(0, |assigned| assigned.revision());
         let mut report = NodeReport { revision, ..NodeReport::default() };
         for item in items() {
-            let (fence, slot) = (item.fence, item.slot);
-            let own = state.volumes().of_slot(SERVICE, slot);
+            let (fence, slot) = (item.fence, if self.key == SHARED { 0 } else { item.slot });
+            let own = state.volumes().of_slot(self.key, slot);
+            if self.key == SHARED && own.is_none_or(|own| own.node != self.node) {
+                return Err(("one_node", format!("replica {fence} is on node {}", self.node)));
+            }
             let mut cause = None;
             if let Some(own) = own.filter(|_| !item.stopping && !self.running.contains_key(&fence))
             {
@@ -109,7 +116,7 @@ impl Machine {
             });
         }
         let copy = |slot: u32, id, superseded_at, is_staged| {
-            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
+            let (service, name) = (self.key.to_owned(), VOLUME.to_owned());
             DiskVolume { service, slot, name, id, superseded_at, is_staged }
         };
         let folders =

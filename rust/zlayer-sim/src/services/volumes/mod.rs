@@ -5,6 +5,7 @@
 //!
 //! * `own_data`: a replica starts only on what its slot wrote last, or on what a command has put in its place.
 //! * `last_copy`: nothing deletes the last copy of that, but a command that names the volume.
+//! * `one_node`: all replicas with a shared volume are on its node.
 //! * `removal`: a node with volumes is removed only by force.
 //! * `told`: a service with a slot that waits for its data is not well, and its reason names a volume.
 //! * `progress`: once the faults end, the operator's verbs get every slot running.
@@ -24,7 +25,7 @@ pub use bug::VolumeBug;
 use cluster::Cluster;
 pub use cluster::VolumeSummary;
 
-/// A cluster with one service that has named volumes.
+/// A cluster with one service that has named volumes; with every fourth seed, with two services that share one.
 pub struct VolumeWorld {
     seed: u64,
     bug: Option<VolumeBug>,
@@ -47,7 +48,11 @@ impl VolumeWorld {
     /// # Errors
     /// The first invariant that is broken, with what led to it.
     pub fn run(self) -> Result<VolumeSummary, Box<ServiceFailure>> {
-        let mut cluster = Cluster::new(SimRng::new(self.seed, Stream::Scenario), self.bug);
+        let mut cluster = Cluster::new(
+            SimRng::new(self.seed, Stream::Scenario),
+            self.bug,
+            self.seed.is_multiple_of(4),
+        );
         match operator::run(&mut cluster) {
             Ok(()) => Ok(cluster.summary),
             Err((invariant, what)) => {

@@ -9,7 +9,7 @@ use zlayer_core::verdict::{HealthState, ServiceFacts};
 
 use super::bug::VolumeBug;
 use super::cluster::Cluster;
-use super::machine::{SERVICE, VOLUME};
+use super::machine::{SERVICE, SHARED, VOLUME};
 use super::transfer::Operation;
 use super::truth::Checked;
 
@@ -34,9 +34,10 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked {
 
 fn strike(cluster: &mut Cluster, backup: &mut Option<State>) -> Checked {
     let at = cluster.rng.below(cluster.machines.len() as u64) as usize;
-    let (slot, node) = (cluster.rng.below(SLOTS.into()) as u32, cluster.machines[at].node);
+    let (number, node) = (cluster.rng.below(SLOTS.into()) as u32, cluster.machines[at].node);
+    let slot = number % slots(cluster);
     match cluster.rng.below(26) {
-        0 | 1 => drop(cluster.declare(slot + 1)?),
+        0 | 1 => drop(cluster.declare(number + 1)?),
         2 => cluster.elect(),
         3 | 4 => {
             let loses_disk = cluster.rng.once_in(3);
@@ -127,12 +128,12 @@ fn restore(cluster: &mut Cluster, backup: State) {
 /// As `api/operations/volume_adoption.py`: only a copy about which the leader's view leaves no doubt.
 fn adopt_all(cluster: &mut Cluster) -> Checked {
     cluster.step()?;
-    for slot in 0..SLOTS {
+    for slot in 0..slots(cluster) {
         let fleet = cluster.planner.fleet();
-        let mut found = fleet.found_of(SERVICE);
+        let mut found = fleet.found_of(cluster.key);
         found.retain(|(_, one)| one.slot == slot && one.superseded_at.is_none() && !one.is_staged);
         let [(node, copy)] = found[..] else { continue };
-        let (id, has_data) = (copy.id, fleet.has_data(SERVICE, slot, VOLUME));
+        let (id, has_data) = (copy.id, fleet.has_data(cluster.key, slot, VOLUME));
         let may_return = cluster.record(slot).is_some_and(|own| {
             has_data.is_none()
                 && cluster.journal.state().node(own.node).is_some()
@@ -190,8 +191,13 @@ fn rest(cluster: &mut Cluster) -> Checked {
     Ok(())
 }
 
+/// Return the number of slots that may have volumes.
+fn slots(cluster: &Cluster) -> u32 {
+    if cluster.key == SHARED { 1 } else { SLOTS }
+}
+
 fn waiting(cluster: &Cluster) -> Vec<u32> {
-    (0..SLOTS).filter(|slot| !cluster.machines.iter().any(|one| one.runs(*slot))).collect()
+    (0..slots(cluster)).filter(|slot| !cluster.machines.iter().any(|one| one.runs(*slot))).collect()
 }
 
 fn check_told(cluster: &Cluster) -> Checked {

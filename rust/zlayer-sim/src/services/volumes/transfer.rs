@@ -7,7 +7,7 @@ use zlayer_core::state::VolumeUse;
 
 use super::bug::VolumeBug;
 use super::cluster::{Cluster, TICK_MS};
-use super::machine::{SERVICE, VOLUME};
+use super::machine::VOLUME;
 use super::truth::{Checked, Content};
 
 /// Steps for which the end of a replica is waited for.
@@ -65,7 +65,7 @@ impl<'a> Operation<'a> {
         self.change(VolumeChange::Hold)?;
         for _ in 0..STOP_TICKS {
             let state = self.cluster.journal.state();
-            if state.volume_use(SERVICE, self.slot, VOLUME) != VolumeUse::InUse {
+            if state.volume_use(self.cluster.key, self.slot, VOLUME) != VolumeUse::InUse {
                 return Ok(());
             }
             self.pause()?;
@@ -214,7 +214,7 @@ impl<'a> Operation<'a> {
     pub(super) fn give_up(mut self) -> Checked {
         let (slot, end) = (self.slot, self.hold());
         if end.is_ok() {
-            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
+            let (service, name) = (self.cluster.key.to_owned(), VOLUME.to_owned());
             self.cluster
                 .journal
                 .apply(self.cluster.now, Command::RemoveVolume { service, slot, name });

@@ -1,0 +1,201 @@
+//! Shared volumes: all their users run on one node, or not at all.
+
+use std::collections::BTreeSet;
+
+use super::rig::{Rig, array, job};
+use crate::command::{Command, Outcome};
+use crate::job::RunState;
+use crate::placement::PortDemand;
+use crate::record::NodeId;
+use crate::scheduling::Announced;
+use crate::service::{Kind, Run, ServiceVerb, SlotCopies, Spec, Volume, VolumeChange};
+use crate::state::VolumeUse;
+use crate::time::MonoMs;
+
+/// Three nodes, 1000 to 1002, with the labels `n=0` to `n=2`.
+fn cluster(task_ms: u64) -> Rig {
+    let mut rig = Rig::at_level(6, &[], task_ms);
+    for number in 0..3 {
+        let node_id = rig.add_node(4, Some(6));
+        let set = [("n".to_owned(), number.to_string())].into();
+        let labels = Command::SetLabels { node_id, set, unset: Vec::new() };
+        assert!(!matches!(rig.commit(labels), Outcome::Refused { .. }));
+    }
+    rig.tick();
+    rig
+}
+
+fn sharing(mut spec: Spec, select: &str, volumes: &[&str]) -> Spec {
+    let volume = Volume { shared: true, ..Volume::default() };
+    spec.volumes.extend(volumes.iter().map(|name| ((*name).to_owned(), volume.clone())));
+    (spec.place.selector, spec.update.healthy_for_ms) = (select.parse().unwrap(), 0);
+    spec
+}
+
+fn service(select: &str, volumes: &[&str]) -> Spec {
+    sharing(Spec::new(Run::Exec(vec!["serve".into()])), select, volumes)
+}
+
+fn apply(replicas: u32, spec: Spec) -> ServiceVerb {
+    ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) }
+}
+
+/// Return the node of each replica and lane, once things have settled.
+fn settled(rig: &mut Rig) -> Vec<NodeId> {
+    rig.pass(3_000);
+    let replicas = rig.state.services_after("").flat_map(|one| one.replicas());
+    replicas.map(|(_, one)| one.grant.node).collect()
+}
+
+fn change(rig: &mut Rig, key: &str, change: VolumeChange) {
+    let command = Command::ChangeVolumes { service: key.into(), slot: 0, token: 1, change };
+    assert_eq!(rig.commit(command), Outcome::Done);
+}
+
+#[test]
+fn users_that_are_placed_at_once_get_one_node_which_outlasts_them() {
+    let mut rig = cluster(60_000);
+    rig.propose("web", apply(3, service("n in (1,2)", &["media"]))).unwrap();
+    rig.propose("cron", apply(0, sharing(job(1, array(2)), "", &["media"]))).unwrap();
+    assert_eq!(settled(&mut rig), [1_001; 5]);
+    assert_eq!(rig.state.volumes_holding(1_001), ["media"]);
+    rig.fail_over(true);
+    rig.pass(100);
+    rig.ask("web", ServiceVerb::Remove).unwrap();
+    assert_eq!(settled(&mut rig), [1_001; 2]);
+    assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::InUse);
+    rig.tell("cron", crate::job::JobVerb::Remove).unwrap();
+    assert_eq!(settled(&mut rig), []);
+    assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::Unused);
+    let refused = rig.commit(Command::RemoveNode { node_id: 1_001, force: false });
+    assert!(format!("{refused:?}").contains("has the volumes media:"), "{refused:?}");
+    rig.ask("other", apply(2, service("", &["media"]))).unwrap();
+    assert_eq!(settled(&mut rig), [1_001; 2]);
+}
+
+#[test]
+fn the_log_refuses_a_second_node_for_a_new_volume() {
+    let mut rig = cluster(0);
+    rig.propose("a", apply(1, service("n=0", &["media"]))).unwrap();
+    rig.propose("b", apply(1, service("n=1", &["media"]))).unwrap();
+    assert_eq!(settled(&mut rig), [1_000]);
+    assert!(rig.state.service("b").is_none());
+}
+
+#[test]
+fn an_update_starts_first_and_a_drain_waits() {
+    let mut rig = cluster(0);
+    rig.ask("web", apply(2, service("", &["media"]))).unwrap();
+    let node = settled(&mut rig)[0];
+    rig.ask("web", ServiceVerb::Restart).unwrap();
+    assert_eq!(
+        rig.state.service("web").unwrap().replicas().filter(|(_, one)| !one.stopping).count(),
+        3
+    );
+    assert_eq!(settled(&mut rig), [node; 2]);
+    rig.drain(node, true, false);
+    assert_eq!(settled(&mut rig), [node; 2]);
+    rig.drain(node, true, true);
+    assert_eq!(settled(&mut rig), []);
+}
+
+#[test]
+fn users_that_cannot_be_on_one_node_are_refused() {
+    let mut rig = cluster(0);
+    let port = |mut spec: Spec| {
+        spec.place.ports.push(PortDemand { name: "http".into(), port: 80 });
+        spec
+    };
+    let user = |name: &str, spec: Spec| Spec { user: Some(name.into()), ..spec };
+    let own = |mut spec: Spec| {
+        spec.volumes.insert("data".into(), Volume::default());
+        spec
+    };
+    rig.ask("a", apply(1, user("ada", port(service("n=0", &["media"]))))).unwrap();
+    rig.ask("b", apply(1, service("n=1", &["static"]))).unwrap();
+    rig.ask("db", apply(1, own(service("n=2", &[])))).unwrap();
+    rig.ask("idle", apply(0, service("role=x", &["new"]))).unwrap();
+    let before = settled(&mut rig);
+    for (name, replicas, spec, why) in [
+        ("c", 1, service("n=1", &["media"]), "which c does not select"),
+        ("c", 1, service("", &["media", "static"]), "run `zlayerd volume move static --to 1000"),
+        ("db", 1, own(service("", &["media"])), "volume db.0.data on node"),
+        ("c", 1, service("role=y", &["new"]), "c, idle share volumes"),
+        ("c", 1, port(service("", &["media"])), "a runs on the same node, and has port 80"),
+        ("c", 2, port(service("", &["static"])), "a fixed port can't be used twice"),
+        ("c", 1, user("bob", service("", &["media"])), "a has it as the account ada"),
+        ("c", 0, Spec { kind: Kind::PerNode, ..service("", &["media"]) }, "per_node"),
+    ] {
+        let refusal = rig.ask(name, apply(replicas, spec)).unwrap_err();
+        assert!(refusal.contains(why), "{refusal}");
+    }
+    assert_eq!(settled(&mut rig), before);
+}
+
+#[test]
+fn a_new_volume_goes_where_its_announced_users_can_run() {
+    let mut rig = cluster(0);
+    let announce = |rig: &mut Rig, selectors: [&str; 2]| {
+        let all = ["a", "b"].into_iter().zip(selectors).map(|(name, select)| Announced {
+            name: name.into(),
+            replicas: 1,
+            spec: service(select, &["media"]),
+        });
+        rig.planner.announce(&rig.state, all.collect(), MonoMs(rig.now))
+    };
+    assert!(announce(&mut rig, ["n=0", "n=2"]).unwrap_err().contains("none suits them all"));
+    announce(&mut rig, ["", "n=2"]).unwrap();
+    rig.ask("a", apply(1, service("", &["media"]))).unwrap();
+    assert_eq!(settled(&mut rig), [1_002]);
+}
+
+#[test]
+fn a_move_stops_all_users_and_switches_all_tied_volumes_or_none() {
+    let mut rig = cluster(10_000);
+    rig.ask("web", apply(2, service("", &["media", "static"]))).unwrap();
+    rig.ask("proxy", apply(1, service("n!=1", &["static"]))).unwrap();
+    rig.apply("cron", sharing(job(1, array(1)), "", &["media"]));
+    assert_eq!(settled(&mut rig), [1_000; 4]);
+    let plan = |to| rig.planner.fleet().shared_move(&rig.state, ("_media", 0), to).unwrap();
+    assert_eq!(plan(None).slots, BTreeSet::from([("_media".into(), 0), ("_static".into(), 0)]));
+    assert_eq!(plan(None).target, Ok(1_002));
+    assert!(plan(Some(1_001)).target.unwrap_err().contains("for proxy"));
+    let slots = ["media", "static"].map(|name| SlotCopies {
+        service: format!("_{name}"),
+        slot: 0,
+        token: 1,
+        ids: [(name.to_owned(), 7)].into(),
+    });
+    let switch = || Command::SwitchVolumes { node_id: 1_002, slots: slots.to_vec() };
+    change(&mut rig, "_media", VolumeChange::Hold);
+    assert_eq!(settled(&mut rig), [1_000]);
+    assert_ne!(rig.commit(switch()), Outcome::Done);
+    assert!(rig.state.volumes().slots().all(|(.., own)| own.node == 1_000));
+    change(&mut rig, "_static", VolumeChange::Hold);
+    assert_eq!(settled(&mut rig), []);
+    assert_eq!([rig.commit(switch()), rig.commit(switch())], [Outcome::Done, Outcome::Done]);
+    assert_eq!(settled(&mut rig), [1_002; 4]);
+    assert_eq!(rig.finish("cron", 20_000).state(), RunState::Succeeded);
+}
+
+#[test]
+fn a_job_goes_on_when_a_hold_is_not_renewed() {
+    let mut rig = cluster(5_000);
+    rig.apply("cron", sharing(job(1, array(1)), "", &["media"]));
+    rig.pass(200);
+    change(&mut rig, "_media", VolumeChange::Hold);
+    assert_eq!(settled(&mut rig), []);
+    assert_eq!(rig.finish("cron", 25_000).state(), RunState::Succeeded);
+    assert_eq!(rig.state.volumes().of_slot("_media", 0).unwrap().hold, None);
+}
+
+#[test]
+fn a_worker_of_an_earlier_release_gets_no_user() {
+    let mut rig = Rig::at_level(6, &[4], 0);
+    rig.tick();
+    assert_eq!(service("", &["media"]).min_level(), 6);
+    rig.ask("web", apply(1, service("", &["media"]))).unwrap();
+    assert_eq!(settled(&mut rig), []);
+    let node = rig.add_node(4, Some(6));
+    assert_eq!(settled(&mut rig), [node]);
+}

@@ -1,0 +1,266 @@
+//! Which services, jobs and volumes have to be on one node because they share volumes, and which nodes can take them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::advice::{Advice, AdviceVerb};
+use crate::placement::{Miss, PlacementReason, ServiceId};
+use crate::project::{local_name, project_of};
+use crate::record::NodeId;
+use crate::service::{Intent, ServiceRecord, Spec, shared_key, shared_name, volume_name};
+use crate::state::State;
+
+use super::fleet_state::FleetState;
+
+/// Nodes on which all replicas of a group are placed on trial. Chosen: each trial places them one by one.
+const TRIED_MAX: usize = 16;
+
+/// Users that a message names; it counts the others.
+const NAMED_MAX: usize = 5;
+
+/// A declaration that names shared volumes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct User<'a> {
+    /// 0 for one that is not stored yet.
+    pub(super) id: ServiceId,
+    pub(super) name: &'a str,
+    pub(super) spec: &'a Spec,
+    /// 0 for a job.
+    pub(super) replicas: u32,
+}
+
+impl<'a> User<'a> {
+    pub(super) fn of(service: &'a ServiceRecord, spec: &'a Spec) -> Self {
+        Self { id: service.id, name: &service.name, spec, replicas: service.wanted }
+    }
+}
+
+/// Return the declarations with a shared volume from which replicas or tasks may still start without a further request.
+pub(super) fn users<'a>(state: &'a State, key: &str) -> Vec<User<'a>> {
+    let name = shared_name(key).unwrap_or_default();
+    let mut users = Vec::new();
+    for service in state.users_of(key).filter(|one| one.intent != Intent::Remove) {
+        let specs = service.pending_specs().filter(|spec| spec.shares(name));
+        users.extend(specs.map(|spec| User::of(service, spec)));
+    }
+    users
+}
+
+/// Declarations that have to be on one node.
+#[derive(Debug, Default)]
+pub(super) struct Group<'a> {
+    pub(super) users: Vec<User<'a>>,
+    /// Keys of their shared volumes that have no node yet.
+    pub(super) new: BTreeSet<String>,
+    /// The nodes of their other volumes, each with the qualified name of one.
+    pub(super) fixed: BTreeMap<NodeId, String>,
+}
+
+impl<'a> Group<'a> {
+    /// Find the group of a declaration. Those that are `given` take the place of the stored ones with their names.
+    ///
+    /// A volume that has a node binds each of its users by itself, so it adds none of them.
+    pub(super) fn of(state: &'a State, first: User<'a>, given: &[User<'a>]) -> Self {
+        let (mut group, mut open) = (Self::default(), vec![first]);
+        let is_given = |user: &User<'_>| {
+            user.name == first.name || given.iter().any(|one| one.name == user.name)
+        };
+        while let Some(user) = open.pop() {
+            let is_same = |one: &User<'_>| one.name == user.name && one.spec == user.spec;
+            if group.users.iter().any(is_same) {
+                continue;
+            }
+            group.users.push(user);
+            if let Some(name) = user.spec.named_volumes().next() {
+                let slots = state.volumes().slots_of(user.name);
+                for (slot, own) in slots.filter(|(slot, _)| *slot < user.replicas) {
+                    let name = own.names.keys().next().map_or(name, String::as_str);
+                    group.fixed.entry(own.node).or_insert(volume_name(user.name, slot, name));
+                }
+            }
+            for name in user.spec.shared_volumes() {
+                let key = shared_key(user.name, name);
+                if let Some(own) = state.volumes().of_slot(&key, 0) {
+                    group.fixed.entry(own.node).or_insert(volume_name(&key, 0, name));
+                } else if group.new.insert(key.clone()) {
+                    open.extend(users(state, &key).into_iter().filter(|one| !is_given(one)));
+                    open.extend(given.iter().filter(|one| one.spec.shares(name)));
+                }
+            }
+        }
+        group
+    }
+
+    /// Name its users for a message.
+    pub(super) fn names(&self) -> String {
+        let names: BTreeSet<&str> = self.users.iter().map(|user| local_name(user.name)).collect();
+        let first = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
+        match names.len().saturating_sub(NAMED_MAX) {
+            0 => first,
+            more => format!("{first} and {more} more"),
+        }
+    }
+}
+
+impl FleetState {
+    /// Check that a group could be on one node. A declaration that no node suits yet may wait for one, as any other does.
+    ///
+    /// # Errors
+    /// Why not, and the way out.
+    pub(super) fn check_group(&self, state: &State, group: &Group<'_>) -> Result<(), String> {
+        let mut fixed = group.fixed.iter();
+        match (fixed.next(), fixed.next()) {
+            (Some(one), Some(other)) => return Err(self.apart(one, other).0),
+            (Some((node, volume)), None) => {
+                let is_unsuited = |user: &&User<'_>| !self.fleet.suits(*node, &user.spec.place);
+                let user = group.users.iter().find(is_unsuited).filter(|_| self.is_member(*node));
+                return user.map_or(Ok(()), |user| {
+                    Err(format!(
+                        "volume {} is on node {}, which {} does not select: change its `select`, \
+                         or move the volume with {}",
+                        local_name(volume),
+                        self.names.of(*node),
+                        local_name(user.name),
+                        Advice::new(AdviceVerb::VolumeMove, volume).with("NODE"),
+                    ))
+                });
+            }
+            _ => {}
+        }
+        let suits = |user: &User<'_>, node: NodeId| self.fleet.suits(node, &user.spec.place);
+        let nodes = || state.nodes().filter(|node| node.inventory.is_some()).map(|node| node.id);
+        if nodes().any(|node| group.users.iter().all(|user| suits(user, node))) {
+            return Ok(());
+        }
+        let excludes = |(at, one): (usize, &User<'_>)| {
+            let mut others = group.users[..at].iter();
+            others.any(|other| one.spec.place.selector.excludes(&other.spec.place.selector))
+        };
+        if group.users.iter().enumerate().any(excludes)
+            || group.users.iter().all(|user| nodes().any(|node| suits(user, node)))
+        {
+            return Err(format!(
+                "{} share volumes, so they have to run on one node, and none suits them all: \
+                 change their `select`",
+                group.names()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Say that two volumes are on different nodes, and how to bring them together.
+    pub(super) fn apart(
+        &self,
+        (node, volume): (&NodeId, &String),
+        (other_node, other): (&NodeId, &String),
+    ) -> (String, Advice) {
+        let advice = Advice::new(AdviceVerb::VolumeMove, other).with(node);
+        let text = format!(
+            "volume {} is on node {} and volume {} on node {}, but they are needed on one: run \
+             {advice}",
+            local_name(volume),
+            self.names.of(*node),
+            local_name(other),
+            self.names.of(*other_node),
+        );
+        (text, advice)
+    }
+
+    /// Return the nodes that could run all of a group, the best first: those with room for everything, and few volumes.
+    pub(super) fn nodes_for(
+        &self,
+        users: &[User<'_>],
+        is_open: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
+        // By node: users that it suits, of those the ones that it is too small for, and the ones without room now.
+        let mut nodes: BTreeMap<NodeId, (usize, usize, usize)> = BTreeMap::new();
+        for user in users {
+            let demand = user.spec.demand();
+            let misses = self.fleet.misses(user.id, &demand, None, &BTreeMap::new());
+            let is_able = |miss: &Miss| {
+                is_open(miss.node)
+                    && self.fleet.is_available(miss.node)
+                    && self.fleet.suits(miss.node, &demand)
+            };
+            for miss in misses.into_iter().filter(is_able) {
+                let (suited, small, full) = nodes.entry(miss.node).or_default();
+                *suited += 1;
+                *small += usize::from(miss.is_too_small);
+                *full += usize::from(miss.reason != PlacementReason::NotChosen);
+            }
+        }
+        let mut able: Vec<_> = (nodes.into_iter())
+            .filter(|(_, (suited, ..))| *suited == users.len())
+            .map(|(node, (_, small, full))| (small, full, self.disks.count_on(node), node))
+            .collect();
+        able.sort_unstable();
+        let mut able: Vec<NodeId> = able.into_iter().map(|(.., node)| node).collect();
+        if able.len() > 1 && users.iter().any(|user| user.spec.place.has_resources()) {
+            let best = able.iter().take(TRIED_MAX).position(|node| self.has_room(users, *node));
+            able[..=best.unwrap_or(0)].rotate_right(1);
+        }
+        able
+    }
+
+    /// Whether a node has room for all replicas of these services, and for one task of each job.
+    pub(super) fn has_room(&self, users: &[User<'_>], node: NodeId) -> bool {
+        let (mut fleet, mut seen, avoid) = (self.fleet.clone(), BTreeSet::new(), BTreeMap::new());
+        users.iter().filter(|user| seen.insert(user.name)).all(|user| {
+            let demand = user.spec.demand();
+            // Those that are not stored yet all have the id 0.
+            let there = if user.id == 0 { 0 } else { fleet.replicas_on(user.id, node) };
+            let wanted = user.replicas.max(user.spec.is_job().into());
+            (there..wanted).all(|_| fleet.place_on(user.id, &demand, node, &avoid).is_ok())
+        })
+    }
+}
+
+/// Say why the replicas of one declaration can't all be on one node.
+pub(super) fn crowding(User { name, spec, replicas, .. }: User<'_>) -> Option<String> {
+    let place = &spec.place;
+    let gang = spec.job.as_ref().filter(|job| job.gang).map(|job| job.count);
+    let count = gang.unwrap_or(replicas);
+    let why = if count > 1 && place.ports.iter().any(|port| port.port != 0) {
+        "a fixed port can't be used twice: make it `auto`"
+    } else if (1..count).contains(&place.max_per_node) || (1..count).contains(&place.max_per_zone) {
+        "`place` allows fewer there: raise its limit"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "all {count} replicas of {} run on this volume's node, and {why}",
+        local_name(name)
+    ))
+}
+
+/// Say why two declarations can't use one folder on one node.
+pub(super) fn clash(one: User<'_>, other: User<'_>) -> Option<String> {
+    let name = local_name(other.name);
+    let is_service = !one.spec.is_job() && !other.spec.is_job();
+    let mut ports = one.spec.place.ports.iter().map(|port| port.port).filter(|port| *port != 0);
+    let is_taken = |port: &u16| other.spec.place.ports.iter().any(|own| own.port == *port);
+    if let Some(port) = ports.find(is_taken).filter(|_| is_service) {
+        return Some(format!("{name} runs on the same node, and has port {port}: choose another"));
+    }
+    let is_apart =
+        one.spec.owner != other.spec.owner || locks_out(one, other) || locks_out(other, one);
+    is_apart.then(|| {
+        format!(
+            "{name} has it as the account {}, and a folder has one owner: give both the same \
+             `user`, or stop {name} first",
+            other.spec.user.as_deref().unwrap_or("of its image or its worker")
+        )
+    })
+}
+
+/// Whether the volume is given to one user's account at each start, and another could not use it then.
+fn locks_out(one: User<'_>, other: User<'_>) -> bool {
+    account(one).is_some()
+        && one.spec.user != other.spec.user
+        && (account(other).is_some() || other.spec.image.is_some())
+}
+
+/// Return the account to which a worker gives the volume at each start. The users of images leave it as it is, and so does root.
+fn account(User { name, spec, .. }: User<'_>) -> Option<&str> {
+    let is_given = spec.image.is_none() || project_of(name) != crate::project::DEFAULT;
+    spec.user.as_deref().filter(|user| is_given && *user != "root")
+}

@@ -1,0 +1,286 @@
+//! The leader's decisions about shared volumes: which declarations it refuses, where a new one goes, and who waits for one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::advice::Explanation;
+use crate::command::Refusal;
+use crate::job::JobVerb;
+use crate::project::{DEFAULT, Member, local_name, project_of};
+use crate::reconcile::SharedView;
+use crate::record::NodeId;
+use crate::service::{
+    DiskVolume, Intent, NewReplica, ServiceRecord, ServiceVerb, Spec, VolumeIdentity, VolumeNote,
+    shared_key, shared_name, volume_name,
+};
+use crate::state::State;
+use crate::time::MonoMs;
+
+use super::fleet_state::FleetState;
+use super::shared_groups::{Group, User, clash, crowding, users};
+
+/// Time for which the nodes that suit the announced users of a new volume are preferred, milliseconds. Chosen: their artifacts
+/// are uploaded meanwhile.
+const PREFERRED_MS: u64 = 600_000;
+
+/// New volumes that the leader remembers something about. Chosen; forgetting costs only a preference or a reason.
+const REMEMBERED_MAX: usize = 1_000;
+
+/// A service or job that is about to be applied.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Announced {
+    /// Its qualified name.
+    pub name: String,
+    /// Its number of replicas; 0 for a job.
+    pub replicas: u32,
+    /// Its declaration.
+    pub spec: Spec,
+}
+
+/// The nodes that could take the shared volumes which a version is the first to use.
+#[derive(Debug)]
+pub(super) struct Choice {
+    /// Names of those volumes.
+    names: Vec<String>,
+    /// Keys of all new volumes that have to be on the same node.
+    keys: BTreeSet<String>,
+    /// The best first.
+    nodes: Vec<NodeId>,
+    /// Names of the users, if the version alone would have a node.
+    users: Option<String>,
+}
+
+impl FleetState {
+    /// Refuse a verb after which a service could not run beside the other users of its shared volumes.
+    pub(super) fn check_shared(
+        &self,
+        state: &State,
+        service: &ServiceRecord,
+        verb: &ServiceVerb,
+    ) -> Result<(), Refusal> {
+        use ServiceVerb::{Apply, Job, RollBack, Scale, ScaleBy, Start};
+        let Ok(spec) = service.spec(service.declared()) else { return Ok(()) };
+        let Some(first) = spec.shared_volumes().next() else { return Ok(()) };
+        let starts = matches!(verb, Start | Job(JobVerb::Trigger | JobVerb::Retry { .. }));
+        if !starts
+            && !matches!(verb, Apply { .. } | RollBack { .. } | Scale { .. } | ScaleBy { .. })
+        {
+            return Ok(());
+        }
+        let user = User::of(service, spec);
+        crowding(user).map_or(Ok(()), |why| Err(refusal(first, why)))?;
+        for name in spec.shared_volumes() {
+            let mut others = users(state, &shared_key(&service.name, name));
+            // An outdated one has to be applied again too, and then gets its project's new account.
+            others.retain(|other| {
+                state.service(other.name).is_some_and(|one| {
+                    one.name != service.name
+                        && one.intent == Intent::Run
+                        && state.outdated(one, one.rollout.target()).is_none()
+                })
+            });
+            let why = others.into_iter().find_map(|other| clash(user, other));
+            why.map_or(Ok(()), |why| Err(refusal(name, why)))?;
+        }
+        let group = Group::of(state, user, &[]);
+        state.check_volume_count(group.new.len())?;
+        // Labels may have changed since. That must not keep anybody from applying the same files.
+        let before = state.service(&service.name);
+        if before
+            .is_some_and(|one| one.spec(one.declared()) == Ok(spec) && one.wanted >= service.wanted)
+        {
+            return Ok(());
+        }
+        self.check_group(state, &group).map_err(|why| refusal(first, why))
+    }
+
+    /// Check that declarations of one project can be applied together, and prefer nodes that suit them all for their new volumes.
+    /// Otherwise the first one could make a volume where a later one can't run.
+    ///
+    /// # Errors
+    /// Why they can't, beginning with the name of one.
+    pub(super) fn announce(
+        &mut self,
+        state: &State,
+        mut all: Vec<Announced>,
+        now: MonoMs,
+    ) -> Result<(), String> {
+        for one in &mut all {
+            if let Some(project) = state.project(project_of(&one.name))
+                && project.name != DEFAULT
+            {
+                // What the project refuses is reported when the declaration is applied.
+                let _ = project.admit(&mut one.spec, Member { name: "", user: None });
+            }
+        }
+        let mut given = Vec::new();
+        for Announced { name, replicas, spec } in &all {
+            let id = state.service(name).map_or(0, |known| known.id);
+            given.push(User { id, name, spec, replicas: *replicas });
+        }
+        for (at, user) in given.iter().enumerate() {
+            let named = |volume: &str, why: String| {
+                format!("{}: volumes.{volume}: {why}", local_name(user.name))
+            };
+            for volume in user.spec.shared_volumes() {
+                let mut others = given[..at].iter().filter(|one| one.spec.shares(volume));
+                let why = others.find_map(|other| clash(*user, *other));
+                why.map_or(Ok(()), |why| Err(named(volume, why)))?;
+            }
+            let group = Group::of(state, *user, &given);
+            let Some(volume) = group.new.first().and_then(|key| shared_name(key)) else { continue };
+            self.check_group(state, &group).map_err(|why| named(volume, why))?;
+            let mut nodes = self.nodes_for(&group.users, |node| is_open(&group, node));
+            if nodes.first().is_some_and(|best| self.has_room(&group.users, *best)) {
+                nodes.truncate(1);
+            }
+            for key in group.new {
+                self.prefer(key, nodes.iter().copied().collect(), now);
+            }
+        }
+        Ok(())
+    }
+
+    fn prefer(&mut self, key: String, nodes: BTreeSet<NodeId>, now: MonoMs) {
+        if self.preferred.len() >= REMEMBERED_MAX {
+            self.preferred.clear();
+        }
+        self.preferred.insert(key, (nodes, now.plus(PREFERRED_MS)));
+    }
+
+    /// Find the nodes for the shared volumes of a service that have none yet.
+    pub(super) fn choices(&self, state: &State, service: &ServiceRecord) -> Vec<Choice> {
+        let mut choices = Vec::new();
+        for spec in service.pending_specs() {
+            let is_new = |name: &&str| {
+                state.volumes().of_slot(&shared_key(&service.name, name), 0).is_none()
+            };
+            let names: Vec<String> = spec.shared_volumes().filter(is_new).map(Into::into).collect();
+            if names.is_empty() {
+                continue;
+            }
+            let user = User::of(service, spec);
+            let group = Group::of(state, user, &[]);
+            let nodes = self.nodes_for(&group.users, |node| is_open(&group, node));
+            let is_for_others = nodes.is_empty() && !self.nodes_for(&[user], |_| true).is_empty();
+            let users = is_for_others.then(|| group.names());
+            choices.push(Choice { names, keys: group.new, nodes, users });
+        }
+        choices
+    }
+
+    /// Set [`crate::reconcile::View::shared`] for a decision about this service.
+    pub(super) fn look_at_shared(
+        &mut self,
+        service: &ServiceRecord,
+        choices: Vec<Choice>,
+        now: MonoMs,
+    ) {
+        let mut shared = SharedView::default();
+        for key in service.shared_keys() {
+            let name = shared_name(&key).unwrap_or_default().to_owned();
+            self.unplaced.remove(&key);
+            if self.view.volumes.of_slot(&key, 0).is_none() {
+                shared.new.insert(name, None);
+                continue;
+            }
+            self.preferred.remove(&key);
+            if !self.held_slots(&key, now).is_empty() {
+                shared.held.insert(name);
+            }
+        }
+        for Choice { names, keys, nodes, users } in choices {
+            let keys_of = || names.iter().map(|name| shared_key(&service.name, name));
+            // Their data may be on some node already.
+            let may_exist = |key: String| !self.found_of(&key).is_empty();
+            if !self.identifies || self.is_early(now) || keys_of().any(may_exist) {
+                continue;
+            }
+            let preferred = keys.iter().filter_map(|key| self.preferred.get(key));
+            let preferred: Vec<_> = preferred.filter(|(_, until)| now < *until).collect();
+            let is_preferred = |node: &&NodeId| preferred.iter().all(|(all, _)| all.contains(node));
+            let node = nodes.iter().find(is_preferred).or(nodes.first()).copied();
+            for name in &names {
+                shared.new.entry(name.clone()).and_modify(|chosen| *chosen = chosen.or(node));
+            }
+            if let Some(users) = users.filter(|_| self.unplaced.len() < REMEMBERED_MAX) {
+                self.unplaced.extend(keys_of().map(|key| (key, users.clone())));
+            }
+        }
+        self.view.shared = shared;
+    }
+
+    /// End a decision, and return its notes on shared volumes. `new_id` is the id of those that it makes.
+    pub(super) fn shared_notes(
+        &mut self,
+        service: &ServiceRecord,
+        starts: &[NewReplica],
+        (new_id, now): (u64, Option<MonoMs>),
+    ) -> Vec<VolumeNote> {
+        self.view.shared = SharedView::default();
+        let mut notes = Vec::new();
+        for key in service.shared_keys() {
+            let name = shared_name(&key).unwrap_or_default();
+            let has_it =
+                |new: &&NewReplica| service.spec(new.version).is_ok_and(|s| s.shares(name));
+            let start = starts.iter().find(has_it);
+            let (node, identity) = if let Some(own) = self.view.volumes.of_slot(&key, 0) {
+                let Some(&VolumeIdentity { id, made }) = own.identities.get(name) else { continue };
+                let is_it = |copy: &DiskVolume| copy.service == key && copy.id == id;
+                let is_reported = !made && self.disks.on(own.node).iter().any(is_it);
+                if start.is_none() && !is_reported {
+                    continue;
+                }
+                (own.node, VolumeIdentity { id, made: made || is_reported })
+            } else {
+                let Some(node) = start.map(|new| new.grant.node) else { continue };
+                // Another user may be decided on before this entry is committed.
+                if let Some(now) = now {
+                    self.prefer(key.clone(), [node].into(), now);
+                }
+                (node, VolumeIdentity { id: new_id, made: false })
+            };
+            notes.push(VolumeNote { slot: 0, name: name.to_owned(), node, identity, shared: true });
+        }
+        notes
+    }
+
+    /// Say that a version waits because its volumes are on different nodes, or because no node suits all users of one.
+    pub(super) fn lack_of_one_node(
+        &self,
+        service: &ServiceRecord,
+        spec: &Spec,
+    ) -> Option<Explanation> {
+        let mut nodes = BTreeMap::new();
+        for name in spec.shared_volumes() {
+            let key = shared_key(&service.name, name);
+            if let Some(own) = self.view.volumes.of_slot(&key, 0) {
+                nodes.insert(own.node, volume_name(&key, 0, name));
+            } else if let Some(users) = self.unplaced.get(&key) {
+                return Some(
+                    format!("volume {name} needs an available node that suits {users}").into(),
+                );
+            }
+        }
+        let slots = self.view.volumes.slots_of(&service.name).filter(|_| spec.has_named_volumes());
+        for (slot, own) in slots.filter(|(slot, _)| *slot < service.wanted) {
+            let name = own.names.keys().next().map_or("", String::as_str);
+            nodes.entry(own.node).or_insert(volume_name(&service.name, slot, name));
+        }
+        let mut nodes = nodes.iter();
+        let (text, advice) = self.apart(nodes.next()?, nodes.next()?);
+        Some(Explanation::new(text).advising(advice))
+    }
+}
+
+/// Whether a group's other volumes leave this node open.
+fn is_open(group: &Group<'_>, node: NodeId) -> bool {
+    group.fixed.keys().all(|fixed| *fixed == node)
+}
+
+fn refusal(volume: &str, why: String) -> Refusal {
+    Refusal::Invalid { field: format!("volumes.{volume}"), why }
+}

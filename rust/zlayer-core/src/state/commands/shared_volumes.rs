@@ -1,0 +1,111 @@
+//! Rules of shared volumes: the first replica of any user records one, and all others start only on its node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::assignment::Assignment;
+use crate::service::{
+    NewReplica, ServiceRecord, ServiceStep, SlotVolumes, Spec, VolumeNote, shared_key, shared_name,
+};
+use crate::state::control_state::State;
+
+impl State {
+    /// Return the services and jobs whose replicas may have the volumes that are recorded under a key.
+    pub fn users_of<'a>(
+        &'a self,
+        key: &str,
+    ) -> impl Iterator<Item = &'a Arc<ServiceRecord>> + use<'a> {
+        let sharers = self.sharers.get(key).into_iter().flatten();
+        self.service(key).into_iter().chain(sharers.filter_map(|name| self.service(name)))
+    }
+
+    /// Follow a change of the versions that a service keeps.
+    pub(super) fn note_sharer(
+        &mut self,
+        before: Option<&ServiceRecord>,
+        after: Option<&ServiceRecord>,
+    ) {
+        let keys = after.map(ServiceRecord::shared_keys).unwrap_or_default();
+        if let Some(before) = before {
+            for key in before.shared_keys().difference(&keys) {
+                if let Some(names) = self.sharers.get_mut(key)
+                    && names.remove(&before.name)
+                    && names.is_empty()
+                {
+                    self.sharers.remove(key);
+                }
+            }
+        }
+        for key in keys {
+            self.sharers.entry(key).or_default().extend(after.map(|one| one.name.clone()));
+        }
+    }
+
+    /// Whether a replica would start on another node than that of a shared volume, or make one anew that was removed meanwhile.
+    pub(super) fn misses_shared(
+        &self,
+        service: &ServiceRecord,
+        step: &ServiceStep,
+        new: &NewReplica,
+    ) -> bool {
+        service.spec(new.version).into_iter().flat_map(Spec::shared_volumes).any(|name| {
+            let is_new =
+                |note: &&VolumeNote| note.shared && note.name == name && !note.identity.made;
+            let node = match self.volumes.of_slot(&shared_key(&service.name, name), 0) {
+                Some(own) => Some(own.node),
+                None => step.volumes.iter().find(is_new).map(|note| note.node),
+            };
+            node != Some(new.grant.node)
+        })
+    }
+
+    /// Record what a step says of shared volumes. It has a note for each one that it starts a replica on.
+    pub(super) fn note_shared(&mut self, service: &ServiceRecord, step: &ServiceStep) {
+        for VolumeNote { name, node, identity, .. } in step.volumes.iter().filter(|one| one.shared)
+        {
+            let key = shared_key(&service.name, name);
+            let mut specs = step.start.iter().filter_map(|new| service.spec(new.version).ok());
+            let started = specs.rfind(|spec| spec.shares(name));
+            let known = self.volumes.of_slot(&key, 0);
+            let Some(mut own) = known.cloned().or(started.map(|_| SlotVolumes::on(*node))) else {
+                continue;
+            };
+            own.names.entry(name.clone()).or_insert(self.now);
+            let recorded = own.identities.entry(name.clone()).or_insert(*identity);
+            recorded.made |= identity.made && identity.id == recorded.id;
+            if let Some(spec) = started {
+                own.end_hold();
+                own.set_owner(name, spec.volume_owner());
+            }
+            if known != Some(&own) {
+                self.set_volumes(&key, [(0, own)].into());
+            }
+        }
+    }
+
+    /// Send the assignments of all replicas that have a shared volume again.
+    pub(super) fn assign_again(&mut self, key: &str) {
+        let Some(name) = shared_name(key) else { return };
+        for service in self.users_of(key).cloned().collect::<Vec<_>>() {
+            for (slot, replica) in service.replicas() {
+                if service.spec(replica.version).is_ok_and(|spec| spec.shares(name)) {
+                    let item = Assignment::of(&service, slot, replica);
+                    self.assignments.set(self.applied_index, replica.grant.node, item);
+                }
+            }
+        }
+    }
+}
+
+/// Return the names of the services and jobs that keep a version with a shared volume, by its key.
+pub(in crate::state) fn sharers_of<'a>(
+    services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let mut sharers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for service in services {
+        for key in service.shared_keys() {
+            sharers.entry(key).or_default().insert(service.name.clone());
+        }
+    }
+    sharers
+}
