@@ -7,6 +7,7 @@ mod refusal;
 use serde::{Deserialize, Serialize};
 
 use crate::api_token::{ApiScope, ApiSecret};
+use crate::application::ApplicationChange;
 use crate::ca_rotation::CaStage;
 use crate::desired::DesiredState;
 use crate::grant::Grant;
@@ -500,6 +501,16 @@ pub enum Command {
         node_id: NodeId,
         /// What it has; none for a worker that runs no services.
         inventory: Option<Inventory>,
+    },
+    /// Begins or ends a release of an application, or removes it. Answers `Written`. Of feature level 6.
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    ChangeApplication {
+        /// Qualified name of the application.
+        name: String,
+        /// Revision of the application on which the change was decided; 0: there is no such application.
+        if_revision: u64,
+        /// The change.
+        change: Box<ApplicationChange>,
     },
     /// Changes a service: what somebody asks, and what follows from it for the replicas. Answers `Written` with the
     /// service's new revision.

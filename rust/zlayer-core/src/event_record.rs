@@ -139,6 +139,8 @@ pub enum EventKind {
     RunPreempted,
     /// A node has deleted files that tasks had left, to make room. `service` names the job.
     FilesDeleted,
+    /// A release of an application began or ended, or the application was removed. `node_id` is 0.
+    ApplicationChanged,
 }
 
 impl EventKind {
@@ -181,6 +183,7 @@ impl EventKind {
             | Self::Renamed
             | Self::GrantsChanged
             | Self::ProjectChanged
+            | Self::ApplicationChanged
             | Self::ApiTokenCreated
             | Self::CaRotation
             | Self::ApiTokenRotated
@@ -252,7 +255,9 @@ impl EventRecord {
         let mut words = self.detail.split(' ');
         match self.kind {
             _ if !self.service.is_empty() => Some(project_of(&self.service)),
-            EventKind::SecretChanged | EventKind::SecretRemoved => words.next().map(project_of),
+            EventKind::SecretChanged | EventKind::SecretRemoved | EventKind::ApplicationChanged => {
+                words.next().map(project_of)
+            }
             EventKind::ReplicaEntered => words.nth(1).map(project_of),
             EventKind::ProjectChanged => words.next(),
             _ => None,
@@ -264,7 +269,9 @@ impl EventRecord {
     /// The kind says which word that is. All other words stay, whatever they look like.
     pub fn detail_with(&self, form: impl FnOnce(&str) -> String) -> Option<String> {
         let at = match self.kind {
-            EventKind::SecretChanged | EventKind::SecretRemoved => 0,
+            EventKind::SecretChanged | EventKind::SecretRemoved | EventKind::ApplicationChanged => {
+                0
+            }
             EventKind::ReplicaEntered => 1,
             EventKind::ServiceChanged | EventKind::Conflict
                 if self.names_secret || released_texts::names_secret(&self.detail) =>

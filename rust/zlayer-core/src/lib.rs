@@ -5,6 +5,7 @@
 
 pub mod advice;
 pub mod api_token;
+pub mod application;
 pub mod assignment;
 pub mod batch;
 pub mod ca_rotation;

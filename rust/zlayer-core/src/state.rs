@@ -32,6 +32,7 @@ mod value_store;
 
 pub use crate::labels::LABELS_MAX;
 pub use commands::api_tokens::{API_TOKENS_MAX, SecretHolder};
+pub(crate) use commands::applications::check_names as check_release_names;
 pub use commands::desired::{further_keys_of, key_of as desired_key_of};
 pub use commands::locks::{LOCK_TTL_MS_MAX, LOCK_TTL_MS_MIN, LOCK_WAITERS_MAX, LOCKS_MAX};
 pub use commands::nodes::TRANSITIONS_MAX;

@@ -79,6 +79,15 @@ impl Schemas {
             .gives::<crate::answers::jobs::JobsPage>()
             .gives::<crate::answers::jobs::JobDetails>()
             .gives::<crate::answers::jobs::JobView>();
+        all.module("applications", "Requests about applications, and their answers.")
+            .takes::<zlayer_core::scheduling::ApplicationRequest>()
+            .takes::<requests::ApplicationsQuery>()
+            .takes::<requests::ApplicationQuery>()
+            .takes::<requests::SourcesQuery>()
+            .gives::<crate::answers::applications::ApplicationsPage>()
+            .gives::<crate::answers::applications::ApplicationView>()
+            .gives::<crate::answers::applications::ApplicationChanged>()
+            .gives::<crate::answers::applications::SourcesPage>();
         all.module("commands", "Commands of the control log, and their outcomes.")
             .takes::<Command>()
             .gives::<Outcome>();

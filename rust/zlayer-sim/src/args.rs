@@ -34,7 +34,7 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --jobs           the same with arrays, gangs and schedules beside the services
   --static         services on three to five nodes of mode static, which have no vote
   --tight          updates, restarts and drains of one service on a fleet with no room to spare
-  --uneven         crash loops, and the reasons of work that waits, on machines that differ
+  --uneven         crash loops, releases, and the reasons of work that waits, on machines that differ
   --volumes        named volumes through lost disks, new enrolments, moves, imports and restores
   --shared         fair share, quotas, preemption and needs among projects, through failovers
   --fleet          up to 100000 workers with services on several servers, through failovers

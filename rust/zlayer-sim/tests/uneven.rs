@@ -9,6 +9,7 @@ fn every_invariant_holds_on_uneven_fleets() {
     let all: Vec<_> = (1..=600).map(run).collect();
     assert!(all.iter().filter(|world| world.rollback_ms > 0).count() > 100);
     assert!(all.iter().map(|world| world.reasons).sum::<u64>() > 5_000);
+    assert!(all.iter().map(|world| world.failed_releases).sum::<u64>() > 100);
 }
 
 #[test]
@@ -21,6 +22,8 @@ fn every_planted_bug_is_detected_on_uneven_fleets() {
         (PlanBug::HomeNotAwaited, "home"),
         (PlanBug::FirstNodeNamed, "nearest"),
         (PlanBug::BystandersNamed, "holders"),
+        (PlanBug::ReleaseEndsEarly, "outcome"),
+        (PlanBug::FailureOfReleaseIgnored, "outcome"),
     ] {
         let worlds = (1..=200).map(|seed| UnevenWorld::new(seed).with_bug(bug).run());
         let mut failures = worlds.filter_map(Result::err);

@@ -39,7 +39,7 @@ impl Advice {
         let (project, name) = match about {
             About::Cluster => (None, &*subject),
             About::Project => (Some(&*subject), &*subject),
-            About::Service | About::Job | About::Volume | About::Secret => {
+            About::Service | About::Job | About::Application | About::Volume | About::Secret => {
                 let QualifiedName { project, name } = QualifiedName::of(&subject);
                 (Some(project), name)
             }

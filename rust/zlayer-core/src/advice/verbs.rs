@@ -7,6 +7,7 @@ use serde::Serialize;
 pub(super) enum About {
     Service,
     Job,
+    Application,
     Volume,
     Secret,
     /// A project itself, which the command names as its argument.
@@ -62,6 +63,8 @@ verbs! {
     ServiceStop => Service, Member, "service stop {subject} --wait";
     /// Apply all files of a folder together.
     Apply => Service, Member, "apply -f FOLDER";
+    /// Show an application with its releases.
+    AppStatus => Application, Member, "app status {subject}";
     /// List the jobs of the project.
     JobLs => Job, Member, "job ls";
     /// List the jobs of all projects.

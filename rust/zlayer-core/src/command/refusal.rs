@@ -192,6 +192,12 @@ pub enum Refusal {
         /// Name that was asked for.
         name: String,
     },
+    /// No such application.
+    #[error("there is no application {}", local_name(name))]
+    ApplicationNotFound {
+        /// Name that was asked for.
+        name: String,
+    },
     /// No such job.
     #[error("there is no job {}", local_name(name))]
     JobNotFound {

@@ -2,6 +2,7 @@
 
 use super::spec_levels::highest;
 use crate::api_token::ApiScope;
+use crate::application::APPLICATIONS_LEVEL;
 use crate::batch::BATCH_LEVEL;
 use crate::command::{Command, Transition};
 use crate::desired::DesiredState;
@@ -140,6 +141,7 @@ impl Command {
                 let of_job = of_job.chain(step.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL));
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
+            Self::ChangeApplication { .. } => ("change_application", APPLICATIONS_LEVEL),
             Self::RemoveVolume { .. } => ("remove_volume", 5),
             Self::ChangeVolumes { .. } => ("change_volumes", VOLUME_IDENTITY_LEVEL),
             Self::SwitchVolumes { .. } => ("switch_volumes", VOLUME_IDENTITY_LEVEL),

@@ -46,6 +46,7 @@ impl Spec {
     pub fn min_level(&self) -> FeatureLevel {
         highest([
             self.worker_level(),
+            if self.note.as_ref().is_some_and(|note| note.has_request_keys()) { 6 } else { FIRST },
             if self.keeps_results() { RESULTS_LEVEL } else { FIRST },
             if self.place.affinity == Affinity::Auto { 6 } else { FIRST },
             if self.has_middlewares() { MIDDLEWARES_LEVEL } else { FIRST },
@@ -268,6 +269,8 @@ impl DesiredState {
         let of_volumes = slots.map(|own| if own.has_identities() { 6 } else { 5 });
         let has_history = record.is_some_and(|record| !record.history.is_empty());
         let of_runs = of_runs.chain(of_volumes).chain(has_history.then_some(VERSION_HISTORY_LEVEL));
+        let of_source = record.filter(|record| !record.source.is_empty()).map(|_| 6);
+        let of_runs = of_runs.chain(of_source);
         highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }

@@ -40,6 +40,10 @@ pub enum PlanBug {
     BackOffUnwatched,
     /// Runs and versions start without waiting for their needs.
     NeedsIgnored,
+    /// A release has succeeded once its first service has rolled out.
+    ReleaseEndsEarly,
+    /// A service that fails does not fail its release.
+    FailureOfReleaseIgnored,
     /// As many members of a gang start as fit.
     GangStartedInPart,
     /// A gang that has lost a member goes on.

@@ -84,3 +84,9 @@ pub enum Undecided {
     /// It can't be done.
     Refused(Refusal),
 }
+
+impl From<Refusal> for Undecided {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}

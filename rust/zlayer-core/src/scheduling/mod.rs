@@ -11,6 +11,7 @@
 //! A [`Planner`] lasts as long as one leadership. [`crate::reconcile`] decides about one service; this module knows which
 //! services to look at, and remembers what no entry has: since when a replica is healthy, what failed where.
 
+mod application_request;
 mod cause;
 mod crashes;
 mod decision;
@@ -38,6 +39,9 @@ mod stopped_tasks;
 mod volume_reasons;
 mod volumes;
 
+pub use application_request::{
+    ApplicationDecision, ApplicationRequest, ApplicationVerb, Declaration,
+};
 pub use crashes::Crashes;
 pub use decision::{Decision, Draft, ServiceRequest, Undecided};
 pub use disks::Disks;

@@ -5,11 +5,12 @@
 //! A version keeps its keys for life, so one that started before an upgrade also starts after it.
 
 use super::decision::ServiceRequest;
+use crate::application::APPLICATIONS_LEVEL;
 use crate::job::{OWNERS_LEVEL, RESULTS_LEVEL};
 use crate::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
 use crate::placement::Affinity;
 use crate::record::{Liveness, NodeRecord};
-use crate::service::ServiceVerb;
+use crate::service::{ServiceVerb, VersionNote};
 use crate::state::State;
 
 /// Level that brought these keys.
@@ -48,6 +49,7 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     // A commit alone is no reason to refuse a version. Workers never get it, but in mode `static` all nodes do.
     let is_readable =
         || state.feature_level() >= LEVEL && state.lineages().is_empty() || are_all_new();
+    let note = if keeps_results(state) { note } else { note.and_then(VersionNote::kept) };
     spec.note = note.filter(|note| !note.message.is_empty() || is_readable());
     request
 }
@@ -57,6 +59,11 @@ impl ServiceRequest {
     pub fn suit_leader(&mut self, level: FeatureLevel) {
         // It matters only for work under a token's own account, which such a leader can't have.
         self.is_admin &= level >= OWNERS_LEVEL;
+        if let ServiceVerb::Apply { spec, .. } = &mut self.verb
+            && level < APPLICATIONS_LEVEL
+        {
+            spec.note = spec.note.take().and_then(VersionNote::kept);
+        }
         if let ServiceVerb::Apply { spec, .. } = &mut self.verb
             && let Some(job) = &mut spec.job
         {

@@ -2,6 +2,7 @@
 
 mod jobs;
 mod queue;
+mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -328,6 +329,7 @@ impl Planner {
             None => state.new_service(name, Some(verb), actor),
         };
         let service = Arc::new(service.map_err(Undecided::Refused)?);
+        known.map_or(Ok(()), |known| state.check_member(known, verb))?;
         project_rules::check(state, &request, &service).map_err(Undecided::Refused)?;
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
         state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;

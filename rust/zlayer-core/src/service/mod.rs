@@ -14,6 +14,7 @@ mod process;
 mod record;
 mod requirements;
 mod results;
+mod returns;
 mod rollback;
 mod route;
 mod runs;

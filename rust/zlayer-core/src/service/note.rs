@@ -16,12 +16,33 @@ pub struct VersionNote {
     pub message: String,
     /// The git commit of its file, with `-dirty` if there were changes beside it; may be empty.
     pub commit: String,
+    /// Only in a request: `FOLDER/FILE`, which stands for the file that declares the service. Of feature level 6.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub source: String,
+    /// Only in a request: the application for whose release the declaration is checked. Of feature level 6.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub application: String,
 }
 
 impl VersionNote {
-    pub(super) fn check(&self) -> Result<(), ServiceError> {
-        let texts =
-            [("message", &self.message, CHARS_MAX.0), ("commit", &self.commit, CHARS_MAX.1)];
+    /// Whether it has what only a request has.
+    pub(crate) fn has_request_keys(&self) -> bool {
+        !self.source.is_empty() || !self.application.is_empty()
+    }
+
+    /// Return it without what only a request has; none if that was all.
+    pub(crate) fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
+        let had_more = self.has_request_keys();
+        (self.source, self.application) = (String::new(), String::new());
+        (!had_more || *self != Self::default()).then_some(self)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ServiceError> {
+        let texts = [
+            ("message", &self.message, CHARS_MAX.0),
+            ("commit", &self.commit, CHARS_MAX.1),
+            ("source", &self.source, CHARS_MAX.0),
+        ];
         for (field, text, most) in texts {
             if text.chars().count() > most || text.contains(char::is_control) {
                 return invalid(field, format!("one line of at most {most} characters"));

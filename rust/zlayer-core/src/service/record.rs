@@ -70,6 +70,9 @@ pub struct ServiceRecord {
     /// Runs and schedule, if it is a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobRecord>,
+    /// The file that it was last applied from, as in [`VersionNote::source`]; empty if that is unknown. Of feature level 6.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub source: String,
 }
 
 /// Whether a service is to run.
@@ -150,11 +153,20 @@ impl VersionRecord {
     /// Make a version. The control state chooses the values of its secrets.
     pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
         spec.take_only();
-        Self { note: spec.note.take(), spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new() }
+        let note = spec.note.take().and_then(VersionNote::kept);
+        Self { note, spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new() }
     }
 }
 
 impl ServiceRecord {
+    /// Remember which file a declaration came from, if it says so.
+    pub(crate) fn note_source(&mut self, spec: &Spec) -> Result<(), ServiceError> {
+        let Some(note) = spec.note.as_ref().filter(|note| !note.source.is_empty()) else {
+            return Ok(());
+        };
+        note.check().map(|()| self.source.clone_from(&note.source))
+    }
+
     /// The newest version.
     pub fn newest(&self) -> u64 {
         self.versions.keys().next_back().copied().unwrap_or(0)

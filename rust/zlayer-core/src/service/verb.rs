@@ -57,6 +57,14 @@ pub enum ServiceVerb {
     Job(JobVerb),
 }
 
+impl ServiceVerb {
+    /// Return the application for whose release a declaration is checked.
+    pub fn application(&self) -> Option<&str> {
+        let Self::Apply { spec, .. } = self else { return None };
+        Some(spec.note.as_ref()?.application.as_str()).filter(|name| !name.is_empty())
+    }
+}
+
 impl fmt::Display for ServiceVerb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -62,6 +62,7 @@ impl ServiceRecord {
             highest_fence: 0,
             former: Vec::new(),
             job: None,
+            source: String::new(),
         };
         service.wait_for_needs(1);
         service.scale(wanted)?;
@@ -92,6 +93,7 @@ impl ServiceRecord {
                     spec.only().map(|only| self.run_to_carry_over(spec, only)).transpose()?;
                 let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
                 self.intent = Intent::Run;
+                self.note_source(spec)?;
                 let (before, former) = (self.rollout.target(), self.job_spec().cloned());
                 let is_anew = self.is_only_kept(at_ms);
                 if is_anew && self.spec(before) == Ok(&version.clone().of(&self.name)?.spec) {

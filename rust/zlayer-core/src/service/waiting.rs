@@ -38,7 +38,8 @@ impl ServiceRecord {
             && last
                 .is_some_and(|run| matches!(run.state(), RunState::Failed | RunState::Cancelled));
         let is_stuck = has_failed || self.waiting.is_some() || self.rollout.is_held();
-        outline(self) == outline(after) && !is_stuck && !after.withdraws_update()
+        let is_same = outline(self) == outline(after) && self.source == after.source;
+        is_same && !is_stuck && !after.withdraws_update()
     }
 
     /// Whether the declaration that has just been applied withdraws an update that was rolled back. It can't if both

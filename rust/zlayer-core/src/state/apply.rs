@@ -192,6 +192,9 @@ impl State {
             Command::NoteInventory { node_id, inventory } => {
                 self.note_inventory(*node_id, inventory.as_ref())
             }
+            Command::ChangeApplication { name, if_revision, change } => {
+                self.change_application((name, *if_revision), change, actor)
+            }
             Command::ChangeService { name, if_revision, verb, step } => {
                 let change = ServiceChange { name, if_revision: *if_revision, verb, step, actor };
                 self.change_service(&change)

@@ -1,6 +1,7 @@
 //! The rules of the commands, with one file for each kind of record.
 
 pub(super) mod api_tokens;
+pub(super) mod applications;
 pub(super) mod ca;
 pub(super) mod clients;
 pub(super) mod clock;

@@ -5,6 +5,7 @@
 use thiserror::Error;
 
 use super::commands::api_tokens::{API_TOKENS_MAX, check_api_token};
+use super::commands::applications::check_application;
 use super::commands::ca::check_rotation;
 use super::commands::locks::{self, LOCKS_MAX};
 use super::commands::projects::{PROJECTS_MAX, check_project};
@@ -18,6 +19,7 @@ use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
 use super::record_event::check_event;
 use super::value_store::check_value;
 use super::{key_index, rules};
+use crate::application::APPLICATIONS_MAX;
 use crate::command::Refusal;
 use crate::labels::NAME_RULE;
 use crate::project::is_qualified;
@@ -87,6 +89,9 @@ impl State {
         for secret in self.secrets() {
             check_secret(secret).map_err(of(|| quoted("secret", &secret.name)))?;
         }
+        for app in self.applications() {
+            check_application(app).map_err(of(|| quoted("application", &app.name)))?;
+        }
         if let Some(rotation) = self.ca_rotation() {
             check_rotation(rotation).map_err(of(|| "the rotation of the CA".to_owned()))?;
         }
@@ -133,6 +138,7 @@ impl State {
             ("tokens", self.tokens.len(), tokens::TOKENS_MAX),
             ("projects", self.projects.len(), PROJECTS_MAX),
             ("API tokens", self.api_tokens.len(), API_TOKENS_MAX),
+            ("applications", self.applications.len(), APPLICATIONS_MAX),
             ("secrets", self.secrets.len(), SECRETS_MAX),
             ("keys", self.values.records.len(), VALUES_MAX),
             ("bytes of values", self.values.bytes, VALUES_BYTES_MAX),

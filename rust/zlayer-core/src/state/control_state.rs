@@ -10,6 +10,7 @@ use super::events::{ClassCount, EventLog, EventsPage, EventsQuery};
 use super::key_index::KeyIndex;
 use super::value_store::ValueStore;
 use crate::api_token::ApiTokenRecord;
+use crate::application::ApplicationRecord;
 use crate::ca_rotation::CaRotation;
 use crate::command::{Outcome, Refusal};
 use crate::desired::{ItemKey, Lineage, Superseded};
@@ -72,6 +73,8 @@ pub struct State {
     /// Ids of the services by name.
     pub(super) service_ids: BTreeMap<String, ServiceId>,
     pub(super) next_service_id: ServiceId,
+    /// Applications by qualified name.
+    pub(super) applications: BTreeMap<String, Arc<ApplicationRecord>>,
     /// Highest fence of any replica so far.
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
@@ -118,6 +121,7 @@ impl State {
             services: BTreeMap::new(),
             service_ids: BTreeMap::new(),
             next_service_id: 1,
+            applications: BTreeMap::new(),
             last_fence: 0,
             assignments: AssignmentIndex::default(),
             volumes: Volumes::default(),

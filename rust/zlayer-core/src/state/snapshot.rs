@@ -15,6 +15,7 @@ use super::key_index::{self, KeyIndex, RememberedKey};
 use super::rules;
 use super::value_store::ValueStore;
 use crate::api_token::ApiTokenRecord;
+use crate::application::ApplicationRecord;
 use crate::ca_rotation::CaRotation;
 use crate::desired::{ItemKey, Lineage, Superseded};
 use crate::event_record::{EventClass, EventRecord};
@@ -92,6 +93,8 @@ struct StateSnapshot {
     ca_certificate: String,
     #[serde(default)]
     secrets: Vec<SecretRecord>,
+    #[serde(default)]
+    applications: Vec<Arc<ApplicationRecord>>,
 }
 
 fn first_service_id() -> ServiceId {
@@ -162,6 +165,8 @@ struct StateSnapshotRef<'a> {
     ca_certificate: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     secrets: Vec<&'a SecretRecord>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    applications: Vec<&'a Arc<ApplicationRecord>>,
 }
 
 /// Classes of events of the first version. What was dropped of others is written once something was.
@@ -251,6 +256,7 @@ impl Serialize for State {
             ca_rotation: self.ca_rotation(),
             ca_certificate: &self.ca_certificate,
             secrets: self.secrets().collect(),
+            applications: self.applications().collect(),
         }
         .serialize(serializer)
     }
@@ -297,13 +303,7 @@ impl TryFrom<StateSnapshot> for State {
                 return Err(StateSnapshotError::Token(rules::cut(&jti, 64).to_owned()));
             }
         }
-        let mut api_tokens = BTreeMap::new();
-        for token in snapshot.api_tokens {
-            let name = token.name.clone();
-            if api_tokens.insert(name.clone(), Arc::new(token)).is_some() {
-                return Err(StateSnapshotError::Token(rules::cut(&name, 64).to_owned()));
-            }
-        }
+        let api_tokens = api_tokens_of(snapshot.api_tokens)?;
         let servers = servers_of(snapshot.servers)?;
         let locks: BTreeMap<_, _> =
             snapshot.locks.into_iter().map(|lock| (lock.name.clone(), Arc::new(lock))).collect();
@@ -340,6 +340,7 @@ impl TryFrom<StateSnapshot> for State {
             tokens,
             api_tokens,
             secrets: by_name(snapshot.secrets),
+            applications: applications_by_name(snapshot.applications),
             ca_rotation: snapshot.ca_rotation.map(Arc::new),
             ca_certificate: snapshot.ca_certificate,
             servers,
@@ -367,6 +368,25 @@ impl TryFrom<StateSnapshot> for State {
 
 fn named(project: StoredProject) -> (String, Arc<StoredProject>) {
     (project.settings.name.clone(), Arc::new(project))
+}
+
+fn api_tokens_of(
+    tokens: Vec<ApiTokenRecord>,
+) -> Result<BTreeMap<String, Arc<ApiTokenRecord>>, StateSnapshotError> {
+    let mut api_tokens = BTreeMap::new();
+    for token in tokens {
+        let name = token.name.clone();
+        if api_tokens.insert(name.clone(), Arc::new(token)).is_some() {
+            return Err(StateSnapshotError::Token(rules::cut(&name, 64).to_owned()));
+        }
+    }
+    Ok(api_tokens)
+}
+
+fn applications_by_name(
+    all: Vec<Arc<ApplicationRecord>>,
+) -> BTreeMap<String, Arc<ApplicationRecord>> {
+    all.into_iter().map(|app| (app.name.clone(), app)).collect()
 }
 
 /// Services by id, and their ids by name.

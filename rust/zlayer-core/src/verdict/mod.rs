@@ -4,6 +4,7 @@
 //! type of facts, and a function from those to the verdict. What is not known is [`HealthState::Unknown`], never healthy.
 //! `docs/health.md` has the rules for users.
 
+mod application;
 mod cluster;
 mod disk;
 mod health;
@@ -12,6 +13,7 @@ mod node;
 mod server;
 mod service;
 
+pub use application::{MemberFacts, MemberStanding};
 pub use cluster::{ClusterFacts, ClusterHealth, Finding, Subject, Survey};
 pub use disk::Disk;
 pub use health::{HealthState, Verdict};

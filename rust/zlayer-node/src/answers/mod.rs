@@ -3,6 +3,7 @@
 //! Python's types, and through them parts of the `OpenAPI` document, are generated from these: see `crate::schema`. The
 //! doc comments here are published there.
 
+pub(crate) mod applications;
 pub(crate) mod artifacts;
 pub(crate) mod backup;
 pub(crate) mod claims;

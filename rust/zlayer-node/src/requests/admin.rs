@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zlayer_core::command::{HeldLock, Outcome};
+use zlayer_core::scheduling::ApplicationRequest;
 use zlayer_raft::{MembershipError, ProposeError};
 
+use super::applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 use super::artifacts::ArtifactRequest;
 use super::jobs::{JobQuery, JobsQuery};
 use super::queue::{AccountingQuery, QueueQuery};
@@ -84,6 +86,14 @@ pub enum AdminRequest {
     Services(ServicesQuery),
     /// Look at one service. Answered by a document.
     Service(ServiceQuery),
+    /// Release, roll back or remove an application. Answered by a document: what was changed, or would be.
+    ChangeApplication(ApplicationRequest),
+    /// List the applications. Answered by a document.
+    Applications(ApplicationsQuery),
+    /// Look at one application. Answered by a document.
+    Application(ApplicationQuery),
+    /// List what was applied from the files of a folder, as this server knows it. Answered by a document.
+    Sources(SourcesQuery),
     /// List the jobs. Answered by a document.
     Jobs(JobsQuery),
     /// List what runs and waits. Answered by a document.
@@ -145,7 +155,11 @@ impl AdminRequest {
     pub(crate) fn is_local(&self) -> bool {
         matches!(
             self,
-            Self::Form { .. } | Self::Barrier {} | Self::KeepCode(_) | Self::Snapshot { .. }
+            Self::Form { .. }
+                | Self::Barrier {}
+                | Self::KeepCode(_)
+                | Self::Sources(_)
+                | Self::Snapshot { .. }
         )
     }
 }

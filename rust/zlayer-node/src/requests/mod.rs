@@ -1,6 +1,7 @@
 //! Requests and answers that the server, its peers, clients and the embedding program share.
 
 mod admin;
+mod applications;
 pub(crate) mod artifacts;
 mod jobs;
 mod json;
@@ -12,6 +13,7 @@ mod values;
 mod volumes;
 
 pub use admin::{AdminError, AdminRequest, AdminResponse, SignInCode};
+pub use applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 pub use jobs::{JobQuery, JobsQuery};
 pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};

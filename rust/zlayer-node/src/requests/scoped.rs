@@ -6,9 +6,10 @@
 use serde_json::Value;
 use zlayer_core::command::Refusal;
 use zlayer_core::qualified_name::qualify;
+use zlayer_core::scheduling::ApplicationRequest;
 use zlayer_core::scope::Scope;
 
-use super::AdminRequest;
+use super::{AdminRequest, ApplicationQuery};
 
 /// Where an answer has qualified names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +47,19 @@ impl AdminRequest {
             Self::Job(query) => {
                 query.name = scope.qualify(&query.name);
                 Names::At(&["name"])
+            }
+            Self::ChangeApplication(ApplicationRequest { name, .. })
+            | Self::Application(ApplicationQuery { name }) => {
+                *name = scope.qualify(name);
+                Names::At(&["name"])
+            }
+            Self::Applications(query) => {
+                query.project = only;
+                Names::At(&["items/*/name"])
+            }
+            Self::Sources(query) => {
+                query.project = only;
+                Names::None
             }
             Self::ReadLogs(query) => {
                 query.service = scope.qualify(&query.service);

@@ -87,6 +87,8 @@ impl ControlRequest {
                 | AdminRequest::Health { .. }
                 | AdminRequest::Services(_)
                 | AdminRequest::Service(_)
+                | AdminRequest::Applications(_)
+                | AdminRequest::Application(_)
                 | AdminRequest::Jobs(_)
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
@@ -136,6 +138,8 @@ impl ControlRequest {
                         | AdminRequest::Queue(_)
                         | AdminRequest::Usage(_)
                         | AdminRequest::Volumes(_)
+                        | AdminRequest::Applications(_)
+                        | AdminRequest::Application(_)
                         | AdminRequest::Job(_)
                         | AdminRequest::ServiceNews(_)
                         | AdminRequest::ReadLogs(_)
@@ -199,6 +203,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::HoldExpiry { .. }
         | Command::NoteLeaders { .. }
         | Command::ChangeService { .. }
+        | Command::ChangeApplication { .. }
         | Command::Put { .. }
         | Command::Transact { .. }
         | Command::Batch { .. }

@@ -166,8 +166,8 @@ fn commands_with(spec: &Spec) -> Vec<Command> {
         apply,
         adopt(None, Some(lost)),
     ];
-    // `only` is part of a request, and no version keeps it.
-    if spec.only().is_none() {
+    // These are part of a request, and no version keeps them.
+    if spec.only().is_none() && spec.note.as_ref().is_none_or(|note| !note.has_request_keys()) {
         commands.push(adopt(Some(Box::new(record)), None));
     }
     commands

@@ -15,6 +15,7 @@ mod policy;
 mod projects;
 mod queue;
 mod reasons;
+mod releases;
 mod requirements;
 mod results;
 mod resuming;

@@ -183,13 +183,13 @@ impl Rig {
         self.planner = Planner::default();
     }
 
-    fn follow(&mut self) -> MonoMs {
+    pub(super) fn follow(&mut self) -> MonoMs {
         self.planner.set_time(MonoMs(self.now), UnixMs(self.now));
         self.planner.follow(&self.state, MonoMs(self.now));
         MonoMs(self.now)
     }
 
-    fn commit_proposed(&mut self) {
+    pub(super) fn commit_proposed(&mut self) {
         for decision in std::mem::take(&mut self.proposed) {
             match self.commit(decision.command.clone()) {
                 Outcome::Written { .. } => {
@@ -245,6 +245,9 @@ impl Rig {
 
     pub(super) fn tick(&mut self) {
         self.commit_proposed();
+        for end in self.planner.release_ends(&self.state) {
+            self.commit(end);
+        }
         self.now += TICK;
         self.tick_workers();
         let now = MonoMs(self.now);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::assignment::Assignment;
 use crate::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome};
 use crate::record::NodeId;
-use crate::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
+use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use crate::state::State;
 
 /// One start of a task.
@@ -63,6 +63,16 @@ impl Worker {
             let fence = item.fence;
             if let Some(refusal) = &self.refusal {
                 report.replicas.push(ReplicaStatus { fence, ..refusal.clone() });
+                continue;
+            }
+            let spec = state.service_by_id(item.service).unwrap().spec(item.version).unwrap();
+            if spec.env.get("TAG").is_some_and(|tag| tag == "broken") {
+                let (cause, ended) = (Some(ReplicaCause::Version), ReplicaState::Ended);
+                report.replicas.push(ReplicaStatus {
+                    fence,
+                    cause,
+                    ..status(ended, "exit code 1")
+                });
                 continue;
             }
             let own = self.lanes.entry(fence).or_default();

@@ -38,6 +38,12 @@ impl State {
         for secret in self.secrets.values_mut().filter(|secret| secret.updated_ms > to) {
             Arc::make_mut(secret).updated_ms = to;
         }
+        for app in self.applications.values_mut().map(Arc::make_mut) {
+            for release in app.releases.iter_mut().map(Arc::make_mut) {
+                release.at_ms = release.at_ms.min(to);
+                release.ended_ms = release.ended_ms.map(|at| at.min(to));
+            }
+        }
         self.values.cut_times(to);
         self.events.cut_times(to);
         self.ledger.cut_times(to);

@@ -106,6 +106,8 @@ impl State {
     pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
         let uploads = self.projects.get(project).into_iter().flat_map(|one| &one.uploads);
         let stored = self.services_in(project, "").flat_map(|service| service.stored());
+        let apps = self.applications().filter(|app| project_of(&app.name) == project);
+        let stored = stored.chain(apps.flat_map(|app| app.stored().map(|(_, file)| file)));
         uploads.map(String::as_str).chain(stored.map(|one| one.0)).any(|own| own == sha256)
     }
 
@@ -152,6 +154,7 @@ impl State {
         }))
         .collect();
         let kinds = [
+            listed("applications", self.applications.keys().filter(|one| project_of(one) == name)),
             listed("services", work(false)),
             listed("jobs", work(true)),
             listed("secrets", self.secrets.keys().filter(|one| project_of(one) == name)),

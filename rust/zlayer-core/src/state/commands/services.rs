@@ -117,6 +117,7 @@ impl State {
         let wanted = replicas.unwrap_or(u32::from(spec.kind == Kind::Service && !spec.is_job()));
         let version = VersionRecord::new(Spec::clone(spec), self.now, actor);
         ServiceRecord::new(self.next_service_id, name, wanted, version)
+            .and_then(|mut service| service.note_source(spec).map(|()| service))
             .map_err(|error| refusal(name, error))
     }
 

@@ -16,11 +16,14 @@ use crate::answers::members::{Transferred, WallClock};
 use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
-use crate::server::services::{job_queries, news, queue_queries, scheduler, volume_queries};
+use crate::server::services::{
+    application_queries, applications, job_queries, news, queue_queries, scheduler, volume_queries,
+};
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
 /// Carry out a request on this server, which is the leader if the request needs it.
+#[expect(clippy::too_many_lines, reason = "one arm for each request")]
 pub(crate) async fn handle_admin_request(
     admin: &Admin,
     replicated: Option<&Arc<Replicated>>,
@@ -54,6 +57,18 @@ pub(crate) async fn handle_admin_request(
         }
         AdminRequest::Services(query) => return scheduler::services(&admin.services, &query).await,
         AdminRequest::Service(query) => return scheduler::service(&admin.services, &query).await,
+        AdminRequest::ChangeApplication(request) => {
+            return applications::change(&admin.services, request).await;
+        }
+        AdminRequest::Applications(query) => {
+            return application_queries::applications(&admin.services, query).await;
+        }
+        AdminRequest::Application(query) => {
+            return application_queries::application(&admin.services, query).await;
+        }
+        AdminRequest::Sources(query) => {
+            return Ok(application_queries::sources(&admin.common.state, &query));
+        }
         AdminRequest::Queue(query) => return queue_queries::queue(&admin.services, query).await,
         AdminRequest::Usage(query) => return queue_queries::usage(&admin.services, query).await,
         AdminRequest::Volumes(query) => {

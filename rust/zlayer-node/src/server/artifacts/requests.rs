@@ -1,12 +1,14 @@
 //! Carries out requests about artifacts, and prepares those requests that depend on one.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, PoisonError};
 
 use tokio::time::Instant;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
-use zlayer_core::service::ServiceVerb;
+use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb};
+use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::State;
 
 use super::state::{Artifacts, SPARE_BYTES, in_use};
@@ -18,6 +20,26 @@ use crate::requests::{AdminRequest, AdminResponse, ServiceRequest};
 
 /// Level from which on every server takes part in transfers.
 const ARTIFACTS_FROM: FeatureLevel = 4;
+
+/// Return the artifacts that a release or a rollback needs, by hash: the size of each, and a service or job that has it.
+fn files_of(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
+    let specs: Vec<(&String, &Spec)> = match &request.verb {
+        ApplicationVerb::Release { declarations, .. } => {
+            declarations.iter().map(|one| (&one.name, &*one.spec)).collect()
+        }
+        ApplicationVerb::RollBack { to } => {
+            let old =
+                state.application(&request.name).and_then(|app| app.rollback_target(*to).ok());
+            let parts = old.into_iter().flat_map(|release| &release.parts);
+            parts.filter(|one| !one.spec.runs_once()).map(|one| (&one.name, &*one.spec)).collect()
+        }
+        ApplicationVerb::Remove => Vec::new(),
+    };
+    let files = specs.into_iter().flat_map(|(name, spec)| {
+        spec.stored().map(move |(hash, size)| (hash.to_owned(), (size, name.clone())))
+    });
+    files.collect()
+}
 
 impl Artifacts {
     /// Look at a request on the server where it begins. Return the answer if it is about artifacts, or `None` once it
@@ -49,6 +71,16 @@ impl Artifacts {
                     self.on_thread(move |this| this.replicate(&sha256, size, None))
                         .await
                         .map_err(|error| self.with_level(error))?;
+                }
+            }
+            AdminRequest::ChangeApplication(request) if !request.dry_run => {
+                let files = self.common.state.with_state(|state| files_of(state, request));
+                for (sha256, (size, member)) in files {
+                    let copied = self.on_thread(move |this| this.replicate(&sha256, size, None));
+                    copied.await.map_err(|error| {
+                        let why = format!("{member}: {error}; nothing has changed");
+                        ArtifactError::new(error.reason, why)
+                    })?;
                 }
             }
             &AdminRequest::Remove { id, even_without_quorum: false, .. } => {

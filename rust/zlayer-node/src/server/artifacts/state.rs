@@ -181,5 +181,12 @@ pub(super) fn in_use(state: &State) -> InUse {
             services.insert(service.name.clone());
         }
     }
+    for app in state.applications() {
+        for (member, (sha256, bytes)) in app.stored() {
+            let (size, services) = found.entry(sha256.to_owned()).or_default();
+            *size = bytes;
+            services.insert(zlayer_core::qualified_name::sibling(&app.name, member));
+        }
+    }
     found
 }

@@ -165,6 +165,7 @@ impl EventFollower {
             | EventKind::Renamed
             | EventKind::GrantsChanged
             | EventKind::ProjectChanged
+            | EventKind::ApplicationChanged
             | EventKind::ApiTokenCreated
             | EventKind::CaRotation
             | EventKind::ApiTokenRotated

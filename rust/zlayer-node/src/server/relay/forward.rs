@@ -245,6 +245,9 @@ impl Forwarder {
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
                 | AdminRequest::Volumes(_)
+                | AdminRequest::Applications(_)
+                | AdminRequest::Application(_)
+                | AdminRequest::ChangeApplication(_)
                 | AdminRequest::ChangeService(_),
             ) if state.feature_level() < MAX => Some(Refusal::FeatureLevelTooLow {
                 command: "this request".into(),
@@ -293,6 +296,8 @@ impl Forwarder {
                     | AdminRequest::Queue(_)
                     | AdminRequest::Usage(_)
                     | AdminRequest::Volumes(_)
+                    | AdminRequest::Applications(_)
+                    | AdminRequest::Application(_)
                     | AdminRequest::Job(_)
                     | AdminRequest::ServiceNews(_)
             ) | ControlRequest::WorkerReports(_)

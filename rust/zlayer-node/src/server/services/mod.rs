@@ -6,6 +6,9 @@
 //!  worker <── WatchAssignments (session/watch) <──────────────── every server's control state ┘
 //! ```
 
+mod application_document;
+pub(super) mod application_queries;
+pub(super) mod applications;
 pub(super) mod change_queue;
 mod document;
 pub(super) mod feed;

@@ -14,6 +14,7 @@ use zlayer_core::time::MonoMs;
 use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
 use zlayer_raft::{LeaderId, StateView};
 
+use super::application_document::on_member;
 use super::document;
 use super::job_document::JobDocument;
 use super::quota::ServiceQuota;
@@ -174,7 +175,9 @@ impl SharedPlanner {
             let said =
                 state.with_state(|state| remarks::on_change(state, &decision, &request.verb));
             document.notes.extend(said);
-            Ok((decision, document))
+            let of_member = |state: &State| on_member(state, &decision.service, &request.verb);
+            document.notes.extend(state.with_state(of_member));
+            Ok::<_, Undecided>((decision, document))
         });
         let (decision, document) = decided?;
         self.check_quota(state, leader, &decision)?;
@@ -197,6 +200,21 @@ impl SharedPlanner {
             leading.planner.undone(decision);
             Undecided::Refused(refusal)
         })
+    }
+
+    /// Refuse a service of a release if services have no room for it.
+    pub(super) fn admit_bytes(
+        &self,
+        state: &StateView,
+        leader: LeaderId,
+        after: &ServiceRecord,
+    ) -> Result<(), Undecided> {
+        let mut leading = self.lock();
+        let leading =
+            leading.as_mut().filter(|known| known.leader == leader).ok_or(Undecided::Busy)?;
+        let before = state.with_state(|state| state.service(&after.name).cloned());
+        let all = || state.with_state(|state| state.services_after("").cloned().collect());
+        Ok(leading.quota.admit(before.as_deref(), after, all)?)
     }
 
     /// Note what became of a decision of a leadership.

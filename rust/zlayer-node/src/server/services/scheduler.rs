@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{Decision, NodeReport, Undecided};
-use zlayer_core::state::{EVENTS_KEPT_MIN, events_kept};
+use zlayer_core::scheduling::{Decision, NodeReport, Planner, Undecided};
+use zlayer_core::state::{EVENTS_KEPT_MIN, State, events_kept};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
@@ -95,10 +96,29 @@ impl Scheduler {
                     }
                 });
             }
+            end_releases(services, leader).await;
             if let Some(rest) = rest_after(took, goes_on) {
                 services.common.stopping.run_until_cancelled(sleep(rest)).await;
             }
         }
+    }
+}
+
+/// Commit the entries that end releases. One that is lost is decided again in the next pass.
+async fn end_releases(services: &Arc<Services>, leader: LeaderId) {
+    let (state, log) = (&services.common.state, &services.common.log);
+    let has_open = |state: &State| state.applications().any(|app| app.open().is_some());
+    if !services.sessions.mode.has_common_log() || !state.with_state(has_open) {
+        return;
+    }
+    let ends = plan(services, move |services| {
+        let (state, now) = (&services.common.state, services.common.clock.now());
+        let ends = |planner: &mut Planner| state.with_state(|state| planner.release_ends(state));
+        services.planner.with(state, leader, now, ends)
+    });
+    let ends = ends.await.unwrap_or_default().into_iter();
+    for outcome in join_all(ends.map(|end| log.propose_if_leader(leader, end))).await {
+        pause_if_full(&outcome).await;
     }
 }
 

@@ -4,10 +4,13 @@
 //!
 //! * `crashes`: one service meets one fault of its version, its database or a node.
 //! * `reasons`: services and jobs fill a fleet, and those that wait say why.
+//!
+//! Every fifth seed has a third part, `releases`: an application whose releases succeed or fail as a whole.
 
 mod cluster;
 mod crashes;
 mod reasons;
+mod releases;
 mod worker;
 
 use std::fmt;
@@ -27,6 +30,8 @@ pub struct UnevenSummary {
     pub rollback_ms: Ms,
     /// Reasons that were compared with the truth.
     pub reasons: u64,
+    /// Releases that failed, and were undone as a whole.
+    pub failed_releases: u64,
 }
 
 /// A fleet of machines that differ.
@@ -61,6 +66,11 @@ impl UnevenWorld {
         Ok(UnevenSummary {
             rollback_ms: self.part(crashes::run)?,
             reasons: self.part(reasons::run)?,
+            failed_releases: if self.seed.is_multiple_of(5) {
+                self.part(releases::run)?
+            } else {
+                0
+            },
         })
     }
 
@@ -79,6 +89,8 @@ impl UnevenWorld {
 
 impl fmt::Display for UnevenSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "rollback in {} ms, {} reasons checked", self.rollback_ms, self.reasons)
+        let Self { rollback_ms, reasons, failed_releases } = self;
+        write!(f, "rollback in {rollback_ms} ms, {reasons} reasons checked, ")?;
+        write!(f, "{failed_releases} releases undone")
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::assignment::Assignment;
+use zlayer_core::placement::ServiceId;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use zlayer_core::service::Restart;
@@ -19,6 +20,8 @@ const PROBE_MS: Ms = 500;
 pub(super) struct Fault {
     /// The version that has it; 0 for none.
     pub(super) version: u64,
+    /// Only in this service.
+    pub(super) service: Option<ServiceId>,
     /// Only on this node.
     pub(super) node: Option<NodeId>,
     /// Only in this slot.
@@ -100,6 +103,7 @@ impl Worker {
 impl Fault {
     fn strikes(&self, now: Ms, node: NodeId, item: &Assignment, restarts: u32) -> bool {
         item.version == self.version
+            && self.service.is_none_or(|only| only == item.service)
             && self.node.is_none_or(|only| only == node)
             && self.slot.is_none_or(|only| only == item.slot)
             && self.until.is_none_or(|until| now < until)

@@ -1,0 +1,53 @@
+//! The changes of an application, as the log has them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::job::JobVerb;
+use crate::service::{Spec, VersionNote};
+
+/// A change of an application. The leader has checked it, and services and jobs have their names within the project.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum ApplicationChange {
+    /// Begin a release, in place of one that is under way.
+    Release {
+        /// Its services and jobs, in the order of their needs.
+        parts: Vec<NewPart>,
+        /// Its message and commit.
+        note: VersionNote,
+        /// Members to remove once it has succeeded.
+        prune: Vec<String>,
+    },
+    /// Begin a release that has the declarations of an earlier one. No job runs for it.
+    RollBack {
+        /// Number of the earlier release.
+        to: u64,
+        /// Members to remove once it has succeeded.
+        prune: Vec<String>,
+    },
+    /// End the newest release as a success, and prune.
+    Succeed,
+    /// End the newest release as a failure, and undo it unless none has succeeded before.
+    Fail {
+        /// The service that has failed.
+        service: String,
+        /// How it failed, for people.
+        why: String,
+    },
+    /// Remove all members, and forget the application.
+    Remove,
+}
+
+/// A service or job that a release declares.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewPart {
+    /// Its name.
+    pub name: String,
+    /// Replicas that are wanted; none keeps the number.
+    pub replicas: Option<u32>,
+    /// What is declared, with the project's settings.
+    pub spec: Box<Spec>,
+    /// What an unchanged job does: it retries a run that has failed, or runs again after a job that it needs.
+    pub then: Option<JobVerb>,
+}

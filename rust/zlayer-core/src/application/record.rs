@@ -1,0 +1,267 @@
+//! An application with its members and releases.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::level_range::FeatureLevel;
+use crate::placement::ServiceId;
+use crate::qualified_name::local_name;
+use crate::service::{Spec, VersionNote};
+use crate::time::UnixMs;
+
+/// Level that brought applications.
+pub const APPLICATIONS_LEVEL: FeatureLevel = 6;
+
+/// Most applications of a cluster. The leader looks at each in every pass.
+pub const APPLICATIONS_MAX: usize = 1_000;
+
+/// Most services and jobs of one release, which is one entry of the log.
+pub const PARTS_MAX: usize = 100;
+
+/// Most members of an application: those of a release, and as many that have left its files.
+pub const MEMBERS_MAX: usize = 2 * PARTS_MAX;
+
+/// Releases that are kept. The newest success, and the release that a rollback goes to, are always among them.
+pub const RELEASES_KEPT: usize = 10;
+
+/// Most bytes of the declarations of one release, as JSON: its entry stays below the log's limit of a megabyte.
+pub const RELEASE_BYTES_MAX: usize = 768 << 10;
+
+/// Most bytes of all applications with their kept releases, as JSON: every snapshot holds them. The leader checks it.
+pub const APPLICATIONS_BYTES_MAX: usize = 64 << 20;
+
+/// An application. Its services and jobs have their names within the project.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApplicationRecord {
+    /// Its qualified name.
+    pub name: String,
+    /// Index of the log entry that changed it last.
+    pub revision: u64,
+    /// Its services and jobs. With its id, a later service of the same name is not taken for one that was removed.
+    pub members: BTreeMap<String, ServiceId>,
+    /// The kept releases, oldest first. There is at least one.
+    pub releases: Vec<Arc<Release>>,
+    /// What the release under way, and those that it has superseded, have changed; none for what they have created.
+    pub before: BTreeMap<String, Option<Before>>,
+}
+
+/// What a service or job was before a release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Before {
+    /// The declaration that ran.
+    pub spec: Arc<Spec>,
+    /// Its number of replicas, if the release has changed that.
+    pub replicas: Option<u32>,
+    /// An operator had stopped it.
+    pub was_stopped: bool,
+}
+
+/// One release. It has its own copy of each declaration, and so outlives the versions and the removal of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Release {
+    /// Its number, from 1.
+    pub number: u64,
+    /// How it stands.
+    pub state: ReleaseState,
+    /// Its message and commit.
+    pub note: VersionNote,
+    /// Name of the token that made it.
+    pub owner: String,
+    /// When it began.
+    pub at_ms: UnixMs,
+    /// When it ended.
+    pub ended_ms: Option<UnixMs>,
+    /// If it is a rollback: the release that first had these declarations.
+    pub rollback_of: Option<u64>,
+    /// Its services and jobs, in the order of their needs.
+    pub parts: Vec<Part>,
+    /// Members that are removed once it has succeeded.
+    pub prune: Vec<String>,
+}
+
+/// A service or job of a release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    /// Its name.
+    pub name: String,
+    /// What was declared.
+    pub spec: Arc<Spec>,
+    /// Replicas that were declared, if any.
+    pub replicas: Option<u32>,
+    /// The version that it got. A restart or a changed secret gives the same declaration another one.
+    pub version: u64,
+    /// Of a job without a schedule: its newest run then.
+    pub run: Option<u64>,
+    /// The release has changed it. Only such a service can fail the release.
+    pub is_changed: bool,
+    /// The release has created it.
+    pub is_new: bool,
+}
+
+/// How a release stands.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReleaseState {
+    /// Some of its services have yet to roll out.
+    Rolling,
+    /// All have rolled out.
+    Succeeded,
+    /// One has failed.
+    Failed(Failure),
+    /// Another release began before it had ended.
+    Superseded,
+}
+
+/// Why a release failed, and what followed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Failure {
+    /// The service that failed.
+    pub service: String,
+    /// How it failed, for people.
+    pub why: String,
+    /// The release that the services returned to; none if none had succeeded.
+    pub returned_to: Option<u64>,
+    /// The members that did not return, each with the reason.
+    pub stayed: BTreeMap<String, String>,
+}
+
+impl Failure {
+    /// Say why the release failed, and which members did not return.
+    pub fn reason(&self) -> String {
+        let stayed = self.stayed.iter().map(|(name, why)| format!("{name} did not return: {why}"));
+        std::iter::once(self.why.clone()).chain(stayed).collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl Release {
+    /// Return the part with this name.
+    pub fn part(&self, name: &str) -> Option<&Part> {
+        self.parts.iter().find(|part| part.name == name)
+    }
+
+    /// Whether a rollback from one to the other would change nothing. It leaves jobs without a schedule alone.
+    fn runs_as(&self, other: &Self) -> bool {
+        let covers = |one: &Self, other: &Self| {
+            one.parts.iter().filter(|part| !part.spec.runs_once()).all(|part| {
+                let same = other.part(&part.name);
+                same.is_some_and(|same| (&same.spec, same.replicas) == (&part.spec, part.replicas))
+            })
+        };
+        covers(self, other) && covers(other, self)
+    }
+}
+
+impl ApplicationRecord {
+    /// Return the newest release.
+    pub fn newest(&self) -> Option<&Release> {
+        self.releases.last().map(Arc::as_ref)
+    }
+
+    /// Return a kept release.
+    pub fn release(&self, number: u64) -> Option<&Release> {
+        self.releases.iter().map(Arc::as_ref).find(|release| release.number == number)
+    }
+
+    /// Return the releases that have succeeded, newest first.
+    pub fn successes(&self) -> impl Iterator<Item = &Release> {
+        let all = self.releases.iter().rev().map(Arc::as_ref);
+        all.filter(|release| release.state == ReleaseState::Succeeded)
+    }
+
+    /// Return the newest release that has succeeded.
+    pub fn current(&self) -> Option<&Release> {
+        self.successes().next()
+    }
+
+    /// Return the release whose declarations the members should have.
+    pub fn in_force(&self) -> Option<&Release> {
+        self.open().or_else(|| self.current())
+    }
+
+    /// Return the release that may still succeed. A failed one that was not undone does so if its services recover.
+    pub fn open(&self) -> Option<&Release> {
+        self.newest().filter(|release| match &release.state {
+            ReleaseState::Rolling => true,
+            ReleaseState::Failed(failure) => failure.returned_to.is_none(),
+            ReleaseState::Succeeded | ReleaseState::Superseded => false,
+        })
+    }
+
+    /// Return the last success that differs from the current one, and is older than what that one went back to.
+    fn former(&self) -> Option<&Release> {
+        let current = self.current()?;
+        let origin = |release: &Release| release.rollback_of.unwrap_or(release.number);
+        self.successes().find(|one| one.number < origin(current) && !one.runs_as(current))
+    }
+
+    /// Return the release that a rollback goes to: the one that is named, or else the one before. Repeated rollbacks go further
+    /// back, and never forward.
+    ///
+    /// # Errors
+    /// Why there is none, for people.
+    pub fn rollback_target(&self, to: Option<u64>) -> Result<&Release, String> {
+        let name = local_name(&self.name);
+        let (Some(newest), Some(current)) = (self.newest(), self.current()) else {
+            return Err(format!("no release of {name} has succeeded: apply files that work"));
+        };
+        let (found, why) = match (to, &newest.state) {
+            (Some(to), _) => (
+                self.successes().find(|release| release.number == to),
+                format!("release {to} of {name} did not succeed, or is not kept"),
+            ),
+            (None, ReleaseState::Rolling) => return Ok(current),
+            // Whoever asks now means the failed release, and would lose a good one.
+            (None, ReleaseState::Failed(failure)) => (
+                Some(current).filter(|_| !failure.stayed.is_empty()),
+                format!(
+                    "release {} failed, and {name} has returned to release {} already",
+                    newest.number, current.number
+                ),
+            ),
+            (None, _) => (
+                self.former(),
+                format!("{name} has no earlier release that differs from {}", current.number),
+            ),
+        };
+        found.ok_or_else(|| {
+            let numbers: Vec<String> = self.successes().map(|one| one.number.to_string()).collect();
+            format!("{why}; `--to` takes {}", numbers.join(", "))
+        })
+    }
+
+    /// Return the hash and the size of the artifacts that a rollback or a return may need, each with its member's name.
+    pub fn stored(&self) -> impl Iterator<Item = (&str, (&str, u64))> {
+        let parts = self.successes().flat_map(|release| &release.parts);
+        let released = parts.map(|part| (&part.name, &part.spec));
+        let before = self.before.iter().filter_map(|(name, one)| Some((name, &one.as_ref()?.spec)));
+        let specs = released.chain(before).filter(|(_, spec)| !spec.runs_once());
+        specs.flat_map(|(name, spec)| spec.stored().map(move |file| (name.as_str(), file)))
+    }
+
+    /// End the newest release.
+    pub(crate) fn end(&mut self, state: ReleaseState, at_ms: UnixMs) {
+        if let Some(release) = self.releases.last_mut().map(Arc::make_mut) {
+            (release.state, release.ended_ms) = (state, Some(at_ms));
+        }
+    }
+
+    /// Add a release, and drop the oldest one that neither a return nor a rollback goes to.
+    pub(crate) fn add(&mut self, release: Release) {
+        if self.newest().is_some_and(|newest| newest.state == ReleaseState::Rolling) {
+            self.end(ReleaseState::Superseded, release.at_ms);
+        }
+        let needed = [self.current(), self.former()].map(|one| one.map(|one| one.number));
+        let spare = self.releases.iter().position(|one| !needed.contains(&Some(one.number)));
+        if let Some(at) = spare.filter(|_| self.releases.len() >= RELEASES_KEPT) {
+            self.releases.remove(at);
+        }
+        self.releases.push(Arc::new(release));
+    }
+}

@@ -1,0 +1,97 @@
+//! A change of an application on its way into the log.
+
+use serde::{Deserialize, Serialize};
+
+use super::decision::ServiceRequest;
+use crate::command::Command;
+use crate::qualified_name::sibling;
+use crate::service::{ServiceVerb, Spec, VersionNote};
+use crate::state::State;
+
+/// A change of an application that somebody asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ApplicationRequest {
+    /// Name of the application.
+    pub name: String,
+    /// What is asked.
+    pub verb: ApplicationVerb,
+    /// Who asks; may be empty.
+    #[serde(default)]
+    pub actor: String,
+    /// The account of the actor's token, if it has one of its own.
+    #[serde(default)]
+    pub user: Option<String>,
+    /// The actor has the scope `admin`.
+    #[serde(default)]
+    pub is_admin: bool,
+    /// Also cancel the runs of other owners.
+    #[serde(default)]
+    pub force: bool,
+    /// Change nothing, and say what would be changed.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What a person asks of an application.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum ApplicationVerb {
+    /// Make a release, and the application if it is new.
+    Release {
+        /// Its services and jobs, in the order of their needs.
+        declarations: Vec<Declaration>,
+        /// Its message and commit.
+        note: VersionNote,
+        /// Remove the other members once it has succeeded.
+        prune: bool,
+    },
+    /// Make a release with the declarations of an earlier one.
+    RollBack {
+        /// Number of that release; none for the one before.
+        to: Option<u64>,
+    },
+    /// Remove all members, and forget the application.
+    Remove,
+}
+
+/// A service or job of a release that somebody asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PartDeclaration"))]
+#[serde(deny_unknown_fields)]
+pub struct Declaration {
+    /// Its name within the project.
+    pub name: String,
+    /// Replicas that are wanted; none keeps the number, or stands for 1 for a new service.
+    #[serde(default)]
+    pub replicas: Option<u32>,
+    /// What is declared.
+    pub spec: Box<Spec>,
+}
+
+/// A decision about an application, to be committed.
+#[derive(Debug)]
+pub struct ApplicationDecision {
+    /// The entry for the log.
+    pub command: Command,
+    /// The state as it is with that entry, unless another one comes first.
+    pub after: State,
+}
+
+impl ApplicationRequest {
+    /// Return the same caller's request about one member.
+    pub(super) fn about(&self, name: &str, verb: ServiceVerb) -> ServiceRequest {
+        ServiceRequest {
+            name: sibling(&self.name, name),
+            verb,
+            actor: self.actor.clone(),
+            user: self.user.clone(),
+            is_admin: self.is_admin,
+            force: self.force,
+            dry_run: self.dry_run,
+            if_revision: None,
+        }
+    }
+}

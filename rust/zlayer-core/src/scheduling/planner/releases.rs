@@ -1,0 +1,250 @@
+//! The planner's decisions about applications: whether a release may begin, and when it has ended.
+
+use std::sync::Arc;
+
+use super::Planner;
+use crate::application::{
+    APPLICATIONS_LEVEL, ApplicationChange, ApplicationRecord, NewPart, Progress, Release,
+    ReleaseState,
+};
+use crate::command::{Command, Entry, Outcome, Refusal};
+use crate::job::{JobVerb, RunState};
+use crate::needs::NeedsStep;
+use crate::qualified_name::{local_name, sibling};
+use crate::reconcile::PlanBug;
+use crate::scheduling::application_request::{
+    ApplicationDecision, ApplicationRequest, ApplicationVerb, Declaration,
+};
+use crate::scheduling::decision::{Draft, Undecided};
+use crate::scheduling::project_rules;
+use crate::service::{ServiceRecord, ServiceVerb, VersionNote};
+use crate::state::{State, check_release_names};
+use crate::time::MonoMs;
+
+/// Most characters of the reason why a release failed.
+const WHY_MAX: usize = 500;
+
+impl Planner {
+    /// Check a request about an application, and make its entry. Each service or job is checked as if it were asked for alone.
+    ///
+    /// # Errors
+    /// [`Undecided`], of both kinds.
+    pub fn decide_application(
+        &self,
+        state: &State,
+        request: &ApplicationRequest,
+        now: MonoMs,
+    ) -> Result<ApplicationDecision, Undecided> {
+        let (level, needed) = (state.feature_level(), APPLICATIONS_LEVEL);
+        if level < needed {
+            return Err(
+                Refusal::FeatureLevelTooLow { command: "--app".into(), needed, level }.into()
+            );
+        }
+        let name = &request.name;
+        let mut trial = state.clone();
+        trial.set_aside_application(name);
+        let change = match &request.verb {
+            ApplicationVerb::Release { declarations, note, prune } => {
+                check_release_names(name, declarations.iter().map(|one| &*one.name))?;
+                let mut parts = Vec::new();
+                for declaration in declarations {
+                    let part = self.admit_part(&trial, request, (declaration, note), now);
+                    let part = part.map_err(|why| about(&declaration.name, why))?;
+                    trial.put_member(trial.with_part(name, &part, &request.actor)?, "");
+                    parts.push(part);
+                }
+                let members =
+                    state.application(name).into_iter().flat_map(|app| state.members(app));
+                let left = members.map(|member| local_name(&member.name).to_owned());
+                let left = left.filter(|name| *prune && parts.iter().all(|one| one.name != *name));
+                ApplicationChange::Release { prune: left.collect(), note: note.clone(), parts }
+            }
+            ApplicationVerb::RollBack { to } => {
+                let app = state.existing_application(name)?;
+                let old = app.rollback_target(*to).map_err(|why| invalid("to", why))?;
+                ApplicationChange::RollBack {
+                    to: old.number,
+                    prune: created_since(state, app, old),
+                }
+            }
+            ApplicationVerb::Remove => ApplicationChange::Remove,
+        };
+        let decision = tried(state, request, change.clone())?;
+        let known = state.application(name).into_iter().flat_map(|app| state.members(app));
+        let removed: Vec<&Arc<ServiceRecord>> = match &change {
+            ApplicationChange::Release { prune, .. }
+            | ApplicationChange::RollBack { prune, .. } => {
+                check_unneeded(&decision.after, name, prune)?;
+                known.filter(|one| prune.iter().any(|name| name == local_name(&one.name))).collect()
+            }
+            _ => known.collect(),
+        };
+        for member in removed {
+            let asked = request.about(local_name(&member.name), member.removal());
+            self.draft(&trial, &asked, now).map_err(|why| about(local_name(&member.name), why))?;
+        }
+        if let ApplicationChange::RollBack { to, .. } = change {
+            check_rollback(state, &decision.after, request, to)?;
+        }
+        Ok(decision)
+    }
+
+    /// Check one declaration of a release in a state that has those before it.
+    fn admit_part(
+        &self,
+        state: &State,
+        request: &ApplicationRequest,
+        (declaration, note): (&Declaration, &VersionNote),
+        now: MonoMs,
+    ) -> Result<NewPart, Undecided> {
+        let Declaration { name, replicas, spec } = declaration;
+        if spec.only().is_some() || spec.job.as_ref().is_some_and(|job| job.temporary) {
+            return Err(invalid("job", "a release has neither `only` nor temporary jobs".into()));
+        }
+        let mut spec = spec.clone();
+        let application = local_name(&request.name).to_owned();
+        spec.note = Some(Box::new(VersionNote { application, ..note.clone() }));
+        let asked = request.about(name, ServiceVerb::Apply { replicas: *replicas, spec });
+        let Draft { service, request: admitted, needs, .. } = self.draft(state, &asked, now)?;
+        let Some(ServiceVerb::Apply { spec, .. }) = admitted.map(|admitted| admitted.verb) else {
+            return Err(Undecided::Busy);
+        };
+        let known = state.service(&asked.name).and_then(|known| known.job.as_ref());
+        let last = known.and_then(|job| job.runs.get(&job.last_run));
+        let has_failed = spec.runs_once()
+            && known.map(|job| job.last_run) == service.job.as_ref().map(|job| job.last_run)
+            && last
+                .is_some_and(|run| matches!(run.state(), RunState::Failed | RunState::Cancelled))
+            && last.is_some_and(|run| run.succeeded < run.count);
+        let then = match () {
+            () if needs.contains(&NeedsStep::RunAgain) => Some(JobVerb::Trigger),
+            () => has_failed.then_some(JobVerb::Retry { run: None }),
+        };
+        if let Some(then) = then {
+            self.draft(state, &request.about(name, ServiceVerb::Job(then)), now)?;
+        }
+        Ok(NewPart { name: name.clone(), replicas: *replicas, spec, then })
+    }
+
+    /// Return the entries that end releases. Each is conditional on its application's revision, so it may be proposed twice.
+    pub fn release_ends(&self, state: &State) -> Vec<Command> {
+        let ends = state.applications().filter_map(|app| {
+            let change = Box::new(self.end_of(state, app, app.open()?)?);
+            let (name, if_revision) = (app.name.clone(), app.revision);
+            Some(Command::ChangeApplication { name, if_revision, change })
+        });
+        ends.collect()
+    }
+
+    fn end_of(
+        &self,
+        state: &State,
+        app: &ApplicationRecord,
+        release: &Release,
+    ) -> Option<ApplicationChange> {
+        let (planted, mut is_done) = (self.fleet.view.planted, true);
+        for part in release.parts.iter().filter(|part| part.decides()) {
+            let service = state.member(app, &part.name).map(Arc::as_ref);
+            let how = match part.progress(service) {
+                Progress::Done if planted.is(PlanBug::ReleaseEndsEarly) => break,
+                Progress::Done => continue,
+                Progress::Failed(_) if planted.is(PlanBug::FailureOfReleaseIgnored) => continue,
+                Progress::Failed(how) if release.state == ReleaseState::Rolling => how,
+                Progress::Failed(_) | Progress::Pending => {
+                    is_done = false;
+                    continue;
+                }
+            };
+            // A new service is removed, and nothing else would tell what it said.
+            let started = service.filter(|service| service.waiting.is_none());
+            let said = started.and_then(|one| self.memory(&one.name)?.last_failure.as_ref());
+            let said = said.map(|said| format!(": {said}")).unwrap_or_default();
+            let why = format!("{} {how}{said}", part.name);
+            let why = why.chars().filter(|one| !one.is_control()).take(WHY_MAX).collect();
+            return Some(ApplicationChange::Fail { service: part.name.clone(), why });
+        }
+        is_done.then_some(ApplicationChange::Succeed)
+    }
+}
+
+/// Apply a change to a copy of the state.
+fn tried(
+    state: &State,
+    request: &ApplicationRequest,
+    change: ApplicationChange,
+) -> Result<ApplicationDecision, Refusal> {
+    let (name, change) = (request.name.clone(), Box::new(change));
+    let if_revision = state.application(&name).map_or(0, |app| app.revision);
+    let command = Command::ChangeApplication { name, if_revision, change };
+    let command = match request.actor.clone() {
+        actor if actor.is_empty() => command,
+        actor => Command::By { actor, command: Box::new(command) },
+    };
+    let (entry, mut after) = (Entry { stamp_ms: state.stamp(), command }, state.clone());
+    match after.apply(state.entry_index() + 1, &entry) {
+        Outcome::Refused { refusal } => Err(refusal),
+        _ => Ok(ApplicationDecision { command: entry.command, after }),
+    }
+}
+
+/// Return the members that later releases have created. What they took over existed before, and jobs may have outputs.
+fn created_since(state: &State, app: &ApplicationRecord, old: &Release) -> Vec<String> {
+    let later = || app.releases.iter().filter(|release| release.number > old.number);
+    let is_new = |name: &&str| {
+        let mut parts = later().filter_map(|release| release.part(name));
+        old.part(name).is_none() && parts.any(|part| part.is_new && !part.spec.runs_once())
+    };
+    let names = state.members(app).map(|member| local_name(&member.name));
+    names.filter(is_new).map(str::to_owned).collect()
+}
+
+/// Refuse to prune what something that stays still needs.
+fn check_unneeded(after: &State, app: &str, prune: &[String]) -> Result<(), Undecided> {
+    for name in prune {
+        let Some(member) = after.service(&sibling(app, name)) else { continue };
+        let stays = |other: &&str| prune.iter().all(|name| name != other);
+        if let Some(other) = after.dependents(member).find(stays) {
+            let why = format!("{name} would be removed, but {other} needs it: change its `needs`");
+            return Err(invalid("prune", why));
+        }
+    }
+    Ok(())
+}
+
+/// Hold each service that a rollback changes to the rules of its project, and refuse one that changes nothing.
+fn check_rollback(
+    state: &State,
+    after: &State,
+    request: &ApplicationRequest,
+    to: u64,
+) -> Result<(), Undecided> {
+    let app = after.existing_application(&request.name)?;
+    let newest = state.existing_application(&request.name)?.newest();
+    let mut has_effect = newest.is_some_and(|newest| newest.state != ReleaseState::Succeeded)
+        || app.newest().is_some_and(|release| !release.prune.is_empty());
+    for member in after.members(app).filter(|one| one.revision == after.applied_index()) {
+        let name = local_name(&member.name);
+        let asked = request.about(name, ServiceVerb::RollBack { to: None });
+        let checked = project_rules::check(state, &asked, member);
+        checked.map_err(|refusal| about(name, refusal.into()))?;
+        has_effect = true;
+    }
+    let name = local_name(&request.name);
+    let why = format!("the services of {name} are as in release {to} already");
+    if has_effect { Ok(()) } else { Err(invalid("to", why)) }
+}
+
+fn invalid(field: &str, why: String) -> Undecided {
+    Refusal::Invalid { field: field.to_owned(), why }.into()
+}
+
+/// Say which service or job a refusal is about.
+fn about(name: &str, why: Undecided) -> Undecided {
+    match why {
+        Undecided::Refused(Refusal::Invalid { field, why }) if field != "name" => {
+            invalid(&format!("{name}: {field}"), why)
+        }
+        other => other,
+    }
+}

@@ -1,0 +1,78 @@
+//! A service's return to a declaration that it had before a release.
+
+use crate::job::JobVerb;
+use crate::qualified_name::local_name;
+use crate::rollout::Phase;
+use crate::time::UnixMs;
+
+use super::error::{ServiceError, invalid};
+use super::record::{Intent, ServiceRecord, VersionRecord};
+use super::spec::Spec;
+use super::verb::ServiceVerb;
+
+impl Spec {
+    /// Whether it declares a job without a schedule, for which a new declaration is also a new run.
+    pub fn runs_once(&self) -> bool {
+        self.is_job() && self.job.as_ref().is_none_or(|job| job.schedule.is_none())
+    }
+}
+
+impl ServiceRecord {
+    /// Return the declaration that a failed update would go back to, or else the one that is rolled out.
+    pub(crate) fn proven_spec(&self) -> Result<&Spec, ServiceError> {
+        let former = self.rollout.former().filter(|_| self.rollout.phase != Phase::Done);
+        self.spec(former.unwrap_or(self.rollout.target()))
+    }
+
+    /// Roll an earlier declaration out again, also if no version has it any more. It does not wait for its needs: the newest run of
+    /// a needed job may be the one that has failed. No run of a job follows.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the service may be changed in part, so work on a copy.
+    pub(crate) fn return_to_spec(
+        &mut self,
+        spec: &Spec,
+        replicas: Option<u32>,
+        at_ms: UnixMs,
+        by: &str,
+    ) -> Result<(), ServiceError> {
+        if self.job.is_some() || self.waits_to_begin() || self.intent == Intent::Remove {
+            let last_run = self.job.as_ref().map_or(0, |job| job.last_run);
+            let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec.clone()) };
+            self.carry_out(&verb, at_ms, by)?;
+            return self.cancel_unbegun(last_run + 1, at_ms);
+        }
+        let target = self.spec(self.rollout.target())?;
+        if target.kind != spec.kind {
+            let why = format!("{} is of another kind now; remove it first", local_name(&self.name));
+            return invalid("kind", why);
+        }
+        if target == spec {
+            self.waiting = None;
+        } else if self.proven_spec()? == spec {
+            // Its replicas that still run stay.
+            self.waiting = None;
+            self.rollout.roll_back();
+        } else {
+            let kept = self.versions.iter().rev().find(|(_, version)| version.spec == *spec);
+            let number = kept.map_or(self.newest() + 1, |(number, _)| *number);
+            let new = || VersionRecord::new(spec.clone(), at_ms, by).into();
+            self.versions.entry(number).or_insert_with(new);
+            self.return_to(number)?;
+            self.forget_versions();
+        }
+        // `scale` would go by the newest version, which is the one that is given up.
+        let wanted = replicas.unwrap_or(self.wanted);
+        self.wanted = if spec.singleton { wanted.min(1) } else { wanted };
+        Ok(())
+    }
+
+    /// Cancel the runs from this number on, as far as none of their tasks has started.
+    pub(crate) fn cancel_unbegun(&mut self, first: u64, at_ms: UnixMs) -> Result<(), ServiceError> {
+        let runs = self.job.iter().flat_map(|job| job.runs.range(first..));
+        let unbegun = runs.filter(|(_, run)| run.started_ms.is_none() && run.ended_ms.is_none());
+        let numbers: Vec<u64> = unbegun.map(|(number, _)| *number).collect();
+        let mut cancels = numbers.into_iter().map(|number| JobVerb::Cancel { run: Some(number) });
+        cancels.try_for_each(|verb| self.carry_out_on_job(verb, at_ms, ""))
+    }
+}

@@ -1,0 +1,369 @@
+//! Rules of applications: one entry changes all of their services and jobs, or none. The planner places their replicas afterwards.
+
+mod members;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::application::{
+    APPLICATIONS_MAX, ApplicationChange, ApplicationRecord, Before, Failure, MEMBERS_MAX, NewPart,
+    PARTS_MAX, Part, RELEASES_KEPT, Release, ReleaseState,
+};
+use crate::command::{Outcome, Refusal};
+use crate::event_record::EventKind;
+use crate::labels::{NAME_RULE, is_name};
+use crate::qualified_name::{is_qualified, local_name, project_of, sibling};
+use crate::rollout::{HoldReason, OnFailure, Phase};
+use crate::service::{Intent, ServiceRecord, Spec, VersionNote};
+use crate::state::commands::services::refusal;
+use crate::state::control_state::{Applied, State};
+use crate::state::rules;
+
+/// A service or job as a release leaves it, with what the release declares of it.
+struct Released {
+    service: ServiceRecord,
+    spec: Arc<Spec>,
+    replicas: Option<u32>,
+}
+
+/// Check the record of an application.
+pub(in crate::state) fn check_application(app: &ApplicationRecord) -> Result<(), Refusal> {
+    let parts = || app.releases.iter().flat_map(|release| &release.parts);
+    let mut names = app.members.keys().chain(parts().map(|part| &part.name));
+    if !is_qualified(&app.name) || !names.all(|name| is_name(name)) {
+        return Err(rules::invalid("name", NAME_RULE));
+    }
+    let is_in_order = app.releases.is_sorted_by(|one, next| one.number < next.number);
+    if !(1..=RELEASES_KEPT).contains(&app.releases.len()) || !is_in_order {
+        return Err(rules::invalid("releases", format!("1 to {RELEASES_KEPT}, in order")));
+    }
+    if app.members.len() > MEMBERS_MAX {
+        let what = format!("services and jobs of {}, with those to prune", local_name(&app.name));
+        return Err(Refusal::LimitReached { what, limit: MEMBERS_MAX as u64 });
+    }
+    let before = app.before.values().flatten().map(|before| &before.spec);
+    let specs = parts().map(|part| &part.spec).chain(before).map(|spec| spec.check());
+    let notes = app.releases.iter().map(|release| release.note.check());
+    specs.chain(notes).collect::<Result<(), _>>().map_err(|error| refusal(&app.name, error))
+}
+
+impl State {
+    /// Return an application.
+    pub fn application(&self, name: &str) -> Option<&Arc<ApplicationRecord>> {
+        self.applications.get(name)
+    }
+
+    /// Return an application that a request names.
+    ///
+    /// # Errors
+    /// [`Refusal::ProjectNotFound`] or [`Refusal::ApplicationNotFound`].
+    pub fn existing_application(&self, name: &str) -> Result<&Arc<ApplicationRecord>, Refusal> {
+        self.existing_project(project_of(name))?;
+        let missing = || Refusal::ApplicationNotFound { name: rules::cut(name, 128).to_owned() };
+        self.application(name).ok_or_else(missing)
+    }
+
+    /// Return the applications, by qualified name.
+    pub fn applications(&self) -> impl Iterator<Item = &Arc<ApplicationRecord>> {
+        self.applications.values()
+    }
+
+    /// Forget an application in a copy of the state, in which the leader tries out a release.
+    pub(crate) fn set_aside_application(&mut self, name: &str) {
+        self.applications.remove(name);
+    }
+
+    pub(in crate::state) fn change_application(
+        &mut self,
+        (name, if_revision): (&str, u64),
+        change: &ApplicationChange,
+        actor: &str,
+    ) -> Applied {
+        let known = self.application(name).map(|known| ApplicationRecord::clone(known));
+        let revision = known.as_ref().map_or(0, |known| known.revision);
+        if revision != if_revision {
+            return Err(Refusal::RevisionMismatch { key: local_name(name).to_owned(), revision });
+        }
+        if !matches!(change, ApplicationChange::Release { .. }) {
+            self.existing_application(name)?;
+        }
+        let mut app = known.unwrap_or_default();
+        name.clone_into(&mut app.name);
+        app.members.retain(|_, id| self.services.contains_key(id));
+        let what = match change {
+            ApplicationChange::Release { parts, note, prune } => {
+                self.release(&mut app, parts, (note, prune), actor)?
+            }
+            ApplicationChange::RollBack { to, prune } => {
+                self.roll_back(&mut app, *to, prune, actor)?
+            }
+            ApplicationChange::Succeed => self.succeed(&mut app)?,
+            ApplicationChange::Fail { service, why } => self.fail(&mut app, service, why)?,
+            ApplicationChange::Remove => {
+                let detail = format!("remove, with application {}", local_name(name));
+                app.members.keys().for_each(|member| self.remove_member(&app, member, &detail));
+                "removed".to_owned()
+            }
+        };
+        self.digest.fold(&(name, change));
+        self.record_event(EventKind::ApplicationChanged, None, None, &format!("{name} {what}"));
+        app.revision = self.applied_index;
+        match change {
+            ApplicationChange::Remove => self.applications.remove(name),
+            _ => self.applications.insert(name.to_owned(), Arc::new(app)),
+        };
+        Ok(Outcome::Written { revision: self.applied_index })
+    }
+
+    fn release(
+        &mut self,
+        app: &mut ApplicationRecord,
+        parts: &[NewPart],
+        (note, prune): (&VersionNote, &[String]),
+        actor: &str,
+    ) -> Result<String, Refusal> {
+        if app.releases.is_empty() && self.applications.len() >= APPLICATIONS_MAX {
+            let limit = APPLICATIONS_MAX as u64;
+            return Err(Refusal::LimitReached { what: "applications".into(), limit });
+        }
+        check_names(&app.name, parts.iter().map(|part| &*part.name))?;
+        let mut released = Vec::new();
+        for part in parts {
+            let service = self.with_part(&app.name, part, actor)?;
+            let spec = service.spec(service.declared()).map_err(|e| refusal(&service.name, e))?;
+            let spec = Arc::new(spec.clone());
+            released.push(Released { service, spec, replicas: part.replicas });
+        }
+        let release = self.new_release(app, note.clone(), prune, actor);
+        self.begin(app, release, released)
+    }
+
+    fn roll_back(
+        &mut self,
+        app: &mut ApplicationRecord,
+        to: u64,
+        prune: &[String],
+        actor: &str,
+    ) -> Result<String, Refusal> {
+        let old = app.rollback_target(Some(to)).map_err(|why| rules::invalid("to", why))?.clone();
+        let mut released = Vec::new();
+        for Part { name, spec, replicas, .. } in &old.parts {
+            let name = sibling(&app.name, name);
+            let known = self.service(&name).filter(|known| known.intent != Intent::Remove);
+            let service = match known {
+                Some(known)
+                    if spec.runs_once() && known.proven_spec().is_ok_and(Spec::runs_once) =>
+                {
+                    ServiceRecord::clone(known)
+                }
+                None if spec.runs_once() => continue,
+                _ => {
+                    // What an operator has scaled stays so, unless the releases declare different numbers.
+                    let now = app.in_force().and_then(|release| release.part(local_name(&name)));
+                    let is_same =
+                        known.is_some() && now.is_some_and(|now| now.replicas == *replicas);
+                    self.returned(&name, spec, replicas.filter(|_| !is_same), actor)?
+                }
+            };
+            let spec = service.spec(service.declared()).map_err(|error| refusal(&name, error))?;
+            let spec = Arc::new(spec.clone());
+            released.push(Released { service, spec, replicas: *replicas });
+        }
+        let rollback_of = old.rollback_of.or(Some(to));
+        let release = Release { rollback_of, ..self.new_release(app, old.note, prune, actor) };
+        let begun = self.begin(app, release, released)?;
+        Ok(format!("{begun}, as a rollback to release {to}"))
+    }
+
+    fn new_release(
+        &self,
+        app: &ApplicationRecord,
+        note: VersionNote,
+        prune: &[String],
+        actor: &str,
+    ) -> Release {
+        Release {
+            number: app.newest().map_or(1, |newest| newest.number + 1),
+            state: ReleaseState::Rolling,
+            note,
+            owner: actor.to_owned(),
+            at_ms: self.now,
+            ended_ms: None,
+            rollback_of: None,
+            parts: Vec::new(),
+            prune: prune.to_vec(),
+        }
+    }
+
+    /// Record a release with what it replaces, and then change its services and jobs.
+    fn begin(
+        &mut self,
+        app: &mut ApplicationRecord,
+        mut release: Release,
+        released: Vec<Released>,
+    ) -> Result<String, Refusal> {
+        let (mut next_id, mut services) = (self.next_service_id, Vec::new());
+        for Released { mut service, spec, replicas } in released {
+            let (name, known) = (local_name(&service.name).to_owned(), self.service(&service.name));
+            let proven = app.current().and_then(|current| current.part(&name));
+            let proven = proven.map(|part| Arc::clone(&part.spec)).filter(|old| *old == spec);
+            if let Some(known) = known {
+                self.check_not_foreign(known, &app.name)?;
+                if proven.is_none() || **known != service {
+                    note_before(app, known, &service)?;
+                }
+                // Its failure is that of an earlier release, and this one tries again.
+                if proven.is_none() && service.rollout.is_held() {
+                    service.rollout.resume();
+                }
+            } else {
+                (service.id, next_id) = (next_id, next_id + 1);
+                app.before.insert(name.clone(), None);
+            }
+            app.members.insert(name.clone(), service.id);
+            release.parts.push(Part {
+                version: service.declared(),
+                run: service.job.as_ref().filter(|_| spec.runs_once()).map(|job| job.last_run),
+                is_changed: app.before.contains_key(&name),
+                is_new: app.before.get(&name).is_some_and(Option::is_none),
+                spec: proven.unwrap_or(spec),
+                replicas,
+                name,
+            });
+            services.push(service);
+        }
+        let number = release.number;
+        app.add(release);
+        check_application(app)?;
+        // Nothing is refused from here on.
+        let detail = format!("release {number} of {}", local_name(&app.name));
+        for service in services {
+            self.put_member(service, &detail);
+        }
+        Ok(format!("release {number} began"))
+    }
+
+    fn succeed(&mut self, app: &mut ApplicationRecord) -> Result<String, Refusal> {
+        let Release { number, prune, .. } = app.open().cloned().ok_or_else(has_ended)?;
+        let detail = format!("remove, after release {number} of {}", local_name(&app.name));
+        for name in &prune {
+            self.remove_member(app, name, &detail);
+        }
+        // A rollback that an operator has asked for is no failure of the service.
+        let members = self.members(app).filter(|one| one.waiting.is_none());
+        let withdrawn: Vec<_> = members.filter(|one| one.withdraws_update()).cloned().collect();
+        for mut service in withdrawn.into_iter().map(Arc::unwrap_or_clone) {
+            service.rollout.withdraw();
+            self.put_member(service, &format!("release {number} of {}", local_name(&app.name)));
+        }
+        app.before.clear();
+        app.end(ReleaseState::Succeeded, self.now);
+        Ok(format!("release {number} succeeded"))
+    }
+
+    /// Undo as much of a release as can be undone: a member that can't return keeps no other one from it.
+    fn fail(
+        &mut self,
+        app: &mut ApplicationRecord,
+        service: &str,
+        why: &str,
+    ) -> Result<String, Refusal> {
+        let release = app.newest().filter(|newest| newest.state == ReleaseState::Rolling);
+        let release = release.cloned().ok_or_else(has_ended)?;
+        let (number, returned_to) = (release.number, app.current().map(|one| one.number));
+        let mut changed: Vec<_> = std::mem::take(&mut app.before).into_iter().collect();
+        // What was created goes first, and gives its route up.
+        changed.sort_by_key(|(_, before)| before.is_some());
+        let mut stayed = BTreeMap::new();
+        for (name, before) in changed.into_iter().filter(|_| returned_to.is_some()) {
+            if let Err(refusal) = self.undo(app, &release, &name, before.as_ref()) {
+                stayed.insert(name, refusal.to_string());
+            }
+        }
+        let failure = Failure { service: service.into(), why: why.into(), returned_to, stayed };
+        app.end(ReleaseState::Failed(failure), self.now);
+        let back = returned_to.map(|to| format!(", back to release {to}")).unwrap_or_default();
+        Ok(format!("release {number} failed at {service}{back}"))
+    }
+
+    /// Make a member what it was before a release.
+    fn undo(
+        &mut self,
+        app: &ApplicationRecord,
+        release: &Release,
+        name: &str,
+        before: Option<&Before>,
+    ) -> Result<(), Refusal> {
+        let Some(known) = self.member(app, name).filter(|one| one.intent != Intent::Remove) else {
+            return Ok(());
+        };
+        let detail = format!("release {} of {} failed", release.number, local_name(&app.name));
+        let spec = known.spec(known.rollout.target()).map_err(|e| refusal(&known.name, e))?;
+        let is_held = known.rollout.phase == Phase::Held(HoldReason::Policy);
+        let service = match before {
+            // It keeps its declaration, its logs, and the tasks that have started.
+            _ if spec.runs_once() && before.is_none_or(|before| before.spec.runs_once()) => {
+                let run = release.part(name).and_then(|part| part.run).unwrap_or(u64::MAX);
+                let mut job = ServiceRecord::clone(known);
+                job.cancel_unbegun(run, self.now).map_err(|error| refusal(&known.name, error))?;
+                job
+            }
+            None => {
+                self.remove_member(app, name, &format!("remove, because {detail}"));
+                return Ok(());
+            }
+            Some(_) if is_held && spec.update.on_failure == OnFailure::Hold => {
+                return Err(rules::invalid("update.on_failure", "it is `hold`"));
+            }
+            Some(Before { spec, replicas, was_stopped }) => {
+                let mut service = self.returned(&known.name, spec, *replicas, &release.owner)?;
+                if *was_stopped {
+                    service.intent = Intent::Stop;
+                }
+                service
+            }
+        };
+        self.put_member(service, &detail);
+        Ok(())
+    }
+}
+
+/// Check the names of an application and of the parts of its release.
+pub(crate) fn check_names<'a>(
+    app: &str,
+    parts: impl Iterator<Item = &'a str>,
+) -> Result<(), Refusal> {
+    let mut names: Vec<&str> = parts.collect();
+    if !is_qualified(app) || !names.iter().all(|name| is_name(name)) {
+        return Err(rules::invalid("name", NAME_RULE));
+    }
+    if !(1..=PARTS_MAX).contains(&names.len()) {
+        let why = format!("1 to {PARTS_MAX} services and jobs in a release, got {}", names.len());
+        return Err(rules::invalid("declarations", why));
+    }
+    names.sort_unstable();
+    names.windows(2).find(|pair| pair[0] == pair[1]).map_or(Ok(()), |pair| {
+        Err(rules::invalid("declarations", format!("{} is declared twice", pair[0])))
+    })
+}
+
+/// Remember what a release is about to replace, unless one that it supersedes has done so.
+fn note_before(
+    app: &mut ApplicationRecord,
+    known: &ServiceRecord,
+    after: &ServiceRecord,
+) -> Result<(), Refusal> {
+    let spec = known.proven_spec().map_err(|error| refusal(&known.name, error))?;
+    let (spec, was_stopped) = (Arc::new(spec.clone()), known.intent == Intent::Stop);
+    let before = app.before.entry(local_name(&known.name).to_owned());
+    if let Some(before) = before.or_insert(Some(Before { spec, replicas: None, was_stopped }))
+        && known.wanted != after.wanted
+    {
+        before.replicas.get_or_insert(known.wanted);
+    }
+    Ok(())
+}
+
+fn has_ended() -> Refusal {
+    rules::invalid("release", "it has ended")
+}

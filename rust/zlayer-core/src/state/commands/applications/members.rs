@@ -1,0 +1,194 @@
+//! The members of applications: which service is whose, and what a release does to one of them.
+
+use std::sync::Arc;
+
+use crate::advice::{Advice, AdviceVerb};
+use crate::application::{ApplicationRecord, NewPart, ReleaseState};
+use crate::command::Refusal;
+use crate::event_record::EventKind;
+use crate::job::{JobRecord, JobVerb};
+use crate::qualified_name::{local_name, sibling};
+use crate::service::{Intent, ServiceRecord, ServiceStep, ServiceVerb, Spec};
+use crate::state::commands::services::refusal;
+use crate::state::control_state::State;
+use crate::state::rules;
+
+impl State {
+    /// Return a service or job of an application, by its name within the project. It may be on its way out.
+    pub fn member(&self, app: &ApplicationRecord, name: &str) -> Option<&Arc<ServiceRecord>> {
+        self.service_by_id(*app.members.get(name)?)
+    }
+
+    /// Return the services and jobs of an application that are not being removed, by name.
+    pub fn members<'a>(
+        &'a self,
+        app: &'a ApplicationRecord,
+    ) -> impl Iterator<Item = &'a Arc<ServiceRecord>> {
+        let all = app.members.values().filter_map(|id| self.service_by_id(*id));
+        all.filter(|member| member.intent != Intent::Remove)
+    }
+
+    /// Return the application that a service or job belongs to.
+    pub fn application_of(&self, service: &ServiceRecord) -> Option<&ApplicationRecord> {
+        let name = local_name(&service.name);
+        let mut all = self.applications.values().map(Arc::as_ref);
+        all.find(|app| app.members.get(name) == Some(&service.id))
+    }
+
+    /// Refuse a service or job that another application has.
+    pub(super) fn check_not_foreign(
+        &self,
+        service: &ServiceRecord,
+        app: &str,
+    ) -> Result<(), Refusal> {
+        self.application_of(service).filter(|other| other.name != app).map_or(Ok(()), |other| {
+            let why = format!(
+                "{} belongs to application {}: rename it, or remove it there first; see {}",
+                local_name(&service.name),
+                local_name(&other.name),
+                Advice::new(AdviceVerb::AppStatus, &other.name)
+            );
+            Err(rules::invalid("name", why))
+        })
+    }
+
+    /// Refuse a verb for a single service that the return of a failing release would undo, or be confused by.
+    pub(crate) fn check_member(
+        &self,
+        service: &ServiceRecord,
+        verb: &ServiceVerb,
+    ) -> Result<(), Refusal> {
+        if let Some(app) = verb.application() {
+            return self.check_not_foreign(service, &sibling(&service.name, app));
+        }
+        // Without a common log no release ever ends, though a backup may have brought one.
+        let is_undone = matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove)
+            && service.job.is_none()
+            && self.lineages.is_empty();
+        let name = local_name(&service.name);
+        let Some(app) = is_undone.then(|| self.application_of(service)).flatten() else {
+            return Ok(());
+        };
+        let rolling = app.newest().filter(|newest| newest.state == ReleaseState::Rolling);
+        rolling.filter(|_| app.before.contains_key(name)).map_or(Ok(()), |release| {
+            let why = format!(
+                "release {} of application {} is changing {name}: wait for it, roll it back, or make another release; see {}",
+                release.number,
+                local_name(&app.name),
+                Advice::new(AdviceVerb::AppStatus, &app.name)
+            );
+            Err(rules::invalid("name", why))
+        })
+    }
+
+    /// Return a service or job as it is once a release has declared it.
+    pub(crate) fn with_part(
+        &self,
+        app: &str,
+        part: &NewPart,
+        actor: &str,
+    ) -> Result<ServiceRecord, Refusal> {
+        let name = sibling(app, &part.name);
+        let verb = ServiceVerb::Apply { replicas: part.replicas, spec: part.spec.clone() };
+        let carry_out = |mut service: ServiceRecord, verb: &ServiceVerb| {
+            let carried = service.carry_out(verb, self.now, actor);
+            carried.map(|()| service).map_err(|error| refusal(&name, error))
+        };
+        let mut service = match self.service(&name) {
+            Some(known) => carry_out(ServiceRecord::clone(known), &verb)?,
+            None => self.new_service(&name, Some(&verb), actor)?,
+        };
+        if let Some(then) = part.then {
+            service = carry_out(service, &ServiceVerb::Job(then))?;
+        }
+        if service.withdraws_update() {
+            service.rollout.withdraw();
+        }
+        self.check_secrets_of(&service, &verb)?;
+        self.check_routes_of(&service, &verb)?;
+        Ok(service)
+    }
+
+    /// Return a service or scheduled job with an earlier declaration and today's secrets. One that is gone is made again.
+    pub(super) fn returned(
+        &self,
+        name: &str,
+        spec: &Spec,
+        replicas: Option<u32>,
+        actor: &str,
+    ) -> Result<ServiceRecord, Refusal> {
+        let (known, refused) = (self.service(name), |error| refusal(name, error));
+        let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec.clone()) };
+        let mut service = if let Some(known) = known {
+            let mut service = ServiceRecord::clone(known);
+            service.return_to_spec(spec, replicas, self.now, actor).map_err(refused)?;
+            service
+        } else {
+            let mut service = self.new_service(name, Some(&verb), actor)?;
+            // It waits for services, and not for the run of a job that belongs to a later release.
+            let is_job = |need: &String| {
+                self.service(&sibling(name, need)).is_some_and(|needed| needed.job.is_some())
+            };
+            service.waiting.take_if(|_| spec.needs.iter().any(is_job));
+            service
+        };
+        let target = service.rollout.target();
+        if known.is_none_or(|known| known.spec(known.rollout.target()) != Ok(spec)) {
+            if let Some(why) = self.outdated(&service, target) {
+                return Err(rules::invalid("project", format!("{why}: apply its file again")));
+            }
+            self.check_secrets_of(&service, &ServiceVerb::Restart)?;
+            self.check_volumes_of(&service, &verb)?;
+            self.check_routes_of(&service, &verb)?;
+        }
+        // A version that has kept replicas through the release also has the values that they started with.
+        let mut pinned = service.versions.get(&target).into_iter().flat_map(|one| &one.secrets);
+        let is_behind =
+            pinned.any(|(secret, id)| self.secret(secret).is_some_and(|now| now.value.id != *id));
+        if is_behind && self.outdated(&service, target).is_none() {
+            let owner = service.target_owner();
+            service.carry_out(&ServiceVerb::Restart, self.now, &owner).map_err(refused)?;
+        }
+        Ok(service)
+    }
+
+    /// Have a member stop, and be forgotten then.
+    pub(super) fn remove_member(&mut self, app: &ApplicationRecord, name: &str, detail: &str) {
+        let Some(known) = self.member(app, name) else { return };
+        let mut service = ServiceRecord::clone(known);
+        if service.carry_out(&known.removal(), self.now, "").is_ok() {
+            self.put_member(service, detail);
+        }
+    }
+
+    /// Store a service or job that an application has changed, if it has. Its replicas are as they were.
+    pub(crate) fn put_member(&mut self, mut service: ServiceRecord, detail: &str) {
+        let before = self.service(&service.name).cloned();
+        if before.as_deref() == Some(&service) {
+            return;
+        }
+        let released = self.pin_secrets(&mut service);
+        service.revision = self.applied_index;
+        self.next_service_id = self.next_service_id.max(service.id + 1);
+        self.note_assignments(before.as_deref(), &service, &ServiceStep::default(), &[]);
+        self.ledger.replace(before.as_deref(), Some(&service), self.now);
+        // The event also makes the planner look at it.
+        let detail = format!("{detail}, version {}", service.declared());
+        self.record_service_event(EventKind::ServiceChanged, &service.name, &detail);
+        if let Some(job) = &service.job {
+            let runs = before.as_ref().and_then(|known| known.job.as_ref());
+            self.record_run_events(&service.name, runs.unwrap_or(&JobRecord::default()), job);
+        }
+        self.note_sharer(before.as_deref(), Some(&service));
+        self.service_ids.insert(service.name.clone(), service.id);
+        self.services.insert(service.id, Arc::new(service));
+        self.drop_unused_values(&released);
+    }
+}
+
+impl ServiceRecord {
+    /// Return the verb that removes it.
+    pub(crate) fn removal(&self) -> ServiceVerb {
+        if self.job.is_some() { ServiceVerb::Job(JobVerb::Remove) } else { ServiceVerb::Remove }
+    }
+}

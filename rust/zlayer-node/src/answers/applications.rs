@@ -1,0 +1,216 @@
+//! Applications and their releases. Their services and jobs always have their names within the project.
+
+use serde::Serialize;
+use zlayer_core::time::UnixMs;
+use zlayer_core::verdict::{MemberStanding, Verdict};
+
+/// The applications.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ApplicationsPage {
+    /// All of them, by name.
+    pub(crate) items: Vec<ApplicationSummary>,
+    /// Revision of the newest event.
+    pub(crate) revision: u64,
+}
+
+/// An application in a line.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ApplicationSummary {
+    /// Its name.
+    pub(crate) name: String,
+    /// Its health: that of its newest release, or of its worst member.
+    pub(crate) verdict: Verdict,
+    /// Its newest release.
+    pub(crate) release: ReleaseView,
+    /// Number of the newest release that has succeeded; null if none has.
+    pub(crate) current: Option<u64>,
+    /// Number of the release that a rollback without a number goes to; null if that is refused.
+    pub(crate) rollback_to: Option<u64>,
+    /// Nothing is being rolled out, rolled back or removed.
+    pub(crate) is_settled: bool,
+    /// Number of its services.
+    pub(crate) services: usize,
+    /// Number of its jobs.
+    pub(crate) jobs: usize,
+}
+
+/// An application with its releases and members.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ApplicationView {
+    #[serde(flatten)]
+    pub(crate) summary: ApplicationSummary,
+    /// The kept releases, newest first.
+    pub(crate) releases: Vec<ReleaseView>,
+    /// Its services and jobs, by name.
+    pub(crate) members: Vec<ApplicationMember>,
+}
+
+/// How a release stands.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReleaseStatus {
+    /// Some of its services have yet to roll out.
+    Rolling,
+    /// All have rolled out.
+    Succeeded,
+    /// One has failed.
+    Failed,
+    /// Another release began before it had ended.
+    Superseded,
+}
+
+/// One release.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ReleaseView {
+    /// Its number, from 1.
+    pub(crate) number: u64,
+    /// How it stands.
+    pub(crate) state: ReleaseStatus,
+    /// Why it failed; otherwise empty.
+    pub(crate) reason: String,
+    /// The service that failed; otherwise empty.
+    pub(crate) failed: String,
+    /// The release that its services returned to after its failure; otherwise null.
+    pub(crate) returned_to: Option<u64>,
+    /// One line for people; may be empty.
+    pub(crate) message: String,
+    /// The git commit of its files, with `-dirty` if there were changes beside it; may be empty.
+    pub(crate) commit: String,
+    /// Name of the token that made it.
+    pub(crate) owner: String,
+    /// When it began.
+    pub(crate) at_ms: UnixMs,
+    /// When it ended; null while it rolls out.
+    pub(crate) ended_ms: Option<UnixMs>,
+    /// If it is a rollback, the release that first had its declarations; otherwise null.
+    pub(crate) rollback_of: Option<u64>,
+    /// Members that are removed once it has succeeded.
+    pub(crate) prune: Vec<String>,
+    /// Its services and jobs, in the order of their needs.
+    pub(crate) parts: Vec<ReleasePart>,
+}
+
+/// What a member is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PartKind {
+    /// A service.
+    Service,
+    /// A job.
+    Job,
+}
+
+/// A service or job of a release.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ReleasePart {
+    /// Its name.
+    pub(crate) name: String,
+    /// What it is.
+    pub(crate) kind: PartKind,
+    /// The version that the release gave it.
+    pub(crate) version: u64,
+    /// Of a job without a schedule, its newest run then; otherwise null.
+    pub(crate) run: Option<u64>,
+    /// Whether the release has changed it.
+    pub(crate) changed: bool,
+}
+
+/// A service or job of an application, as it is now.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ApplicationMember {
+    /// Its name.
+    pub(crate) name: String,
+    /// What it is.
+    pub(crate) kind: PartKind,
+    /// The version that it runs or rolls out; null if it was removed.
+    pub(crate) version: Option<u64>,
+    /// How it stands to the release that is in force.
+    pub(crate) standing: MemberStanding,
+    /// Its own health.
+    pub(crate) verdict: Verdict,
+}
+
+/// What a request has done to an application, or would do.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ApplicationChanged {
+    /// Its name.
+    pub(crate) name: String,
+    /// Number of the new release; null after a removal.
+    pub(crate) release: Option<u64>,
+    /// If that is a rollback, the release that first had its declarations; otherwise null.
+    pub(crate) rollback_of: Option<u64>,
+    /// What happened to each service and job.
+    pub(crate) parts: Vec<PartChanged>,
+    /// Members that are removed once the release has succeeded.
+    pub(crate) prune: Vec<String>,
+    /// Members that are not in the release, and stay.
+    pub(crate) left_over: Vec<String>,
+    /// Remarks for people.
+    pub(crate) notes: Vec<String>,
+}
+
+/// What a request has done to a service or job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PartAction {
+    /// It is new.
+    Created,
+    /// It has another version, or number of replicas.
+    Updated,
+    /// It is as it was.
+    Unchanged,
+    /// The job runs again, after a job that it needs.
+    Rerun,
+    /// The job's last run had failed, and is tried again.
+    Retried,
+    /// It is being removed.
+    Removed,
+}
+
+/// A service or job that a request about its application concerned.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct PartChanged {
+    /// Its name.
+    pub(crate) name: String,
+    /// What it is.
+    pub(crate) kind: PartKind,
+    /// What was done.
+    pub(crate) action: PartAction,
+    /// The version that is declared now.
+    pub(crate) version: u64,
+    /// Its revision.
+    pub(crate) revision: u64,
+    /// Of a job without a schedule, its newest run; otherwise null.
+    pub(crate) run: Option<u64>,
+}
+
+/// The services and jobs that were applied from the files of one folder.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct SourcesPage {
+    /// The first thousand, by name.
+    pub(crate) items: Vec<Sourced>,
+}
+
+/// A service or job with the file that it was last applied from.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct Sourced {
+    /// Its name.
+    pub(crate) name: String,
+    /// What it is.
+    pub(crate) kind: PartKind,
+    /// `FOLDER/FILE`, as `apply` gave it.
+    pub(crate) source: String,
+}

@@ -1,0 +1,160 @@
+//! Describes releases, and what a request does to an application.
+
+use std::sync::Arc;
+
+use zlayer_core::advice::{Advice, AdviceVerb};
+use zlayer_core::application::{Failure, Part, Release, ReleaseState};
+use zlayer_core::qualified_name::local_name;
+use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
+use zlayer_core::state::State;
+
+use crate::answers::applications::{
+    ApplicationChanged, PartAction, PartChanged, PartKind, ReleasePart, ReleaseStatus, ReleaseView,
+};
+
+pub(super) fn kind(is_job: bool) -> PartKind {
+    if is_job { PartKind::Job } else { PartKind::Service }
+}
+
+pub(super) fn release(release: &Release) -> ReleaseView {
+    let (state, failure) = match &release.state {
+        ReleaseState::Rolling => (ReleaseStatus::Rolling, None),
+        ReleaseState::Succeeded => (ReleaseStatus::Succeeded, None),
+        ReleaseState::Failed(failure) => (ReleaseStatus::Failed, Some(failure)),
+        ReleaseState::Superseded => (ReleaseStatus::Superseded, None),
+    };
+    let part = |part: &Part| ReleasePart {
+        name: part.name.clone(),
+        kind: kind(part.spec.is_job()),
+        version: part.version,
+        run: part.run,
+        changed: part.is_changed,
+    };
+    ReleaseView {
+        number: release.number,
+        state,
+        reason: failure.map(Failure::reason).unwrap_or_default(),
+        failed: failure.map(|failure| failure.service.clone()).unwrap_or_default(),
+        returned_to: failure.and_then(|failure| failure.returned_to),
+        message: release.note.message.clone(),
+        commit: release.note.commit.clone(),
+        owner: release.owner.clone(),
+        at_ms: release.at_ms,
+        ended_ms: release.ended_ms,
+        rollback_of: release.rollback_of,
+        prune: release.prune.clone(),
+        parts: release.parts.iter().map(part).collect(),
+    }
+}
+
+/// Describe what an entry does to an application, by the states before and after it.
+pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationChanged {
+    let (old, new) = (before.application(name), after.application(name));
+    let release = new.and_then(|app| app.newest());
+    let members = || old.into_iter().flat_map(|app| before.members(app));
+    let concerned: Vec<&ServiceRecord> = match new.zip(release) {
+        Some((app, release)) => release
+            .parts
+            .iter()
+            .filter_map(|part| Some(&**after.member(app, &part.name)?))
+            .collect(),
+        None => members().filter_map(|member| Some(&**after.service(&member.name)?)).collect(),
+    };
+    let prune = release.map(|release| release.prune.clone()).unwrap_or_default();
+    let is_left = |name: &String| {
+        release.is_some_and(|release| release.part(name).is_none()) && !prune.contains(name)
+    };
+    let names = members().map(|member| local_name(&member.name).to_owned());
+    let mut notes = Vec::new();
+    if let Some(superseded) = old.and_then(|app| app.newest()).filter(|one| one.ended_ms.is_none())
+    {
+        notes.push(format!("release {} had not ended, and is given up", superseded.number));
+    }
+    for member in &concerned {
+        notes.extend(remark(before, after, member));
+    }
+    let is_removed = |member: &&Arc<ServiceRecord>| {
+        release.is_none() || prune.iter().any(|name| name == local_name(&member.name))
+    };
+    let mut specs = members().filter(is_removed).flat_map(|member| member.current_specs());
+    if specs.any(Spec::has_named_volumes) {
+        let list = Advice::new(AdviceVerb::VolumeLs, name);
+        notes.push(format!("the volumes of what is removed stay: {list} lists them"));
+    }
+    ApplicationChanged {
+        name: name.to_owned(),
+        release: release.map(|release| release.number),
+        rollback_of: release.and_then(|release| release.rollback_of),
+        parts: concerned.into_iter().map(|one| part_changed(before, one)).collect(),
+        left_over: names.filter(is_left).collect(),
+        prune,
+        notes,
+    }
+}
+
+/// Say what a person would not expect of the change of a member.
+fn remark(before: &State, after: &State, member: &ServiceRecord) -> Option<String> {
+    let (name, known) = (local_name(&member.name), before.service(&member.name)?);
+    if member.intent == Intent::Remove {
+        return after.dependents(member).next().map(|other| format!("{other} still needs {name}"));
+    }
+    let Some(app) = before.application_of(known) else {
+        return Some(format!("{name} existed, and is part of the application from now on"));
+    };
+    let release = app.in_force()?;
+    let is_by_hand = !release.part(name)?.is_declared_by(known) && known.job.is_none();
+    (is_by_hand && known.declared() != member.declared()).then(|| {
+        let (version, number) = (known.declared(), release.number);
+        format!("this replaces version {version} of {name}, which was not part of release {number}")
+    })
+}
+
+fn part_changed(before: &State, after: &ServiceRecord) -> PartChanged {
+    let outline = |one: &ServiceRecord| (one.declared(), one.wanted, one.intent);
+    let last_run = |one: &ServiceRecord| one.job.as_ref().map(|job| job.last_run);
+    let action = match before.service(&after.name) {
+        None => PartAction::Created,
+        Some(_) if after.intent == Intent::Remove => PartAction::Removed,
+        Some(known) if outline(known) != outline(after) => PartAction::Updated,
+        Some(known) if last_run(known) != last_run(after) => PartAction::Rerun,
+        Some(known) if known.job != after.job => PartAction::Retried,
+        Some(_) => PartAction::Unchanged,
+    };
+    let runs_once = after.job_spec().is_some_and(|job| job.schedule.is_none());
+    PartChanged {
+        name: local_name(&after.name).to_owned(),
+        kind: kind(after.job.is_some()),
+        action,
+        version: after.declared(),
+        revision: after.revision,
+        run: last_run(after).filter(|_| runs_once),
+    }
+}
+
+/// Give the parts that an entry has changed the revision with which it was committed.
+pub(super) fn set_revision(document: &mut ApplicationChanged, revision: u64) {
+    let changed = document.parts.iter_mut().filter(|part| part.action != PartAction::Unchanged);
+    changed.for_each(|part| part.revision = revision);
+}
+
+/// Say what becomes of a change that was made to one member of an application, and not by a release.
+pub(super) fn on_member(
+    state: &State,
+    after: &ServiceRecord,
+    verb: &ServiceVerb,
+) -> Option<String> {
+    let known = state.service(&after.name).filter(|_| verb.application().is_none())?;
+    let app = state.application_of(known)?;
+    let (name, release) = (local_name(&known.name), app.in_force()?);
+    let part = release.part(name)?;
+    let is_same = known.declared() == after.declared() || part.is_declared_by(after);
+    if is_same && after.intent != Intent::Remove {
+        return None;
+    }
+    let (number, app) = (release.number, local_name(&app.name));
+    Some(if release.ended_ms.is_none() && part.decides() {
+        format!("release {number} of application {app} is rolling out, and fails with this")
+    } else {
+        format!("{name} belongs to application {app}, whose next release or rollback undoes this")
+    })
+}

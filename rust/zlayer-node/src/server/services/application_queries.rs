@@ -1,0 +1,147 @@
+//! Answers questions about applications, on the leader, and about the sources of services, on any server.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use zlayer_core::application::ApplicationRecord;
+use zlayer_core::command::{Outcome, Refusal};
+use zlayer_core::qualified_name::{DEFAULT, local_name, project_of};
+use zlayer_core::scheduling::Planner;
+use zlayer_core::service::{Intent, ServiceRecord};
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::MemberFacts;
+use zlayer_raft::StateView;
+
+use super::application_document::{kind, release};
+use super::job_document::JobDocument;
+use super::queue_queries::answer;
+use super::state::Services;
+use super::verdicts::Judge;
+use crate::answers::applications::{
+    ApplicationMember, ApplicationSummary, ApplicationView, ApplicationsPage, PartKind, Sourced,
+    SourcesPage,
+};
+use crate::requests::{
+    AdminError, AdminResponse, ApplicationQuery, ApplicationsQuery, SourcesQuery,
+};
+
+/// Services and jobs in one answer about sources.
+const SOURCED_MAX: usize = 1_000;
+
+/// An application with the records that its members had at the same moment.
+type Found = (Arc<ApplicationRecord>, Vec<Arc<ServiceRecord>>);
+
+fn found(state: &State, app: &Arc<ApplicationRecord>) -> Found {
+    let members = app.members.keys().filter_map(|name| state.member(app, name));
+    (Arc::clone(app), members.cloned().collect())
+}
+
+/// Return the applications of a project, or of all.
+pub(crate) async fn applications(
+    services: &Arc<Services>,
+    query: ApplicationsQuery,
+) -> Result<AdminResponse, AdminError> {
+    if !services.sessions.mode.has_common_log() {
+        let revision = services.common.state.with_state(State::revision);
+        return Ok(AdminResponse::document(&ApplicationsPage { items: Vec::new(), revision }));
+    }
+    answer(services, query.project.clone(), move |planner, state, now| {
+        let is_asked = |app: &&Arc<ApplicationRecord>| {
+            query.project.as_deref().is_none_or(|project| project == project_of(&app.name))
+        };
+        let (all, revision): (Vec<Found>, u64) = state.with_state(|state| {
+            let all = state.applications().filter(is_asked).map(|app| found(state, app));
+            (all.collect(), state.revision())
+        });
+        let judge = Judge::new(planner, state, now);
+        let items = all.iter().filter_map(|one| Some(view(planner, &judge, now, one)?.summary));
+        Some(AdminResponse::document(&ApplicationsPage { items: items.collect(), revision }))
+    })
+    .await
+}
+
+/// Return one application with its releases and members.
+pub(crate) async fn application(
+    services: &Arc<Services>,
+    ApplicationQuery { name }: ApplicationQuery,
+) -> Result<AdminResponse, AdminError> {
+    if !services.sessions.mode.has_common_log() {
+        return Ok(Outcome::Refused { refusal: Refusal::ApplicationNotFound { name } }.into());
+    }
+    answer(services, None, move |planner, state: &StateView, now| {
+        let one = state.with_state(|state| Ok(found(state, state.existing_application(&name)?)));
+        Some(match one {
+            Ok(one) => {
+                let judge = Judge::new(planner, state, now);
+                AdminResponse::document(&view(planner, &judge, now, &one)?)
+            }
+            Err(refusal) => Outcome::Refused { refusal }.into(),
+        })
+    })
+    .await
+}
+
+fn view(
+    planner: &Planner,
+    judge: &Judge<'_>,
+    now: MonoMs,
+    (app, records): &Found,
+) -> Option<ApplicationView> {
+    let parts = || app.in_force().into_iter().flat_map(|release| &release.parts);
+    let names = records.iter().map(|record| local_name(&record.name));
+    let names: BTreeSet<&str> = names.chain(parts().map(|part| &*part.name)).collect();
+    let (mut facts, mut members) = (Vec::new(), Vec::new());
+    for name in names {
+        let record = records.iter().map(Arc::as_ref).find(|one| local_name(&one.name) == name);
+        let judged = record.map(|record| {
+            let of_job = JobDocument::of(planner, record, now).and_then(|job| job.verdict(None));
+            (record, of_job.unwrap_or_else(|| judge.service(record).0))
+        });
+        let own = MemberFacts::of(app, name, judged);
+        let is_job = record.map_or_else(
+            || parts().any(|part| part.name == name && part.spec.is_job()),
+            |record| record.job.is_some(),
+        );
+        members.push(ApplicationMember {
+            name: name.to_owned(),
+            kind: kind(is_job),
+            version: record.map(|record| record.rollout.target()),
+            standing: own.standing,
+            verdict: own.verdict.clone(),
+        });
+        facts.push(own);
+    }
+    let newest = app.newest()?;
+    let jobs = members.iter().filter(|member| member.kind == PartKind::Job).count();
+    let summary = ApplicationSummary {
+        name: app.name.clone(),
+        verdict: app.verdict(&facts),
+        release: release(newest),
+        current: app.current().map(|current| current.number),
+        rollback_to: app.rollback_target(None).ok().map(|target| target.number),
+        is_settled: newest.ended_ms.is_some() && !facts.iter().any(|one| one.is_moving),
+        services: members.len() - jobs,
+        jobs,
+    };
+    let releases = app.releases.iter().rev().map(|one| release(one)).collect();
+    Some(ApplicationView { summary, releases, members })
+}
+
+/// Return what was applied from the files of a folder, as this server knows it.
+pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> AdminResponse {
+    let is_asked = |one: &&Arc<ServiceRecord>| {
+        let folder = one.source.split_once('/').map(|(folder, _)| folder);
+        one.intent != Intent::Remove && folder == Some(&query.folder)
+    };
+    let item = |one: &Arc<ServiceRecord>| Sourced {
+        name: local_name(&one.name).to_owned(),
+        kind: kind(one.job.is_some()),
+        source: one.source.clone(),
+    };
+    let items = state.with_state(|state| {
+        let all = state.services_in(query.project.as_deref().unwrap_or(DEFAULT), "");
+        all.filter(is_asked).take(SOURCED_MAX).map(item).collect()
+    });
+    AdminResponse::document(&SourcesPage { items })
+}

@@ -1,0 +1,103 @@
+//! Brings the leader's decisions about applications into the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use zlayer_core::application::{APPLICATIONS_BYTES_MAX, ApplicationRecord, RELEASE_BYTES_MAX};
+use zlayer_core::command::{Command, Outcome, Refusal};
+use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb, Undecided};
+use zlayer_core::state::State;
+use zlayer_raft::{LeaderId, ProposeError};
+
+use super::application_document;
+use super::scheduler::{leader_or_error, plan};
+use super::state::Services;
+use crate::answers::applications::ApplicationChanged;
+use crate::requests::{AdminError, AdminResponse};
+
+/// Time for which a request waits for other changes of its services, as that of a single service does.
+const BUSY_LIMIT: Duration = Duration::from_secs(45);
+
+/// Time between two tries.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Change an application as somebody asks, in one entry. It makes no difference when the caller gives up.
+pub(crate) async fn change(
+    services: &Arc<Services>,
+    request: ApplicationRequest,
+) -> Result<AdminResponse, AdminError> {
+    let refused = |refusal| Ok(Outcome::Refused { refusal }.into());
+    if !services.sessions.mode.has_common_log() {
+        let why = "mode static has no applications, because its nodes can't agree on one change of several services: apply without --app, or use mode raft";
+        return refused(Refusal::Invalid { field: "mode".into(), why: why.into() });
+    }
+    let (request, give_up) = (Arc::new(request), Instant::now() + BUSY_LIMIT);
+    while Instant::now() < give_up {
+        let (leader, asked) = (leader_or_error(services)?, Arc::clone(&request));
+        let decided = plan(services, move |services| decide(services, leader, &asked)).await;
+        let (command, mut document) = match decided.map_err(|e| ProposeError::stopped(&e))? {
+            Ok(decided) => decided,
+            Err(Undecided::Refused(refusal)) => return refused(refusal),
+            Err(Undecided::Busy) => {
+                sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+        };
+        if request.dry_run {
+            return Ok(AdminResponse::document(&document));
+        }
+        match services.common.log.propose_if_leader(leader, command).await? {
+            Outcome::Written { revision } => {
+                application_document::set_revision(&mut document, revision);
+                return Ok(AdminResponse::document(&document));
+            }
+            // Another release has begun or ended meanwhile.
+            Outcome::Refused { refusal: Refusal::RevisionMismatch { .. } } => {}
+            outcome => return Ok(outcome.into()),
+        }
+    }
+    refused(Refusal::ServiceBusy { name: request.name.clone() })
+}
+
+fn decide(
+    services: &Services,
+    leader: LeaderId,
+    request: &ApplicationRequest,
+) -> Result<(Command, ApplicationChanged), Undecided> {
+    let (view, now) = (&services.common.state, services.common.clock.now());
+    let is_release = matches!(request.verb, ApplicationVerb::Release { .. });
+    if bytes(&request.verb) > RELEASE_BYTES_MAX {
+        return Err(limit("bytes of the declarations of a release", RELEASE_BYTES_MAX));
+    }
+    let (state, decision) = services.planner.with(view, leader, now, |planner| {
+        // The log goes on meanwhile.
+        let state = view.with_state(State::clone);
+        planner.decide_application(&state, request, now).map(|decision| (state, decision))
+    })?;
+    // A rollback is never refused for room.
+    if is_release {
+        let total = |state: &State| -> usize {
+            state.applications().map(|app| bytes::<ApplicationRecord>(app)).sum()
+        };
+        let used = total(&decision.after);
+        if used > APPLICATIONS_BYTES_MAX && used > total(&state) {
+            let what = "bytes of all applications with their kept releases";
+            return Err(limit(what, APPLICATIONS_BYTES_MAX));
+        }
+        let app = decision.after.existing_application(&request.name)?;
+        for member in decision.after.members(app).filter(|_| !request.dry_run) {
+            services.planner.admit_bytes(view, leader, member)?;
+        }
+    }
+    let document = application_document::changed(&state, &decision.after, &request.name);
+    Ok((decision.command, document))
+}
+
+fn bytes<T: serde::Serialize>(value: &T) -> usize {
+    serde_json::to_vec(value).map_or(0, |json| json.len())
+}
+
+fn limit(what: &str, limit: usize) -> Undecided {
+    Refusal::LimitReached { what: what.to_owned(), limit: limit as u64 }.into()
+}

@@ -1,0 +1,173 @@
+//! An application gets releases and rollbacks. Some have a service that crashes, some overtake others, and leaders change.
+//!
+//! * `unit`: once all is quiet, every service really works with what the last good release declares, and no other one is left.
+//! * `outcome`: a release has succeeded if and only if none of its services crashes.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::application::{APPLICATIONS_LEVEL, ReleaseState};
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::rollout::Phase;
+use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb, Declaration, Undecided};
+use zlayer_core::service::{Intent, Run, Spec, VersionNote};
+use zlayer_core::time::MonoMs;
+
+use super::cluster::{Checked, Cluster};
+use super::worker::Fault;
+use crate::Ms;
+use crate::services::host;
+
+const APP: &str = "shop";
+const NAMES: [&str; 4] = ["api", "mail", "web", "worker"];
+/// Time within which a release ends, and its services return.
+const SETTLE_MS: Ms = 180_000;
+
+/// The files of a release: each service with the number of the release that changed it last, and its replicas.
+type Files = BTreeMap<String, (u64, u32)>;
+
+/// Run the scenario of a seed; return the number of releases that failed.
+pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
+    cluster.journal.apply(0, Command::RaiseFeatureLevel { to: APPLICATIONS_LEVEL });
+    (0..cluster.rng.between(1, 3)).for_each(|_| cluster.add_node(host::inventory()));
+    let (mut good, mut failed) = (Vec::<Files>::new(), 0);
+    for round in 1..=4 {
+        let last = good.last().cloned().unwrap_or_default();
+        if round > 1 && cluster.rng.once_in(3) {
+            let overtaken = edited(cluster, &last, round + 100);
+            ask(cluster, release_of(&overtaken))?;
+            // Shorter than any rollout.
+            (0..cluster.rng.between(0, 5)).try_for_each(|_| cluster.step())?;
+        }
+        let files = edited(cluster, &last, round);
+        ask(cluster, release_of(&files))?;
+        let changed: Vec<&String> = files.keys().filter(|name| files[*name].0 == round).collect();
+        let crashes = round > 1 && cluster.rng.once_in(2);
+        if crashes {
+            let name = changed[cluster.rng.below(changed.len() as u64) as usize];
+            let service = cluster.journal.state().service(name).ok_or(("unit", name.clone()))?;
+            let (service, version) = (Some(service.id), service.declared());
+            let run_ms = Some(cluster.rng.between(0, 10) * 100);
+            cluster.fault = Fault { version, service, run_ms, ..Fault::default() };
+            cluster.facts.push((cluster.now, format!("{name} crashes")));
+            failed += 1;
+        } else {
+            good.push(files);
+        }
+        settle(cluster, crashes, good.last())?;
+        cluster.fault = Fault::default();
+    }
+    // Each good release has changed something, so the rollback goes to the one before.
+    if let [.., former, _] = &good[..] {
+        let app = cluster.journal.state().application(APP);
+        let to = app.and_then(|app| app.successes().nth(1)).map(|release| release.number);
+        ask(cluster, ApplicationVerb::RollBack { to })?;
+        settle(cluster, false, Some(former))?;
+    }
+    Ok(failed)
+}
+
+/// Change, add and remove services; at least one is changed or new.
+fn edited(cluster: &mut Cluster, files: &Files, number: u64) -> Files {
+    let (mut files, rng) = (files.clone(), &mut cluster.rng);
+    let surely = rng.below(NAMES.len() as u64) as usize;
+    for (at, name) in NAMES.into_iter().enumerate() {
+        if at == surely || rng.once_in(2) {
+            files.insert(name.to_owned(), (number, rng.between(1, 2) as u32));
+        } else if rng.once_in(4) {
+            files.remove(name);
+        }
+    }
+    files
+}
+
+fn release_of(files: &Files) -> ApplicationVerb {
+    let declare = |(name, (number, replicas)): (&String, &(u64, u32))| {
+        let mut spec = Spec::new(Run::Exec(vec![number.to_string()]));
+        spec.update.healthy_for_ms = 3_000;
+        Declaration { name: name.clone(), replicas: Some(*replicas), spec: Box::new(spec) }
+    };
+    let declarations = files.iter().map(declare).collect();
+    ApplicationVerb::Release { declarations, note: VersionNote::default(), prune: true }
+}
+
+fn ask(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
+    let (name, actor) = (APP.to_owned(), String::new());
+    let request = ApplicationRequest {
+        name,
+        verb,
+        actor,
+        user: None,
+        is_admin: false,
+        force: false,
+        dry_run: false,
+    };
+    let decision = loop {
+        cluster.step()?;
+        let now = MonoMs(cluster.now);
+        match cluster.planner.decide_application(cluster.journal.state(), &request, now) {
+            Ok(decision) => break decision,
+            Err(Undecided::Busy) => {}
+            Err(Undecided::Refused(why)) => return Err(("progress", format!("refused: {why}"))),
+        }
+    };
+    cluster.facts.push((cluster.now, "a release begins".to_owned()));
+    match cluster.journal.apply(cluster.now, decision.command) {
+        Outcome::Written { .. } => Ok(()),
+        outcome => Err(("progress", format!("the log refuses: {outcome:?}"))),
+    }
+}
+
+/// Go on until the newest release has ended and all is quiet, and compare that with the truth.
+fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Checked {
+    let (end, election) = (cluster.now + SETTLE_MS, cluster.now + cluster.rng.between(1, 80) * 100);
+    let state = loop {
+        if cluster.now == election {
+            cluster.journal.recover().map_err(|why| ("unit", why))?;
+            cluster.elect();
+        }
+        cluster.step()?;
+        // An entry may be lost on its way, or come twice.
+        for command in cluster.planner.release_ends(cluster.journal.state()) {
+            for _ in 0..cluster.rng.below(3) {
+                cluster.journal.apply(cluster.now, command.clone());
+            }
+        }
+        let state = cluster.journal.state();
+        let newest = state.application(APP).and_then(|app| app.newest());
+        let is_quiet = state.services_after("").all(|one| {
+            let has_ended = matches!(one.rollout.phase, Phase::Done | Phase::RolledBack);
+            has_ended && one.intent == Intent::Run && one.replicas().count() == one.wanted as usize
+        });
+        let ended = newest.filter(|newest| newest.ended_ms.is_some());
+        match ended.map(|newest| newest.state.clone()) {
+            Some(state) if (state == ReleaseState::Succeeded) == crashes => {
+                return Err(("outcome", format!("{state:?}, and a service crashes: {crashes}")));
+            }
+            Some(state) if is_quiet && working(cluster).as_ref() == expected => break state,
+            _ if cluster.now > end => {
+                return Err(("unit", format!("{:?} works, not {expected:?}", working(cluster))));
+            }
+            _ => {}
+        }
+    };
+    cluster.facts.push((cluster.now, format!("{state:?}")));
+    Ok(())
+}
+
+/// Return what really works on the machines; none if a replica does not, or a service has several declarations.
+fn working(cluster: &Cluster) -> Option<Files> {
+    let mut files = Files::new();
+    for service in cluster.journal.state().services_after("") {
+        for (_, replica) in service.replicas() {
+            let (worker, _) = cluster.workers.get(&replica.grant.node)?;
+            let Run::Exec(words) = &service.spec(replica.version).ok()?.run else { return None };
+            let number = words.first()?.parse().ok()?;
+            let (first, count) = files.entry(service.name.clone()).or_insert((number, 0));
+            if *first != number || !worker.working.contains(&replica.fence) {
+                return None;
+            }
+            *count += 1;
+        }
+    }
+    Some(files)
+}
