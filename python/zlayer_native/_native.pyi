@@ -354,6 +354,9 @@ class WorkerSession:
         null before the cluster has said what is assigned.
         """
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None: ...
+    def set_containers(self, support_json: bytes) -> None:
+        """Announce which containers the worker can run now, over a new connection."""
+
     def keep_output(self, sha256: str, size: int, path: str, fence: int) -> ArtifactFetch:
         """Start storing a file as the outputs of a task of the lane with this fence."""
 

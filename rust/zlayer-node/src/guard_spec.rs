@@ -48,9 +48,11 @@ pub fn guard_spec(
         update,
         disconnect,
         job,
+        init,
+        route,
+        reachable_route,
         // The cluster's.
         kind: _,
-        route: _,
         singleton: _,
         needs: _,
         note: _,
@@ -69,12 +71,19 @@ pub fn guard_spec(
         env_from_secret: _,
         files: _,
         certificates: _,
+        files_at: _,
         build: _,
         volumes: _,
         allow: _,
     } = spec;
     if spec.is_contained() && version < 3 {
         return Err("containers");
+    }
+    if !init && version < 4 {
+        return Err("init: false");
+    }
+    if *reachable_route && version < 4 {
+        return Err("the check of a route's port");
     }
     let named =
         place.ports.iter().zip(ports).map(|(port, number)| (port.name.clone(), json!(number)));
@@ -93,6 +102,10 @@ pub fn guard_spec(
         headers if headers.is_empty() => {}
         _ if version < 3 => return Err("headers in a health check"),
         headers => fields["health"]["headers"] = json!(headers),
+    }
+    if version >= 4 && !spec.is_job() && !place.ports.is_empty() {
+        let required = route.as_ref().filter(|_| *reachable_route).map(|route| &route.port);
+        fields["listening"] = json!({"required": required});
     }
     if *limit == Limit::Hard {
         let (memory, cpu) = (place.memory_bytes, place.cpu_millicores);

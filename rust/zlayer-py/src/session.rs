@@ -70,6 +70,14 @@ impl WorkerSession {
         Ok(self.session.plan_json(&Running { fences: running.into_iter().collect() }))
     }
 
+    fn set_containers(&self, support_json: &[u8]) -> PyResult<()> {
+        self.owner.check()?;
+        let support = serde_json::from_slice(support_json)
+            .map_err(|error| CoreError::new_err(format!("containers: {error}")))?;
+        self.session.set_containers(support);
+        Ok(())
+    }
+
     fn set_identity(
         &self,
         py: Python<'_>,

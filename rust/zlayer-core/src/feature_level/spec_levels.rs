@@ -75,6 +75,7 @@ impl Spec {
             disconnect: Disconnect { lost_after_ms: _, stop_on_worker_after_ms: _, replace: _ },
             image,
             sandbox,
+            init,
             artifact,
             requirements,
             exact_requirements,
@@ -82,10 +83,12 @@ impl Spec {
             note,
             env_from_secret,
             files,
+            files_at,
             build,
             volumes,
             route,
             certificates,
+            reachable_route,
             allow,
             job,
         } = self;
@@ -105,13 +108,19 @@ impl Spec {
                 Limit::None | Limit::Hard => FIRST,
             },
             if image.is_some() || *sandbox { 5 } else { FIRST },
+            if *init && files_at.is_empty() && !reachable_route { FIRST } else { 6 },
+            if volumes.values().any(|volume| volume.seed) { 6 } else { FIRST },
             health.as_ref().map_or(FIRST, health_level),
             artifact.as_ref().map_or(FIRST, |Artifact { sha256: _, size: _, name: _, url: _ }| 4),
             if env_from_secret.is_empty() { FIRST } else { 4 },
             highest(files.values().map(|(ReplicaFile::Content(_) | ReplicaFile::Secret(_))| 4)),
             if build.is_empty() { FIRST } else { 5 },
             if self.has_shared_volumes() { 6 } else { FIRST },
-            highest(volumes.values().map(|Volume { host: _, shared: _, read_only: _, at: _ }| 5)),
+            highest(
+                volumes
+                    .values()
+                    .map(|Volume { host: _, shared: _, read_only: _, at: _, seed: _ }| 5),
+            ),
             // Workers do not get the middlewares: see `Spec::min_level`.
             route
                 .as_deref()

@@ -57,11 +57,13 @@ impl NeedsLook<'_> {
         let judged = self.judge_all(service);
         take(service, judged)?;
         let (target, mut moved) = (service.rollout.target(), None);
+        let given =
+            |one: &ServiceRecord| (one.address_variables(target), one.address_hosts(target));
         for name in names_in_use(service) {
             if let Some(address) = self.new_address(service, &name) {
-                let before = service.address_variables(target);
+                let before = given(service);
                 take(service, vec![NeedsStep::Address(name.clone(), address)])?;
-                moved = moved.or((before != service.address_variables(target)).then_some(name));
+                moved = moved.or((before != given(service)).then_some(name));
             }
         }
         if let Some(name) = moved

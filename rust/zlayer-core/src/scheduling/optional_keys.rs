@@ -1,5 +1,6 @@
 //! Keys that a new version gets only if every node knows them, so that an older worker is not skipped for their sake:
-//! [`crate::service::Spec::exact_requirements`] and [`crate::job::JobSpec::wait_for_reader`]. It gets
+//! [`crate::service::Spec::exact_requirements`], [`crate::service::Spec::reachable_route`] and
+//! [`crate::job::JobSpec::wait_for_reader`]. It gets
 //! [`crate::job::JobSpec::keep_results_for_ms`] and [`Affinity::Auto`] if every server knows those.
 //!
 //! A version keeps its keys for life, so one that started before an upgrade also starts after it.
@@ -16,10 +17,13 @@ use crate::state::State;
 /// Level that brought these keys.
 const LEVEL: FeatureLevel = 5;
 
+/// Level that brought `reachable_route`.
+const REACHABLE_LEVEL: FeatureLevel = 6;
+
 /// Return the request with these keys decided in the spec that it applies, if any.
 pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequest {
     let ServiceVerb::Apply { spec, .. } = &mut request.verb else { return request };
-    let are_all_new = || state.feature_level() >= LEVEL && !state.nodes().any(is_old);
+    let are_all_new = || state.feature_level() >= LEVEL && !has_old_worker(state, LEVEL);
     if let Some(job) = &mut spec.job {
         job.wait_for_reader = job.wait_for_reader && are_all_new();
         job.keep_results_for_ms.take_if(|_| !keeps_results(state));
@@ -32,12 +36,16 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     if spec.installs_packages() {
         spec.exact_requirements = current.is_some_and(|current| current.exact_requirements);
     }
+    spec.reachable_route =
+        spec.route.is_some() && current.is_some_and(|current| current.reachable_route);
     let is_auto = spec.place.affinity == Affinity::Auto && spec.is_job();
     if is_auto && current.is_none_or(|current| current.place.affinity != Affinity::Auto) {
         spec.place.affinity = Affinity::Spread;
     }
     if current != Some(&**spec) {
         spec.exact_requirements |= spec.installs_packages() && are_all_new();
+        spec.reachable_route |=
+            spec.route.is_some() && keeps_results(state) && !has_old_worker(state, REACHABLE_LEVEL);
         if is_auto {
             let is_possible = spec.place.over.is_empty() && keeps_results(state);
             spec.place.affinity = if is_possible { Affinity::Auto } else { Affinity::Spread };
@@ -81,11 +89,13 @@ pub(super) fn keeps_results(state: &State) -> bool {
     state.all_hold(RESULTS_LEVEL)
 }
 
-/// Whether a node runs processes, and would be skipped for a version with these keys.
-fn is_old(node: &NodeRecord) -> bool {
-    matches!(node.liveness, Liveness::Ready | Liveness::Suspect)
-        && node.inventory.as_ref().is_some_and(|inventory| {
-            inventory.attached.is_empty()
-                && inventory.feature_level.unwrap_or(UNANNOUNCED_WORKER) < LEVEL
-        })
+/// Whether a node runs processes, and would be skipped for a version with keys of this level.
+fn has_old_worker(state: &State, level: FeatureLevel) -> bool {
+    state.nodes().any(|node| {
+        matches!(node.liveness, Liveness::Ready | Liveness::Suspect)
+            && node.inventory.as_ref().is_some_and(|inventory| {
+                inventory.attached.is_empty()
+                    && inventory.feature_level.unwrap_or(UNANNOUNCED_WORKER) < level
+            })
+    })
 }

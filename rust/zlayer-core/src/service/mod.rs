@@ -4,6 +4,7 @@
 //! every replica's version is known. It decides nothing: [`crate::placement`] and [`crate::rollout`] do.
 
 mod artifact;
+mod container;
 mod error;
 mod fencing;
 mod files;

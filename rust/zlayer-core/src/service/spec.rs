@@ -36,6 +36,7 @@ const BUILD_MAX: usize = 4 << 10;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent keys of a stored format")]
 pub struct Spec {
     /// Which replicas there are.
     #[serde(default)]
@@ -93,6 +94,9 @@ pub struct Spec {
     /// A replica sees only the host's system folders and its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sandbox: bool,
+    /// Process 1 of an image's container is the worker's own. If false, it is the program.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    pub init: bool,
     /// The file that holds the program; none if the program is installed on the workers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Artifact>,
@@ -115,6 +119,9 @@ pub struct Spec {
     /// Files that each replica gets, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, ReplicaFile>,
+    /// The paths at which a container sees some of those files too, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files_at: BTreeMap<String, String>,
     /// A command that each worker runs once in a copy of the artifact; replicas get the result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,
@@ -127,12 +134,20 @@ pub struct Spec {
     /// Those `files` that are certificates, each with the file of its private key. A worker checks that the two fit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub certificates: BTreeMap<String, String>,
+    /// A replica is unhealthy while the route's port listens on loopback alone and its node has another address. The leader
+    /// sets it in new versions, once all nodes are new enough; without it, that is only a warning.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reachable_route: bool,
     /// Grants of each replica's own identity; without any, a replica has no identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Grant>,
     /// Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Box<JobSpec>>,
+}
+
+fn yes() -> bool {
+    true
 }
 
 /// Number of the signal SIGTERM.
@@ -209,6 +224,7 @@ impl Spec {
             disconnect: Disconnect::default(),
             image: None,
             sandbox: false,
+            init: true,
             artifact: None,
             requirements: None,
             exact_requirements: false,
@@ -216,10 +232,12 @@ impl Spec {
             note: None,
             env_from_secret: BTreeMap::new(),
             files: BTreeMap::new(),
+            files_at: BTreeMap::new(),
             build: Vec::new(),
             volumes: BTreeMap::new(),
             route: None,
             certificates: BTreeMap::new(),
+            reachable_route: false,
             allow: Vec::new(),
             job: None,
         }
@@ -261,6 +279,7 @@ impl Spec {
         }
         self.check_image()?;
         self.check_process()?;
+        self.check_container()?;
         self.check_job()?;
         self.check_needs()?;
         if self.update.parallel == 0 {

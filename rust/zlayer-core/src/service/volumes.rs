@@ -16,7 +16,7 @@ use crate::time::UnixMs;
 const DECLARED_MAX: usize = 16;
 
 /// Most bytes of a path. Chosen: an entry of the log stays small.
-const PATH_MAX: usize = 512;
+pub(super) const PATH_MAX: usize = 512;
 
 /// A folder that a replica is given.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +35,9 @@ pub struct Volume {
     /// Where a container sees it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
+    /// When it is made, it gets the files that the image has at that path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub seed: bool,
 }
 
 /// The named volumes of one slot. They are all on one node.
@@ -238,7 +241,7 @@ pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<
     Ok(())
 }
 
-fn is_plain_path(path: &str) -> bool {
+pub(super) fn is_plain_path(path: &str) -> bool {
     path.starts_with('/')
         && path.len() <= PATH_MAX
         && !path.contains(char::is_control)

@@ -75,6 +75,15 @@ impl ServiceRecord {
         all.filter(|(name, _)| !is_own(name)).collect()
     }
 
+    /// Return the IP address of each needed service by its name, for the file `hosts` of a version in a container.
+    pub fn address_hosts(&self, version: u64) -> BTreeMap<String, String> {
+        let spec = self.spec(version).ok().filter(|spec| spec.is_contained());
+        let names = spec.into_iter().flat_map(|spec| &spec.needs);
+        names
+            .filter_map(|name| Some((name.clone(), self.addresses.get(name)?.host.clone())))
+            .collect()
+    }
+
     /// Make a change that the leader has decided.
     ///
     /// # Errors

@@ -2,6 +2,8 @@
 //!
 //! The program is not that process, which ignores the signals that it does not handle, and whose end kills all others. This one
 //! is a fork of the launcher, so it needs no file in the image.
+//!
+//! With `init: false` the program gets a PID namespace of its own, and this process only holds the user namespace.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;

@@ -36,6 +36,10 @@ pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> 
     for name in &container.scratch {
         make_folder(&Path::new("..").join(name), 0o1777)?;
     }
+    if !container.hosts.is_empty() {
+        let of_machine = fs::read("/etc/hosts").unwrap_or_default();
+        fs::write("hosts", container.hosts_file(&String::from_utf8_lossy(&of_machine)))?;
+    }
     if container.layers.is_empty() { Ok(()) } else { mount_layers(container, is_rootless) }
 }
 

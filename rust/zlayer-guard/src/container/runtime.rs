@@ -41,7 +41,8 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     let mut config = config(launch)?;
     pin_mounts(&mut config)?;
     let of_init = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
-    let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), of_init("pid")];
+    let pids = if launch.container.init { of_init("pid") } else { json!({"type": "pid"}) };
+    let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), pids];
     if is_rootless {
         // The worker's account is the program's user, so all that it writes is the worker's.
         let id = |key| config["process"]["user"][key].as_u64().unwrap_or(0) as u32;

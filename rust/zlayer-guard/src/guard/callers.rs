@@ -14,6 +14,7 @@ use crate::policy::Now;
 use crate::policy::exit::WaitStatus;
 use crate::policy::lane::Lane;
 use crate::policy::phase::{Phase, ReplicaEvent};
+use crate::policy::spec::User;
 use crate::sys::poller::Token;
 use crate::sys::process::Start;
 use crate::sys::process_table;
@@ -44,6 +45,7 @@ impl Guard {
         (name, fence): (&str, u64),
         argv: &[String],
         env: BTreeMap<String, String>,
+        user: Option<User>,
     ) -> Result<(), Refusal> {
         let (stdio, files, instance) =
             (self.take_stdio(caller.0)?, self.files, self.instance.clone());
@@ -53,8 +55,12 @@ impl Guard {
         }
         let (spec, task) =
             (&entry.replica.spec, entry.replica.lane.as_deref().and_then(Lane::running));
-        let spec =
+        let mut spec =
             super::inputs::spec_for(spec, task).map_err(|why| Refusal::new("not_running", why))?;
+        if let Some(user) = user {
+            let refusal = |error| Refusal::new("bad_spec", format!("container.config: {error}"));
+            spec.run_as(user).map_err(refusal)?;
+        }
         let mut start = Start::of(&spec, argv, &instance, files);
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(

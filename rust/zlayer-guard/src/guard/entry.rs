@@ -111,10 +111,11 @@ impl Entry {
         }
     }
 
-    /// What watchers are told of when it changes: the phase, the verdict, and what the last probe found.
-    pub(super) fn outline(&self) -> (Phase, Option<Verdict>, Option<String>) {
+    /// What watchers are told of when it changes: the phase, the verdict, what the last probe found, and the ports on loopback.
+    pub(super) fn outline(&self) -> (Phase, Option<Verdict>, Option<String>, Vec<u16>) {
         let found = self.replica.health.as_ref().and_then(|health| health.detail.clone());
-        (self.replica.phase.clone(), self.replica.verdict(), found)
+        let on_loopback = self.replica.listening.on_loopback.values().copied().collect();
+        (self.replica.phase.clone(), self.replica.verdict(), found, on_loopback)
     }
 
     pub(super) fn status(&mut self) -> Status {
@@ -131,6 +132,7 @@ impl Entry {
                 .verdict()
                 .map(|one| if self.is_launching { Verdict::Starting } else { one }),
             health_detail: replica.health.as_ref().and_then(|health| health.detail.clone()),
+            on_loopback: replica.listening.on_loopback.clone(),
             restarts: replica.restarts,
             started_unix_ms: replica.started.unix,
             cause: replica.cause.clone(),

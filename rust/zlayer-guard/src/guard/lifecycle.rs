@@ -44,6 +44,9 @@ impl Guard {
                     Action::Kill => events.extend(self.kill(name)),
                     Action::Probe => events.extend(self.start_probe(now, name)),
                     Action::CancelProbe => self.cancel_probe(name),
+                    Action::FindListeners { since } => {
+                        events.extend(self.find_listeners(now, name, since));
+                    }
                 }
             }
             if changed && is_lane {

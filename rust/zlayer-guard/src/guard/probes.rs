@@ -52,6 +52,18 @@ impl Guard {
         }
     }
 
+    /// Finds out where the replica's ports are listened on, by a reading from `since` or later.
+    pub(super) fn find_listeners(
+        &mut self,
+        now: Now,
+        name: &str,
+        since: u64,
+    ) -> Option<ReplicaEvent> {
+        let ports = self.replicas.get(name)?.replica.spec.ports.values();
+        let scopes = ports.map(|&port| (port, self.listeners.scope(now.boot, since, port)));
+        Some(ReplicaEvent::Listening(scopes.collect()))
+    }
+
     /// Where a port is probed: at the declared address, else where it has answered, else at each of its listeners in turn.
     fn target(
         &mut self,

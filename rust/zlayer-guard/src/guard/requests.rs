@@ -171,8 +171,8 @@ impl Guard {
                 self.answer(token, id, until);
             }
             Request::Logs(request) => self.logs(now, token, id, request)?,
-            Request::Exec { replica, fence, argv, env } => {
-                self.exec((token, id), (&replica, fence), &argv, env)?;
+            Request::Exec { replica, fence, argv, env, user } => {
+                self.exec((token, id), (&replica, fence), &argv, env, user)?;
             }
             Request::Attach { replica, fence, env } => {
                 self.attach((token, id), (&replica, fence), env)?;

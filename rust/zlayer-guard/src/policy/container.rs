@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 /// A container, which is made anew for each run and each task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,9 +25,50 @@ pub(crate) struct Container {
     /// Names of empty folders that are made in `folder`, for any user.
     #[serde(default)]
     pub(crate) scratch: Vec<String>,
+    /// Process 1 is a fork of the launcher. If false, it is the program.
+    #[serde(default = "yes")]
+    pub(crate) init: bool,
+    /// IP addresses by name. With any, the bundle gets the file `hosts`, which has these and the machine's own.
+    #[serde(default)]
+    pub(crate) hosts: BTreeMap<String, String>,
+}
+
+const fn yes() -> bool {
+    true
 }
 
 impl Container {
+    /// Give its processes another user. Only root has all capabilities that the configuration allows.
+    pub(crate) fn run_as(&mut self, uid: u32, gid: u32, groups: &[u32]) -> serde_json::Result<()> {
+        let mut config: Value = serde_json::from_str(&self.config)?;
+        let held = if uid == 0 { "bounding" } else { "ambient" };
+        let held = config.pointer(&format!("/process/capabilities/{held}")).cloned();
+        let held = held.unwrap_or_else(|| json!([]));
+        for (key, value) in [
+            ("user/uid", json!(uid)),
+            ("user/gid", json!(gid)),
+            ("user/additionalGids", json!(groups)),
+            ("capabilities/effective", held.clone()),
+            ("capabilities/permitted", held),
+        ] {
+            let missing = || serde::de::Error::custom(format!("there is no process/{key}"));
+            *config.pointer_mut(&format!("/process/{key}")).ok_or_else(missing)? = value;
+        }
+        self.config = config.to_string();
+        Ok(())
+    }
+
+    /// Return the text of its file `hosts`. The machine's own entries for its names are left out: a resolver would use both.
+    pub(crate) fn hosts_file(&self, of_machine: &str) -> String {
+        let is_other = |name: &&str| !self.hosts.keys().any(|own| own.eq_ignore_ascii_case(name));
+        let others = of_machine.lines().filter_map(|line| {
+            let mut words = line.split('#').next()?.split_whitespace();
+            let (address, names) = (words.next()?, words.filter(is_other).collect::<Vec<_>>());
+            (!names.is_empty()).then(|| format!("{address} {}\n", names.join(" ")))
+        });
+        others.chain(self.hosts.iter().map(|(name, at)| format!("{at} {name}\n"))).collect()
+    }
+
     /// Return the link that appears once the program runs. Its target is the launcher's pid.
     pub(crate) fn started_link(&self) -> PathBuf {
         self.folder.join("started")

@@ -7,6 +7,7 @@ pub(crate) mod exit;
 pub(crate) mod health;
 pub(crate) mod lane;
 pub(crate) mod lease;
+pub(crate) mod listening;
 pub(crate) mod phase;
 pub(crate) mod replica;
 pub(crate) mod rotation;

@@ -1,8 +1,11 @@
 //! The phases of a replica, the events that move it on, and the actions that follow.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::exit::{OutOfMemory, Reason, WaitStatus};
+use super::listening::Scope;
 
 /// Where a replica is in its life.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +44,8 @@ pub(crate) enum ReplicaEvent {
     Stop { timeout_ms: u64 },
     /// A probe found this.
     Probed(Result<(), String>),
+    /// Its ports are listened on like this.
+    Listening(BTreeMap<u16, Scope>),
     /// Time went by.
     Tick,
 }
@@ -62,4 +67,6 @@ pub(crate) enum Action {
     Probe,
     /// Give up the probe under way.
     CancelProbe,
+    /// Find out where its ports are listened on. What was known at the time `since` is too old.
+    FindListeners { since: u64 },
 }

@@ -7,6 +7,7 @@ use super::exit::{Exit, OutOfMemory, Reason, WaitStatus};
 use super::health::{Due, Health, Verdict};
 use super::lane::Lane;
 use super::lease::Lease;
+use super::listening::Listening;
 use super::phase::{Action, Phase, ReplicaEvent};
 use super::spec::Spec;
 use super::task::TaskEnd;
@@ -27,6 +28,8 @@ pub(crate) struct Replica {
     pub(crate) spec: Spec,
     pub(crate) phase: Phase,
     pub(crate) health: Option<Health>,
+    #[serde(default)]
+    pub(crate) listening: Listening,
     /// How often it was started again.
     pub(crate) restarts: u64,
     /// When the present run, or the last one, was started.
@@ -54,6 +57,7 @@ impl Replica {
             phase: if lane.is_some() { Phase::Idle } else { Phase::Starting },
             lane,
             health: None,
+            listening: Listening::default(),
             restarts: 0,
             started: now,
             exit: None,
@@ -101,7 +105,8 @@ impl Replica {
         let own = match self.phase {
             Phase::Starting | Phase::Ended => None,
             Phase::Running { .. } => {
-                self.health.as_ref().map(Health::deadline).or(self.timeout_at())
+                let own = self.health.as_ref().map(Health::deadline).or(self.timeout_at());
+                own.into_iter().chain(self.listening.check_at).min()
             }
             // At once, but by way of the loop: tasks that can't start must not keep it from all else.
             Phase::Idle => self.has_waiting().then_some(0),
@@ -154,6 +159,9 @@ impl Replica {
             ReplicaEvent::Spawned { pid } => {
                 self.started = now;
                 self.health = self.spec.health.as_ref().map(|spec| Health::new(now.boot, spec));
+                if self.spec.listening.is_some() {
+                    self.listening = Listening::begin(now.boot);
+                }
                 self.phase = Phase::Running { pid };
                 self.tick(now, lease, out);
             }
@@ -173,6 +181,10 @@ impl Replica {
             }
             ReplicaEvent::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
             ReplicaEvent::Probed(result) => self.probed(now, result, out),
+            ReplicaEvent::Listening(scopes) => {
+                let (started, ports) = (self.started.boot, &self.spec.ports);
+                self.listening = Listening::found(now.boot, started, ports, &scopes);
+            }
             ReplicaEvent::Tick => self.tick(now, lease, out),
         }
     }
@@ -251,6 +263,13 @@ impl Replica {
         else {
             return;
         };
+        // Before anybody hears that it is healthy: the probe may have reached it over loopback.
+        if result.is_ok()
+            && health.verdict == Verdict::Starting
+            && self.listening.check_at.is_some()
+        {
+            out.push(Action::FindListeners { since: now.boot });
+        }
         if health.result(now.boot, spec, result) {
             let detail = health.detail.clone().unwrap_or_default();
             let detail = format!("{} failures in a row, the last: {detail}", health.failures);
@@ -337,6 +356,9 @@ impl Replica {
     }
 
     fn probe(&mut self, now: Now, out: &mut Vec<Action>) {
+        if self.listening.check_at.take_if(|at| now.boot >= *at).is_some() {
+            out.push(Action::FindListeners { since: self.started.boot });
+        }
         let (Some(health), Some(spec)) = (&mut self.health, &self.spec.health) else { return };
         match health.due(now.boot, spec) {
             Some(Due::Probe) => out.push(Action::Probe),
@@ -393,6 +415,7 @@ impl Replica {
             lane.finish(end, ran_ms);
         }
         self.exit = Some(exit);
+        self.listening = Listening::default();
         self.phase = match delay {
             Some(delay) => Phase::Backoff { until: now.boot + delay },
             None if self.lane.is_some() && !self.last_run => Phase::Idle,
@@ -403,12 +426,15 @@ impl Replica {
         }
     }
 
-    /// Whether it is known to answer its probe; a replica without one is healthy while it runs.
+    /// Whether it is known to answer its probe; a replica without one is healthy while it runs. Neither is enough while
+    /// its required port is on loopback. It is not stopped for that: an entrypoint may listen there while it sets itself up.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
-        match (&self.phase, &self.health) {
-            (Phase::Running { .. }, Some(health)) => Some(health.verdict),
-            (Phase::Running { .. }, None) => Some(Verdict::Healthy),
-            _ => None,
-        }
+        let Phase::Running { .. } = self.phase else { return None };
+        let required = self.spec.listening.as_ref().and_then(|policy| policy.required.as_ref());
+        let is_hidden = required.is_some_and(|port| self.listening.on_loopback.contains_key(port));
+        Some(match self.health.as_ref().map_or(Verdict::Healthy, |health| health.verdict) {
+            Verdict::Healthy if is_hidden => Verdict::Unhealthy,
+            verdict => verdict,
+        })
     }
 }

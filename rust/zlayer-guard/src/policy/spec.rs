@@ -8,6 +8,7 @@ use super::backoff::RestartPolicy;
 use super::container::Container;
 use super::environment::Environment;
 use super::health::{HealthSpec, Probe};
+use super::listening::ListeningPolicy;
 use super::rotation::LogPolicy;
 use super::task::{Task, TaskPolicy};
 
@@ -87,6 +88,8 @@ pub(crate) struct Spec {
     pub(crate) restart: RestartPolicy,
     #[serde(default)]
     pub(crate) health: Option<HealthSpec>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) listening: Option<ListeningPolicy>,
     #[serde(default)]
     pub(crate) logs: LogPolicy,
     /// Milliseconds after the end of the worker's lease at which it is stopped; null lets it outlive the lease.
@@ -104,8 +107,9 @@ pub(crate) struct Spec {
 }
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
-/// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`.
-pub(crate) const SPEC_VERSION: u32 = 3;
+/// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
+/// and `hosts` of `container`.
+pub(crate) const SPEC_VERSION: u32 = 4;
 
 const MAX_NAME: usize = 128;
 const MAX_STRINGS: usize = 4_096;
@@ -161,6 +165,15 @@ impl Spec {
             spec.written.insert(name, shown);
         }
         spec
+    }
+
+    /// Give its processes another user, as for a caller's command.
+    pub(crate) fn run_as(&mut self, user: User) -> serde_json::Result<()> {
+        if let Some(container) = &mut self.container {
+            container.run_as(user.uid, user.gid, &user.groups)?;
+        }
+        self.user = Some(user);
+        Ok(())
     }
 
     /// Return the temporary folder of a task, if it gets one.
@@ -250,6 +263,7 @@ impl Spec {
         same.stop.clone_from(&newer.stop);
         same.logs.clone_from(&newer.logs);
         same.health.clone_from(&newer.health);
+        same.listening.clone_from(&newer.listening);
         same.written.clone_from(&newer.written);
         same.fence_after_ms = newer.fence_after_ms;
         same.fence_grace_ms = newer.fence_grace_ms;

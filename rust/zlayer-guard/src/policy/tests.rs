@@ -427,3 +427,36 @@ proptest! {
         prop_assert_eq!(policy.is_full(length, more), length + more > 10 << 20);
     }
 }
+
+#[test]
+fn a_port_that_leaves_loopback_makes_it_healthy_and_ends_the_checks() {
+    use super::listening::Scope;
+
+    let spec = serde_json::json!({
+        "replica": "web.1", "fence": 1, "argv": ["web"], "ports": {"http": 80}, "listening": {"required": "http"},
+    });
+    let mut bench = Bench::new(serde_json::from_value(spec).expect("the spec is good"));
+    bench.on(0, ReplicaEvent::Spawned { pid: 5 });
+    for (scope, verdict) in [
+        (Scope::Nowhere, Verdict::Healthy),
+        (Scope::Loopback, Verdict::Unhealthy),
+        (Scope::Network, Verdict::Healthy),
+    ] {
+        let due = bench.replica.deadline(bench.lease).expect("a check is planned");
+        assert_eq!(bench.on(due, ReplicaEvent::Tick), [Action::FindListeners { since: 0 }]);
+        bench.on(due, ReplicaEvent::Listening([(80, scope)].into()));
+        assert_eq!(bench.replica.verdict(), Some(verdict), "{scope:?}");
+    }
+    assert_eq!(bench.replica.deadline(bench.lease), None);
+}
+
+#[test]
+fn a_containers_names_replace_those_of_the_machine() {
+    let container = serde_json::json!({
+        "runtime": "crun", "folder": "/c", "config": "{}", "layers": [], "hosts": {"db": "10.0.0.5"},
+    });
+    let container: super::container::Container =
+        serde_json::from_value(container).expect("the container is good");
+    let text = container.hosts_file("127.0.0.1\tlocalhost # db\n127.0.1.1 DB\n\n::1 db ip6");
+    assert_eq!(text, "127.0.0.1 localhost\n::1 ip6\n10.0.0.5 db\n");
+}

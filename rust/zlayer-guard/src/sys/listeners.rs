@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use crate::policy::listening::Scope;
+
 /// How long one reading is used, in milliseconds: many replicas may be starting at once.
 const FRESH_MS: u64 = 1_000;
 
@@ -16,16 +18,13 @@ const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 #[derive(Default)]
 pub(crate) struct Listeners {
     found: Vec<SocketAddr>,
-    fresh_until: u64,
+    read_at: Option<u64>,
 }
 
 impl Listeners {
     /// The addresses at which the port may answer, the likeliest first; 127.0.0.1 if nothing listens on it.
     pub(crate) fn addresses(&mut self, now: u64, port: u16) -> Vec<IpAddr> {
-        if now >= self.fresh_until {
-            self.found = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(read).collect();
-            self.fresh_until = now + FRESH_MS;
-        }
+        self.refresh(now, 0);
         let mut addresses = Vec::new();
         for socket in self.found.iter().filter(|socket| socket.port() == port) {
             match socket.ip().to_canonical() {
@@ -43,6 +42,24 @@ impl Listeners {
         addresses.sort_by_key(|address| (!address.is_loopback(), *address));
         addresses.dedup();
         addresses
+    }
+
+    /// Where the port is listened on, by a reading that was made after `since`, or else by a new one.
+    pub(crate) fn scope(&mut self, now: u64, since: u64, port: u16) -> Scope {
+        self.refresh(now, since);
+        let own = || self.found.iter().filter(|socket| socket.port() == port);
+        match own().next() {
+            None => Scope::Nowhere,
+            Some(_) if own().all(|one| one.ip().to_canonical().is_loopback()) => Scope::Loopback,
+            Some(_) => Scope::Network,
+        }
+    }
+
+    fn refresh(&mut self, now: u64, since: u64) {
+        if self.read_at.is_none_or(|at| at <= since || now >= at + FRESH_MS) {
+            self.found = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(read).collect();
+            self.read_at = Some(now);
+        }
     }
 }
 

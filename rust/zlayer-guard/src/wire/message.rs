@@ -9,7 +9,7 @@ use crate::policy::exit::{Exit, Reason};
 use crate::policy::health::Verdict;
 use crate::policy::lane::Handed;
 use crate::policy::phase::Phase;
-use crate::policy::spec::Spec;
+use crate::policy::spec::{Spec, User};
 use crate::policy::task::Outcome;
 
 /// The version of this protocol.
@@ -42,8 +42,15 @@ pub(crate) enum Request {
     /// Delete the log of an ended replica, unless that has set a time to keep it.
     Release { replica: String, fence: u64 },
     /// Run a command as a running replica does, with the three descriptors that come with the request. Answered by its exit
-    /// status when all its processes have ended; they are stopped if the connection ends first.
-    Exec { replica: String, fence: u64, argv: Vec<String>, env: BTreeMap<String, String> },
+    /// status when all its processes have ended; they are stopped if the connection ends first. `user` takes the place of the
+    /// replica's own.
+    Exec {
+        replica: String,
+        fence: u64,
+        argv: Vec<String>,
+        env: BTreeMap<String, String>,
+        user: Option<User>,
+    },
     /// Give the three descriptors that come with the request to a lane's next task. Answered when that has ended; the lane is
     /// stopped if the connection ends first.
     Attach { replica: String, fence: u64, env: BTreeMap<String, String> },
@@ -161,6 +168,9 @@ pub(crate) struct Status {
     pub(crate) health: Option<Verdict>,
     /// What the last failed probe found.
     pub(crate) health_detail: Option<String>,
+    /// Ports of the present run that are listened on at loopback addresses alone, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) on_loopback: BTreeMap<String, u16>,
     pub(crate) restarts: u64,
     pub(crate) started_unix_ms: u64,
     /// Why the guard is ending the present run.

@@ -100,3 +100,20 @@ fn a_port_is_probed_where_it_is_listened_on_unless_an_address_is_given() {
     let state = client.until("told.1", |state| !state["health_detail"].is_null());
     assert!(state["health_detail"].as_str().expect("a text").contains("refused"), "{state}");
 }
+
+#[test]
+fn a_required_port_on_loopback_alone_is_unhealthy_and_another_one_is_named() {
+    let guarded = Guarded::start();
+    let mut client = guarded.connect();
+    let (web, admin) = (free_port(), free_port());
+    let listening = |port: u16, required: Value| json!({"ports": {"http": port}, "listening": {"required": required}});
+    let probe = json!({"kind": "tcp", "port": web});
+    client.start(with(probed("web.1", probe), listening(web, json!("http"))));
+    client.start(with(script("admin.1", 1, "exec sleep 1000"), listening(admin, Value::Null)));
+    let _own = [web, admin].map(|port| TcpListener::bind(("127.0.0.1", port)).expect("a port"));
+    let state = client.until("web.1", |state| state["health"] != "starting");
+    assert_eq!(state["health"], "unhealthy", "{state}");
+    assert_eq!(state["on_loopback"], json!({"http": web}));
+    let state = client.until("admin.1", |state| !state["on_loopback"].is_null());
+    assert_eq!(state["health"], "healthy", "{state}");
+}

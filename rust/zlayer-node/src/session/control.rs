@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_wire::v1::{ReplicaReport, Resources, SendLogsRequest};
 
 use super::identity::{Identity, Trust};
@@ -25,6 +26,7 @@ pub(crate) struct ControlRequests {
     pub(crate) replicas: Option<ReplicaReport>,
     pub(crate) logs: Vec<SendLogsRequest>,
     pub(crate) identity: Option<(Trust, Identity)>,
+    pub(crate) containers: Option<ContainerSupport>,
     pub(crate) leave: bool,
     pub(crate) stop: bool,
 }
@@ -48,6 +50,11 @@ impl Control {
     /// Move the session to a connection with this identity, then close the old one.
     pub fn set_identity(&self, trust: Trust, identity: Identity) {
         self.request(|pending| pending.identity = Some((trust, identity)));
+    }
+
+    /// Announce which containers the worker can run, over a new connection.
+    pub fn set_containers(&self, support: ContainerSupport) {
+        self.request(|pending| pending.containers = Some(support));
     }
 
     /// Report that the worker leaves, wait for the answer, and end.

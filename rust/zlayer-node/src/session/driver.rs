@@ -264,6 +264,9 @@ impl<O: Observer> Driver<O> {
             self.session.identity = identity;
             self.input(Input::NewIdentity).await;
         }
+        if let Some(support) = requests.containers {
+            self.input(Input::Containers(support)).await;
+        }
         if requests.leave {
             self.input(Input::Leave).await;
         }

@@ -223,6 +223,11 @@ impl WorkerSession {
         Ok(())
     }
 
+    /// Announce which containers the worker can run now. The session moves to a new connection for that.
+    pub fn set_containers(&self, support: zlayer_core::container_support::ContainerSupport) {
+        self.control.set_containers(support);
+    }
+
     /// Start fetching an artifact into the file `path`, from any server. It fails after `patience` without progress.
     ///
     /// # Errors

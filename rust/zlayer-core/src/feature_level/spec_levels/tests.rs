@@ -21,13 +21,14 @@ use crate::time::UnixMs;
 const RELEASED: [(FeatureLevel, usize); 4] = [(2, 79), (3, 0), (4, 40), (5, 27)];
 
 /// Maps whose keys are the user's own.
-const FREE_MAPS: [&str; 8] = [
+const FREE_MAPS: [&str; 9] = [
     "/certificates",
     "/job/needs_end",
     "/image/digests",
     "/env",
     "/env_from_secret",
     "/files",
+    "/files_at",
     "/volumes",
     "/health/headers",
 ];

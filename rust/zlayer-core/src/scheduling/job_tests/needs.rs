@@ -1,6 +1,8 @@
 //! Runs and versions that wait for their needs, and the addresses of needed services.
 
 use super::rig::{Rig, array, job};
+use crate::command::Command;
+use crate::container_support::ContainerSupport;
 use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
 use crate::placement::PortDemand;
 use crate::schedule::Schedule;
@@ -211,4 +213,26 @@ fn a_move_restarts_those_that_use_the_address_once() {
     assert_eq!(variables["DB_PORT_SQL"], place.ports[0].to_string());
     assert_eq!((running(&rig), rig.state.service("own").unwrap().newest()), (vec![2], 1));
     assert_eq!(rig.job("migrate").last_run, 1);
+}
+
+#[test]
+fn a_move_restarts_a_container_that_knows_the_service_only_by_its_name() {
+    let mut rig = cluster();
+    for id in rig.state.nodes().map(|node| node.id).collect::<Vec<_>>() {
+        let mut inventory = rig.state.node(id).unwrap().inventory.clone();
+        inventory.iter_mut().for_each(|one| one.containers = ContainerSupport::Images);
+        rig.commit(Command::NoteInventory { node_id: id, inventory });
+    }
+    release(&mut rig, 1);
+    let mut own = Spec { sandbox: true, ..server(&["db"], 1) };
+    own.env.extend(["DB_HOST", "DB_PORT_SQL"].map(|name| (name.to_owned(), "db".to_owned())));
+    rig.apply("own", own);
+    rig.pass(2_000);
+    let node = |rig: &Rig| rig.state.service("db").unwrap().slots[&0].replicas[0].grant.node;
+    rig.drain(node(&rig), true, false);
+    rig.pass(4_000);
+    let own = rig.state.service("own").unwrap();
+    assert_eq!(own.newest(), 2);
+    assert_eq!(Some(&*own.address_hosts(2)["db"]), rig.state.node(node(&rig)).unwrap().address());
+    assert!(web(&rig).address_hosts(2).is_empty(), "a plain process has the node's own file");
 }

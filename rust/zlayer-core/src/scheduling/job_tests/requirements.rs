@@ -1,7 +1,8 @@
-//! Which versions get the exact rules for their packages, through an upgrade.
+//! Which versions get the exact rules for their packages, and the check of their route, through an upgrade.
 
 use super::rig::{Rig, gang, job};
 use crate::command::Command;
+use crate::placement::PortDemand;
 use crate::service::{Requirements, Run, ServiceVerb, Spec};
 
 fn with(package: &str, spec: &Spec) -> Spec {
@@ -47,4 +48,29 @@ fn a_restart_keeps_the_rules_and_a_spec_without_packages_gets_none() {
     assert_eq!(current(&rig), (2, false));
     rig.apply("app", plain);
     assert_eq!(current(&rig), (3, false));
+}
+
+#[test]
+fn only_a_changed_declaration_has_to_be_reachable_after_an_upgrade() {
+    let mut rig = Rig::at_level(5, &[], 20);
+    let applied = |rig: &mut Rig, word: &str| {
+        let mut spec = Spec::new(Run::Exec(vec![word.into()]));
+        spec.place.ports.push(PortDemand { name: "http".into(), port: 0 });
+        let route = r#"{"hosts": ["shop.example.com"], "path": "/", "port": "http"}"#;
+        spec.route = serde_json::from_str(route).unwrap();
+        rig.apply("app", spec);
+        rig.tick();
+        let service = rig.state.service("app").unwrap();
+        (service.declared(), service.spec(service.declared()).unwrap().reachable_route)
+    };
+    rig.add_node(8, Some(6));
+    assert_eq!(applied(&mut rig, "a"), (1, false), "the cluster is at level 5");
+    rig.commit(Command::RaiseFeatureLevel { to: 6 });
+    rig.ask("app", ServiceVerb::Restart).unwrap();
+    assert_eq!(applied(&mut rig, "a"), (2, false), "it is restarted, and its file is unchanged");
+    let old = rig.add_node(8, Some(5));
+    assert_eq!(applied(&mut rig, "b"), (3, false), "a worker is too old");
+    rig.lose(old);
+    assert_eq!(applied(&mut rig, "c"), (4, true));
+    assert_eq!(applied(&mut rig, "c"), (4, true));
 }

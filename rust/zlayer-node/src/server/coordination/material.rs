@@ -78,7 +78,9 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
     let mut rest = all.skip(skipped as usize);
     let outputs: Vec<_> = rest.by_ref().take(OUTPUTS_PER_PAGE).collect();
     let (variables, more) = (service.address_variables(item.version), rest.next().is_some());
-    serde_json::to_vec(&json!({"variables": variables, "outputs": outputs, "more": more})).ok()
+    let hosts = service.address_hosts(item.version);
+    let page = json!({"variables": variables, "hosts": hosts, "outputs": outputs, "more": more});
+    serde_json::to_vec(&page).ok()
 }
 
 /// Return the checkpoint of a lane's task, or null. A state in which the lane has that task also has the end of its last attempt,

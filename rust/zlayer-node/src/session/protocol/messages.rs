@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use zlayer_core::container_support::ContainerSupport;
 use zlayer_wire::v1::{
     Inventory, ReplicaReport, ReportStatusRequest, ReportStatusResponse, Resources,
 };
@@ -54,6 +55,8 @@ pub(crate) enum Input {
     Replicas(ReplicaReport),
     /// A new certificate; the dials from now on use it.
     NewIdentity,
+    /// The worker can run other containers than it has announced.
+    Containers(ContainerSupport),
     /// Report that the worker leaves, then end.
     Leave,
     /// End at once.

@@ -119,6 +119,11 @@ impl Protocol {
                 self.replicas = (self.replicas.0 + 1, Some(report));
             }
             Input::NewIdentity => self.new_identity(now, out),
+            Input::Containers(support) => {
+                self.config.inventory.iter_mut().for_each(|one| one.containers = support as u32);
+                // Only a hello carries the inventory.
+                self.new_identity(now, out);
+            }
             Input::Leave => self.leave(now, out),
             Input::Stop => self.stop(now, out),
         }

@@ -1,0 +1,100 @@
+//! The keys that only an image or a sandbox can honour: `init`, the `at` of a file, and the `seed` of a volume.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::error::{ServiceError, invalid};
+use super::spec::Spec;
+use super::volumes::{PATH_MAX, is_plain_path};
+
+impl Spec {
+    pub(super) fn check_container(&self) -> Result<(), ServiceError> {
+        if !self.init && self.image.is_none() {
+            return invalid("init", "only the program of an image can be process 1: leave it out");
+        }
+        for (name, volume) in self.volumes.iter().filter(|(_, volume)| volume.seed) {
+            if self.image.is_none() || volume.host.is_some() || volume.at.is_none() {
+                let why =
+                    "it fills a named volume from an image: it needs image and at, and no host";
+                return invalid(&format!("volumes.{name}.seed"), why);
+            }
+        }
+        let volumes = self.volumes.values().filter_map(|volume| volume.at.as_deref());
+        let mut places: BTreeSet<&Path> = volumes.map(Path::new).collect();
+        for (name, at) in &self.files_at {
+            if !self.files.contains_key(name) {
+                return invalid("files_at", format!("{name:.80?} is not among its files"));
+            }
+            let field = format!("files.{name}.at");
+            if !self.is_contained() {
+                return invalid(
+                    &field,
+                    "only an image or a sandbox can have a file at another path",
+                );
+            }
+            if !is_plain_path(at) || at.ends_with('/') {
+                let why = format!(
+                    "the absolute path of a file, of at most {PATH_MAX} bytes, without '.' and '..'"
+                );
+                return invalid(&field, why);
+            }
+            // A file may lie in a volume, but nothing can lie in a file.
+            let mut files = self.files_at.iter().filter(|(other, _)| *other < name);
+            if places.iter().any(|other| other.starts_with(at))
+                || files.any(|(_, other)| Path::new(at).starts_with(other))
+            {
+                return invalid(&field, format!("{at} collides with another file or a volume"));
+            }
+            places.insert(Path::new(at));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Return the field that is refused in a spec with an image and these keys.
+    fn refused(keys: &Value) -> Option<String> {
+        let reference = format!("redis@sha256:{}", "ab".repeat(32));
+        let mut spec = json!({
+            "run": {"exec": ["serve"]},
+            "image": {"reference": reference, "digests": {}, "secret": null, "keeps_entrypoint": true},
+            "files": {"a": {"secret": "a"}, "b": {"secret": "b"}},
+            "volumes": {"data": {"at": "/var/data"}},
+        });
+        spec.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
+        match serde_json::from_value::<Spec>(spec).unwrap().check() {
+            Err(ServiceError::Invalid { field, .. }) => Some(field),
+            other => other.map(|()| None).unwrap(),
+        }
+    }
+
+    #[test]
+    fn a_key_that_could_not_be_honoured_is_refused() {
+        for (keys, field) in [
+            (json!({"init": false, "files_at": {"a": "/var/data/a", "b": "/var/d"}}), None),
+            (json!({"init": false, "image": null, "sandbox": true}), Some("init")),
+            (json!({"volumes": {"v": {"at": "/v", "seed": true}}}), None),
+            (json!({"volumes": {"v": {"seed": true}}}), Some("volumes.v.seed")),
+            (
+                json!({"volumes": {"v": {"host": "/v", "at": "/v", "seed": true}}}),
+                Some("volumes.v.seed"),
+            ),
+            (json!({"files_at": {"a": "/a"}, "image": null, "sandbox": true}), None),
+            (json!({"files_at": {"a": "/a"}, "image": null}), Some("files.a.at")),
+            (json!({"files_at": {"c": "/c"}}), Some("files_at")),
+            (json!({"files_at": {"a": "/"}}), Some("files.a.at")),
+            (json!({"files_at": {"a": "/etc/../a"}}), Some("files.a.at")),
+            (json!({"files_at": {"a": "/var"}}), Some("files.a.at")),
+            (json!({"files_at": {"a": "/x", "b": "//x"}}), Some("files.b.at")),
+            (json!({"files_at": {"a": "/x", "b": "/x/y"}}), Some("files.b.at")),
+        ] {
+            assert_eq!(refused(&keys).as_deref(), field, "{keys}");
+        }
+    }
+}
