@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from zlayer_native._bridge.client import Client
+    from zlayer_native.model.generated.inventory import ContainerSupport
 
 #: As many as the session keeps: one drain takes them all.
 _EVENTS_MAX = 1024
@@ -83,6 +84,10 @@ class Session:
             running: fences of the replicas that are here, ended ones included.
         """
         return cast("Plan | None", json.loads(self._session.plan(running)))
+
+    def set_containers(self, support: ContainerSupport) -> None:
+        """Announce which containers this node can run now, over a new connection."""
+        self._session.set_containers(json.dumps(support).encode())
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
         """Open a connection with the new certificate, then close the old one: no gap."""

@@ -113,3 +113,17 @@ def test_a_full_disk_and_an_open_key_are_found(tmp_path, monkeypatch):
 
     subprocess.run(["sh", "-c", failed()["data-folder"]], check=True)
     assert failed() == {"disk": ""}
+
+
+def test_a_test_container_that_took_too_long_is_tried_again(tmp_path, monkeypatch):
+    programs(tmp_path, monkeypatch, crun="", podman="", unshare="")
+    limits, announced = [], []
+
+    async def slow_at_first(_, *, with_overlay, secs):
+        limits.append(secs)
+        return "" if limits[2:] else "a test container did not end within 30 s"
+
+    monkeypatch.setattr(support, "try_container", slow_at_first)
+    assert asyncio.run(support.find_support(tmp_path)) is None
+    asyncio.run(support.keep_testing(tmp_path, announced.append))
+    assert (limits, announced) == ([None, 60, 120], ["images"])

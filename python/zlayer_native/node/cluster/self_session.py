@@ -21,7 +21,7 @@ from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.keypair import KeyPair
 from zlayer_native.node.identity.keys import new_key
-from zlayer_native.replicas.containers.support import find_support
+from zlayer_native.replicas.containers.support import find_support, keep_testing
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
@@ -144,7 +144,7 @@ async def _keep_session(
                 services.ports,
                 gpus,
                 address=services.advertise,
-                containers=containers,
+                containers=containers or "failed",
                 gpu_model=gpus.model,
             ),
         }
@@ -159,6 +159,8 @@ async def _keep_session(
         works = [_handle_events(session, runner), _renew(session, authority, node_id, pair)]
         if services is not None:
             works.append(runner.run())
+        if containers is None:
+            works.append(_test_again(session, folder.parent))
         tasks = [start(work) for work in (*works, _wait_outside(core))]
         try:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -174,6 +176,11 @@ async def _keep_session(
             else:
                 await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
                 await session.leave(_LEAVE_SECS)
+
+
+async def _test_again(session: Session, folder: Path) -> None:
+    await keep_testing(folder, session.set_containers)
+    await asyncio.Event().wait()  # The end of any work ends the session.
 
 
 async def _handle_events(session: Session, runner: ServiceRunner) -> None:

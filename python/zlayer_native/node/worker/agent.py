@@ -46,7 +46,7 @@ from zlayer_native.node.worker.session_monitor import SessionMonitor
 from zlayer_native.node.worker.state import Phase, WorkerState
 from zlayer_native.node.worker.token_source import TokenSource
 from zlayer_native.replicas.attached.attached_driver import AttachedDriver
-from zlayer_native.replicas.containers.support import find_support
+from zlayer_native.replicas.containers.support import find_support, keep_testing
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings, runnable
@@ -108,6 +108,7 @@ class SessionLike(Protocol):
         self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
     ) -> None: ...
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None: ...  # noqa: D102
+    def set_containers(self, support: ContainerSupport) -> None: ...  # noqa: D102
     def set_replicas(self, report: NodeReport) -> None: ...  # noqa: D102
     def plan(self, running: Sequence[int]) -> Plan | None: ...  # noqa: D102
     def send_logs(self, answer: LogsAnswer, data: bytes) -> None: ...  # noqa: D102
@@ -170,7 +171,7 @@ class Agent:
         self._guard_folder = GuardFolder(settings.data_dir)
         self._runner: ServiceRunner | None = None
         self._gpus = FoundGpus()
-        self._containers: ContainerSupport = "no_crun"
+        self._containers: ContainerSupport | None = "no_crun"
         self._keeps_replicas = False
         self._hurries = False
         self._on_change = on_change
@@ -231,6 +232,9 @@ class Agent:
                     group.create_task(self._renewer.run(identity))
                     group.create_task(sampler.report(session))
                     group.create_task(self._update_node(identity))
+                    if self._containers is None:
+                        folder = self._guard_folder.path.parent
+                        group.create_task(keep_testing(folder, session.set_containers))
                     if (services := self._settings.services) is not None:
                         self._runner = self._new_runner(session, identity.node_id, services)
                         group.create_task(self._runner.run())
@@ -322,7 +326,7 @@ class Agent:
                 self._gpus,
                 services.handlers,
                 address=services.advertise,
-                containers=self._containers,
+                containers=self._containers or "failed",
                 gpu_model=self._gpus.model,
             ),
         }

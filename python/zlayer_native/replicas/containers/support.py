@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,8 +19,9 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.model.generated.inventory import ContainerSupport
 
-#: Seconds that a test container may take.
-_TEST_SECS = 30
+#: Seconds that a test container may take: at first, and at most when it is tried again.
+_TEST_SECS, _TEST_SECS_MAX = 30.0, 600.0
+_TOO_SLOW = "a test container did not end within"
 #: An older crun ignores the option that makes mounts below a folder read-only.
 _TEST = "if [ -w /sys/fs/cgroup ]; then echo crun is older than 1.4 >&2; exit 1; fi"
 _REMEDY = (
@@ -30,13 +32,21 @@ _REMEDY = (
 _log = get_logger(__name__)
 
 
-async def find_support(folder: Path) -> ContainerSupport:
-    """Return what this node can run, and log what it lacks. `folder` is this daemon's own."""
+async def find_support(folder: Path, secs: float | None = None) -> ContainerSupport | None:
+    """Return what this node can run, and log what it lacks. `folder` is this daemon's own.
+
+    Returns None if a test container took too long, as on a busy machine: see `keep_testing`.
+    """
     if (crun := shutil.which("crun")) is None:
         _log.info("this node runs no images or sandboxes", hint="install crun and podman")
         return "no_crun"
-    if why := await _test_once(folder, Path(crun)):
-        if simpler := await try_container(folder, with_overlay=False):
+    if why := await _test_once(folder, Path(crun), secs):
+        is_slow = why.startswith(_TOO_SLOW)
+        simpler = why if is_slow else await try_container(folder, with_overlay=False, secs=secs)
+        if simpler.startswith(_TOO_SLOW):
+            _log.warning("this node runs no images or sandboxes yet; trying again", why=simpler)
+            return None
+        if simpler:
             _log.warning("this node can't run images or sandboxes", why=simpler, hint=_REMEDY)
             return "failed"
         _log.info("this node runs no images", why=why, hint="put data_dir on ext4, XFS or Btrfs")
@@ -48,6 +58,15 @@ async def find_support(folder: Path) -> ContainerSupport:
         _log.warning("this node runs no images", why=why, hint=_REMEDY)
         return "no_podman"
     return "images"
+
+
+async def keep_testing(folder: Path, announce: Callable[[ContainerSupport], None]) -> None:
+    """Repeat a test that took too long, with more time each time, and announce its result."""
+    secs, found = _TEST_SECS, None
+    while found is None:
+        found = await find_support(folder, secs := min(2 * secs, _TEST_SECS_MAX))
+    _log.info("the test container has ended in time", containers=found)
+    announce(found)
 
 
 async def why_no_pulls() -> str:
@@ -65,7 +84,7 @@ async def why_no_pulls() -> str:
     return f"pulls need `{' '.join(words)}`, which fails: {why}" if child.returncode else ""
 
 
-async def _test_once(folder: Path, crun: Path) -> str:
+async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     """A success holds until the next boot, or another crun, so a restart does not wait for it."""
     note, facts = folder / ".containers-tested", ""
     with contextlib.suppress(OSError, ValueError):
@@ -75,7 +94,7 @@ async def _test_once(folder: Path, crun: Path) -> str:
     with contextlib.suppress(OSError):
         for left in note.parent.glob(".container-test-*"):
             delete_tree(left)
-    if not (why := await try_container(folder, with_overlay=True)):
+    if not (why := await try_container(folder, with_overlay=True, secs=secs)):
         with contextlib.suppress(OSError):
             note.touch(0o600)
             note.write_text(facts)
@@ -86,10 +105,11 @@ def _boot() -> str:
     return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
-async def try_container(folder: Path, *, with_overlay: bool) -> str:
+async def try_container(folder: Path, *, with_overlay: bool, secs: float | None = None) -> str:
     """Return why a container does not run; nothing if it does."""
     from zlayer_native.replicas.containers import oci
 
+    secs = secs or _TEST_SECS
     # With a dot, the check of the data folder passes over what a kill leaves.
     own = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
@@ -105,7 +125,7 @@ async def try_container(folder: Path, *, with_overlay: bool) -> str:
                 stderr=asyncio.subprocess.PIPE,
             )
         try:
-            async with time_limit(_TEST_SECS):
+            async with time_limit(secs):
                 _, said = await child.communicate()
         except asyncio.CancelledError:
             with contextlib.suppress(TimeoutError):  # It is about to delete its folder.
@@ -115,6 +135,6 @@ async def try_container(folder: Path, *, with_overlay: bool) -> str:
         finally:
             await end_process(child)
     except OSError as error:
-        return str(error) or f"a test container did not end within {_TEST_SECS} s"
+        return str(error) or f"{_TOO_SLOW} {secs:g} s"
     last = said.decode(errors="replace").strip().rpartition("\n")[2]
     return last or f"exit code {child.returncode}" if child.returncode else ""
