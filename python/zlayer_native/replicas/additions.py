@@ -10,6 +10,10 @@ from typing import NamedTuple, Protocol
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 
+#: Among the variables of providers, the addresses of a container's needs by name, as JSON. No
+#: variable can have this name.
+HOSTS = "=hosts"
+
 
 class Additions(NamedTuple):
     """What a replica gets beside its declaration.
@@ -22,6 +26,7 @@ class Additions(NamedTuple):
         warnings: about its installation.
         account: with its container, if it has one.
         host_paths: where its `workdir` and its volumes' paths lead, without links.
+        first_data: the copies that its image has filled for new volumes, by their names.
     """
 
     folder: Path | None = None
@@ -31,6 +36,7 @@ class Additions(NamedTuple):
     warnings: Sequence[str] = ()
     account: Account | None = None
     host_paths: Mapping[str, str] = {}
+    first_data: Mapping[str, Path] = {}
 
 
 NOTHING = Additions()

@@ -53,6 +53,12 @@ def ports_of(replica: NewReplica) -> dict[str, int]:
     return dict(zip(names, replica["ports"], strict=True))
 
 
+def low_ports(replica: NewReplica, lowest_free: int = 1024) -> list[int]:
+    """Return the declared ports of a replica that need a privilege."""
+    declared = (one["port"] for one in replica["spec"]["place"]["ports"])
+    return [port for port in declared if 0 < port < lowest_free]
+
+
 def variables_of(
     replica: NewReplica,
     node_id: int,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -16,6 +17,8 @@ NODE_FAULT = "node fault: "
 
 #: The guard's names of limits, as the service file has them.
 _LIMITS = {"memory_bytes": "memory", "cpu_millis": "cpu"}
+#: What a probe finds until a program has opened its port.
+_REFUSED = re.compile(r"(\S+): .*Connection refused")
 
 
 def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
@@ -69,9 +72,15 @@ def detail_of(state: Mapping[str, Any]) -> str:
     """Say why a replica does not run, is not healthy, or is not as declared; else nothing."""
     phase, left = state["phase"], ", ".join(str(pid) for pid, _ in state["left"])
     if phase == "running" and state["health"] in ("healthy", None):
-        return _unenforced(state["limits_missing"])
+        warnings = (_unenforced(state["limits_missing"]), _on_loopback(state, "warning: "))
+        return "; ".join(filter(None, warnings))
     if phase == "running":
-        return str(state["health_detail"] or "")
+        found = str(state["health_detail"] or "")
+        if state["health"] == "unhealthy" or _REFUSED.match(found):
+            found = _on_loopback(state) or found
+        if state["health"] == "starting" and (refused := _REFUSED.match(found)):
+            return f"waiting for the program to listen on {refused[1]}"
+        return found
     if phase == "killing" and left:
         return f"processes that do not end: {left}"
     if phase == "finishing" and left:
@@ -84,6 +93,15 @@ def detail_of(state: Mapping[str, Any]) -> str:
     if end["reason"] == "code" and end["code"] == 0 and state.get("outlived"):
         return f"{exit_text(end)}, and it left processes behind: keep the program in the foreground"
     return exit_text(end)
+
+
+def _on_loopback(state: Mapping[str, Any], start: str = "") -> str:
+    if not (ports := ", ".join(state.get("on_loopback", ()))):
+        return ""
+    return (
+        f"{start}port {ports} is open on loopback alone, where other machines can't reach it:"
+        " have the program listen on 0.0.0.0 or on ${REPLICA_ADDRESS}"
+    )
 
 
 def _unenforced(missing: list[str]) -> str:

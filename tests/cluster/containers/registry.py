@@ -23,6 +23,8 @@ LOGIN = "ada:open-sesame"
 _HTPASSWD = "ada:$2a$04$aaaaaaaaaaaaaaaaaaaaaemmOPvbtCdknsEoQJkOAZfqyNkWH3fVy\n"
 _OCI = "application/vnd.oci.image"
 _OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+#: Of the files and folders with these names; all others have 0755.
+_MODES = {"sticky": 0o1777, "private": 0o700}
 
 #: By path: a file's content, a file or folder of this machine, or a link's target.
 Files = Mapping[str, bytes | Path | str]
@@ -51,7 +53,7 @@ def busybox() -> Files:
 
 def _layer(files: Files) -> bytes:
     def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        entry.mode, entry.mtime = 0o755, 0
+        entry.mode, entry.mtime = _MODES.get(Path(entry.name).name, 0o755), 0
         entry.uid = entry.gid = 1234 if entry.name.startswith("home/app") else 0
         return entry
 

@@ -126,15 +126,38 @@ async def test_a_missing_user_and_a_taken_port_have_their_causes(runs):
 
 
 @pytest.mark.parametrize("health", [{"tcp": True}, {"http": "/"}, {"https": "/"}])
-async def test_a_refused_probe_names_its_address_and_port(runs, health):
+async def test_a_probe_before_the_port_is_open_names_its_address_and_port(runs, health):
     session = Session()
     port = free_port()
     silent = replica(1, "exec sleep 1000", ports={"http": "auto"}, health=health)
     silent["ports"] = [port]
     session.assign(silent)
     runs(session)
-    await session.until(lambda states: states and "refused" in details(session)[0])
-    assert details(session)[0].startswith(f"127.0.0.1:{port}: ")
+    await session.until(lambda states: states and details(session)[0])
+    assert details(session)[0] == f"waiting for the program to listen on 127.0.0.1:{port}"
+
+
+@pytest.mark.parametrize(
+    ("address", "is_new", "state", "start"),
+    [
+        ("192.0.2.7", True, "unhealthy", "port http is open on loopback alone"),
+        ("192.0.2.7", False, "healthy", "warning: port http is open on loopback alone"),
+        ("127.0.0.1", True, "healthy", ""),
+    ],
+)
+async def test_a_routed_port_on_loopback_fails_only_a_new_version_on_a_node_with_another_address(
+    runs, address, is_new, state, start
+):
+    session = Session()
+    keys = {"ports": {"http": "auto"}, "health": {"tcp": True}, "route": {"host": "a.example"}}
+    web = replica(1, "exec sleep 1000", **keys) | {"ports": [free_port()], "address": address}
+    web["spec"]["reachable_route"] = is_new
+    session.assign(web)
+    runs(session)
+    await session.until(lambda states: states and "waiting for" in details(session)[0])
+    with socket.create_server(("127.0.0.1", web["ports"][0])):
+        await session.until(lambda states: states == {1: state})
+        assert details(session)[0].partition(",")[0] == start
 
 
 async def test_a_hard_limit_that_is_not_enforced_is_reported(runs, folder):

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import NotRequired, TypedDict
 
 from zlayer_native._bridge.calls import Administers
+from zlayer_native.api.operations.account_notes import account_notes
 from zlayer_native.api.operations.services import NO_MEMBER, Member, ServiceOperations, noted
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
@@ -70,7 +71,8 @@ class JobOperations:
             done = await self._change({"apply": {"spec": spec}})
         except InvalidRequest as error:  # In the file, the keys of the spec's `job` are at the top.
             raise InvalidRequest(str(error).removeprefix("job."), code=error.code) from None
-        return {**done, "notes": [*done["notes"], *advise(job)]}
+        notes = [*advise(job), *account_notes(self.core, job, self.member.user)]
+        return {**done, "notes": [*done["notes"], *notes]}
 
     async def trigger(self) -> JobChanged:
         """Add a run of the newest version."""

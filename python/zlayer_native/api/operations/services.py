@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native._bridge.calls import Administers
+from zlayer_native.api.operations.account_notes import account_notes
 from zlayer_native.api.operations.images import pin_image
 from zlayer_native.model.generated.services import Change, ServiceChanged, Verb
 from zlayer_native.model.generated.spec import Spec, VersionNote
@@ -55,7 +56,8 @@ class ServiceOperations:
         done = await self.change(
             {"apply": {"replicas": service.replicas, "spec": noted(to_spec(service), note)}}
         )
-        return {**done, "notes": [*done["notes"], *advise(service)]}
+        notes = [*advise(service), *account_notes(self.core, service, self.member.user)]
+        return {**done, "notes": [*done["notes"], *notes]}
 
     async def scale(self, replicas: int | None, by: int | None = None) -> ServiceChanged:
         """Set the number of replicas or, without one, change it `by` a difference."""

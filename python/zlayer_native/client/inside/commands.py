@@ -5,10 +5,15 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 
-from zlayer_native.errors import Unreachable
+from zlayer_native.errors import Refused, Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES, Head
 from zlayer_native.model.streams.stream import Stream, check_request
 from zlayer_native.system.supervision import start
+
+
+def exec_request(argv: list[str], user: str | None) -> Head:
+    """Return the first frame. With a user, an older worker finds no command in it to run."""
+    return {"argv": argv} if user is None else {"as": {"user": user, "argv": argv}}
 
 
 class Command:
@@ -26,6 +31,9 @@ class Command:
     async def output(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Run it; yield what it writes, with 1 for standard output and 2 for standard error."""
         await self._stream.send(self._request)
+        if "as" in self._request and "as" not in (await self._stream.receive())[0]:
+            why = "another user needs a worker of 0.3.0 or later: upgrade it; nothing was run"
+            raise Refused(why, code="older_worker")
         sending = start(self._send())
         try:
             while "exit" not in (frame := await self._stream.receive())[0]:

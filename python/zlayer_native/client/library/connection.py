@@ -15,7 +15,7 @@ from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.following.volumes import logged, move_off
 from zlayer_native.client.following.waits import Late, busy_nodes, first
 from zlayer_native.client.inside import targets
-from zlayer_native.client.inside.commands import Command, inputs_of
+from zlayer_native.client.inside.commands import Command, exec_request, inputs_of
 from zlayer_native.client.inside.ports import PortForward, forward
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
@@ -287,6 +287,7 @@ class Connection(ProcessBound):
         *,
         input: bytes | str = b"",
         timeout: float | None = None,
+        user: str | None = None,
     ) -> ExecResult:
         """Run a command in a replica, with its account, folder and variables.
 
@@ -297,6 +298,8 @@ class Connection(ProcessBound):
             command: the program and its arguments.
             input: its standard input; text is sent as UTF-8.
             timeout: seconds; None waits indefinitely.
+            user: another account, if the replica could declare it as `user`; in an image also
+                `USER:GROUP`.
 
         Raises:
             ExecTimeout: the timeout expired. It has the output so far.
@@ -315,7 +318,7 @@ class Connection(ProcessBound):
                 stack.enter_context(backend.advising())
                 found = await targets.find(backend, own)
                 stream = stack.enter_context(await found.open(backend, "exec"))
-                run = Command(stream, {"argv": [*map(str, command)]}, inputs_of([given]))
+                run = Command(stream, exec_request([*map(str, command)], user), inputs_of([given]))
                 async for fd, data in await stack.enter_async_context(
                     contextlib.aclosing(run.output())
                 ):

@@ -72,6 +72,7 @@ def _with_contents(
         try:
             with path.open("rb") as file:
                 files[name] = source_of(file.read(CONTENT_BYTES_MAX + 1))
+            files[name] |= {"at": source["at"]} if "at" in source else {}
         except OSError as error:
             told = f"{path}: {error.strerror}"
             expected = f"a file, relative to the {service.noun} file"

@@ -152,7 +152,7 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     if workload.allow:
         spec["allow"] = list(workload.allow)
     if workload.files:
-        spec["files"] = files_to_spec(workload.files)
+        spec |= files_to_spec(workload.files)
     for key, field, codec in _FIELDS:
         if _has(declared, key):
             _put(spec, field, codec.to_spec(look_up(declared, _path(key))))
@@ -224,7 +224,7 @@ def _private_material(spec: Spec) -> dict[str, Any]:
     """Return these keys as far as they are set: an earlier release can't read them."""
     keys = {
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
-        "files": files_from_spec(spec.get("files", {})),
+        "files": files_from_spec(spec),
         "volumes": dict(sorted(spec.get("volumes", {}).items())),
         "needs": list(spec.get("needs", ())),
         "allow": list(spec.get("allow", ())),

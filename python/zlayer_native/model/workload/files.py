@@ -48,6 +48,18 @@ def _secret_name(value: object) -> str:
     return str(value)
 
 
+def _placed_source(value: object) -> dict[str, str]:
+    if not isinstance(value, Mapping) or "at" not in value:
+        return _source(value)
+    at = os.fspath(at) if isinstance(at := value["at"], os.PathLike) else at
+    parts = [part for part in str(at).split("/") if part not in ("", ".")]
+    is_plain = isinstance(at, str) and at.isprintable() and ".." not in parts
+    if not (is_plain and parts and at.startswith("/") and not at.endswith("/")):
+        raise field_error(f"at is {shown(at)}", "the absolute path of a file, without '..'")
+    source = _source({key: one for key, one in value.items() if key != "at"})
+    return source | {"at": "/" + "/".join(parts)}
+
+
 def _source(value: object) -> dict[str, str]:
     if not isinstance(value, Mapping) or len(value) != 1:
         raise field_error("it must name exactly one source", _FORMS)
@@ -68,7 +80,7 @@ def _source(value: object) -> dict[str, str]:
 
 
 FileName = Annotated[str, BeforeValidator(_file_name)]
-FileSource = Annotated[dict[str, str], BeforeValidator(_source)]
+FileSource = Annotated[dict[str, str], BeforeValidator(_placed_source)]
 SecretName = Annotated[str, BeforeValidator(_secret_name)]
 SecretVariable = Annotated[str, BeforeValidator(_variable)]
 
@@ -124,19 +136,24 @@ def check_resolved(files: Files) -> None:
 
 
 def files_to_spec(files: Files) -> dict[str, Any]:
-    """Return the core's form; raises as `check_resolved`."""
+    """Return the core's fields `files` and `files_at`; raises as `check_resolved`."""
     check_resolved(files)
-    return {
-        name: dict(source)
+    sources = {
+        name: {"secret": source["secret"]}
         if "secret" in source
         else {"content": base64.b64encode(_content(source)).decode()}
         for name, source in sorted(files.items())
     }
+    places = {name: source["at"] for name, source in sorted(files.items()) if "at" in source}
+    return {"files": sources} | ({"files_at": places} if places else {})
 
 
-def files_from_spec(files: Mapping[str, Any]) -> dict[str, dict[str, str]]:
-    """Return the service file's form."""
-    return {
+def files_from_spec(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+    """Return the `files` of a spec in the service file's form."""
+    files = {
         name: dict(file) if "secret" in file else source_of(base64.b64decode(file["content"]))
-        for name, file in sorted(files.items())
+        for name, file in sorted(spec.get("files", {}).items())
     }
+    for name, at in spec.get("files_at", {}).items():
+        files[name]["at"] = at
+    return files

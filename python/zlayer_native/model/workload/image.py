@@ -30,7 +30,11 @@ Reference = Annotated[str, BeforeValidator(_reference)]
 
 def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustomError]]:
     """Yield an error for each key that does not go with `image`, or with its absence."""
+    yield from _mount_errors(keys)
     if keys["image"] is None:
+        if not keys["init"]:
+            why = "only the program of an image can be process 1"
+            yield ("init",), field_error(why, "image beside it")
         for key in filter(keys.get, ("args", "image_secret", "image_digests")):
             yield (key,), field_error("there is no image", "image beside it")
         if ":" in (keys["user"] or ""):
@@ -47,6 +51,17 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
         yield ("image_digests",), field_error(told, "no such key, to have the tag looked up")
 
 
+def _mount_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustomError]]:
+    for name, volume in keys["volumes"].items():
+        if volume.seed and (volume.host or not (volume.at and keys["image"])):
+            why = "it fills a named volume with the files that the image has at its path"
+            yield ("volumes", name, "seed"), field_error(why, "image and at with it, and no host")
+    for name, source in keys["files"].items():
+        if "at" in source and not (keys["image"] or keys["sandbox"]):
+            why = "only a container can have a file at another path"
+            yield ("files", name, "at"), field_error(why, "image or sandbox with it")
+
+
 def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of the spec that an image or a sandbox sets."""
     spec: dict[str, Any] = {"sandbox": True} if keys["sandbox"] else {}
@@ -58,6 +73,8 @@ def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:
             "secret": keys["image_secret"],
             "keeps_entrypoint": not keys["exec"],
         }
+    if not keys["init"]:
+        spec["init"] = False
     return spec
 
 
@@ -72,4 +89,5 @@ def run_from_spec(spec: Mapping[str, Any]) -> dict[str, Any]:
             "image_secret": image["secret"],
             "args" if image["keeps_entrypoint"] else "exec": keys["exec"],
         }
-    return {key: one for key, one in (keys | {"sandbox": spec.get("sandbox")}).items() if one}
+    keys = {key: one for key, one in (keys | {"sandbox": spec.get("sandbox")}).items() if one}
+    return keys if spec.get("init", True) else keys | {"init": False}

@@ -49,11 +49,14 @@ class Volume(Block):
             stays on that folder's node.
         read_only: the replica can't write to it; enforced only with `image` or `sandbox`.
         at: where the replica sees it; only with `image` or `sandbox`.
+        seed: a new named volume gets the files that the image has at `at`, as in Docker, without
+            devices and setuid bits. Otherwise it starts empty.
     """
 
     host: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
     read_only: Switch = False
     at: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
+    seed: Switch = False
 
 
 Volumes = Annotated[

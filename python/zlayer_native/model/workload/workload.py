@@ -69,6 +69,8 @@ class Workload(Block):
         image_secret: name of the secret with the registry's login: `USER:PASSWORD`, or Docker's
             `config.json`.
         image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
+        init: with `false`, the image's program is process 1, as s6-overlay requires. It then
+            ignores a stop signal that it does not handle, and its end kills all other processes.
         sandbox: replicas see only the host's system folders, read-only, and their own.
         user: the account that replicas run as, with its groups and home folder; by default the
             worker's own. In an image also `USER:GROUP`.
@@ -78,7 +80,8 @@ class Workload(Block):
         env: environment variables.
         env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
         files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
-            `{base64: …}`.
+            `{base64: …}`. With `at: /etc/app.conf` beside that, an image or a sandbox also has the
+            file there, read-only.
         volumes: folders that outlive replicas, each in `$VOLUME_<NAME>`:
             `{data: {}, models: {host: /data/models}}`. A job can only have those of the host.
         allow: grants of each replica's own identity: `[services:read, "kv:rw:api/"]`.
@@ -105,6 +108,7 @@ class Workload(Block):
     args: tuple[Text, ...] = ()
     image_secret: SecretName | None = None
     image_digests: dict[Arch, Reference] = Field(default_factory=dict)
+    init: Switch = True
     sandbox: Switch = False
     user: Account | None = None
     workdir: AbsolutePath | None = None

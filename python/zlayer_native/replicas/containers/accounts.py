@@ -33,12 +33,11 @@ def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequenc
     """
     config, layers, named = image["config"], image["layers"], spec["user"]
     wanted = named or config.get("User") or "0"
-    found = None if named and spec.get("project") else _look_up(wanted, layers)
+    found = None if named and spec.get("project") else look_up(wanted, layers)
     if found is None and not named:
         raise Unsupported(f"the image runs as {wanted[:64]}, which it does not define: set user")
     if found is None:
-        found = account_of(named)
-        found.variables.update(HOME="/tmp", SHELL="/bin/sh")  # noqa: S108 - the container's own
+        found = of_machine(named)
     user = found.ids or Ids(os.geteuid(), os.getegid(), [])
     declared = dict(one.split("=", 1) for one in config.get("Env") or () if "=" in one)
     variables = {"PATH": _PATH, "PYTHONUNBUFFERED": "1", **found.variables, **declared}
@@ -47,7 +46,14 @@ def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequenc
     return Account(variables, ids, Root(user, private, layers, config))
 
 
-def _look_up(wanted: str, layers: Sequence[str]) -> Account | None:
+def of_machine(name: str) -> Account:
+    """Return an account of this machine for an image, which does not have its home or its shell."""
+    found = account_of(name)
+    found.variables.update(HOME="/tmp", SHELL="/bin/sh")  # noqa: S108 - the container's own
+    return found
+
+
+def look_up(wanted: str, layers: Sequence[str]) -> Account | None:
     """Read `USER[:GROUP]`, of names or numbers, as Docker does."""
     user, _, group = wanted.partition(":")
     users = [*_table(layers, "passwd", 7), ["root", "", "0", "0", "", "/", ""]]

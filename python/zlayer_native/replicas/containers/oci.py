@@ -106,6 +106,13 @@ def configuration(
     }
 
 
+def allow_low_ports(config: dict[str, Any]) -> None:
+    """Let a user other than root bind ports below 1024, as the host's network would not."""
+    sets = config["process"]["capabilities"]
+    for name in ("effective", "permitted", "inheritable", "ambient"):
+        sets[name] = sorted({*sets.get(name, ()), "CAP_NET_BIND_SERVICE"})
+
+
 def container(folder: Path, config: Mapping[str, Any], layers: Sequence[str]) -> dict[str, Any]:
     """Return the `container` of the guard's specification."""
     return {

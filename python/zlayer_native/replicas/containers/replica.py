@@ -5,6 +5,8 @@ The replica's folders have the same paths inside as on the host, so its variable
 
 from __future__ import annotations
 
+import contextlib
+import json
 import os
 import signal
 from collections.abc import Iterator, Mapping
@@ -15,8 +17,8 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import Root
-from zlayer_native.replicas.additions import Additions
-from zlayer_native.replicas.assigned import folder_of, name_of
+from zlayer_native.replicas.additions import HOSTS, Additions
+from zlayer_native.replicas.assigned import folder_of, low_ports, name_of
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.lanes import keeps_changes
 from zlayer_native.replicas.storage.volumes import mounts_of
@@ -29,6 +31,8 @@ _PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS"
 #: Short, since programs put sockets there.
 _TASK_TMP = "/tmp/task"  # noqa: S108 - the container's own
 _CHANGES = "changes"
+#: Version of the guard's specification that brought `hosts`.
+_HOSTS_FROM = 4
 
 
 def outputs_place(
@@ -63,8 +67,9 @@ def contain(
     *,
     folder: Path,
     gpus: Gpus,
+    version: int,
 ) -> None:
-    """Add the container to `spec`; `folder` is the guard's. Blocks.
+    """Add the container to `spec`; `folder` and `version` are the guard's. Blocks.
 
     Raises:
         ZLayerError: there is nothing to run.
@@ -84,7 +89,12 @@ def contain(
     wanted = visible_gpus(replica, gpus)
     if wanted and not root.layers:
         mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
+    if hosts := _hosts(replica, additions) if version >= _HOSTS_FROM else {}:
+        mounts.insert(0, oci.bind(own / "bundle/hosts", "/etc/hosts", read_only=True))
     config = view.configuration(root, own, cwd, mounts, declared["place"]["memory_bytes"])
+    has_account = declared.get("project") and declared["user"]
+    if root.layers and spec["user"] and low_ports(replica) and not has_account:
+        oci.allow_low_ports(config)
     if spec["umask"] is not None:
         config["process"]["user"]["umask"] = spec["umask"]
     if wanted and root.layers:
@@ -92,11 +102,25 @@ def contain(
 
         spec["env"] |= add_gpus(config, wanted, gpus)
     spec["container"] = view.container(root, own, config)
+    spec["container"] |= {"hosts": hosts} if hosts else {}
+    spec["container"] |= {} if declared.get("init", True) else {"init": False}
     place = outputs_place(replica, folder, root, additions)
     if place and place[0] is None and keeps_changes(replica):
         spec["container"]["changes"] = f"{spec['workdir']}/{_CHANGES}"
     if image := declared.get("image"):
         _follow_image(spec, root.image, keeps_entrypoint=image["keeps_entrypoint"])
+
+
+def _hosts(replica: NewReplica, additions: Additions) -> dict[str, str]:
+    """Return the names that a container has beside those in the machine's /etc/hosts."""
+    hosts: dict[str, str] = json.loads(additions.variables.get(HOSTS, "{}"))
+    with contextlib.suppress(OSError):
+        listed = Path("/etc/hosts").read_text(errors="replace").split()
+        # Erlang and Java look it up, and an image lacks the plug-in by which the machine may.
+        name, address = os.uname().nodename, replica.get("address")
+        if replica["spec"].get("image") and address and name not in listed:
+            hosts.setdefault(name, address)
+    return {name: at for name, at in hosts.items() if at and name != "localhost"}
 
 
 def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci.Mount]:
@@ -111,6 +135,10 @@ def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci
     trusted = {*provided} & additions.variables.keys() - declared.get("env_from_secret", {}).keys()
     given = (additions.variables[name] for name in sorted(trusted))
     mounts += [oci.pinned(without_own_links(one), one, read_only=True) for one in given]
+    if "REPLICA_FILES" in additions.variables and "files_at" in declared:
+        files = without_own_links(additions.variables["REPLICA_FILES"])
+        places = declared["files_at"].items()
+        mounts += [oci.pinned(f"{files}/{name}", at, read_only=True) for name, at in places]
     if additions.environment is not None:
         mounts += view.of_environment(additions.environment)
     elif "python" in declared["run"]:

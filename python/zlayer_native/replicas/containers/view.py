@@ -34,7 +34,7 @@ def configuration(
 ) -> dict[str, Any]:
     """Return the configuration of a container with these mounts; `folder` is that of its runs."""
     if root.layers:
-        mounts = oci.read_only(["/etc/hosts", "/etc/resolv.conf"])
+        mounts = oci.read_only(["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"])
     else:
         mounts = [*_of_sandbox(), *(oci.bind(folder / TMP, at) for at in ("/tmp", "/var/tmp"))]  # noqa: S108
     # Of two at one place, the replica's own counts.

@@ -95,7 +95,8 @@ class GuardDriver:
                 busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
                 status.update(busy)
             elif fence in self._warnings and status["state"] == "healthy":
-                status["detail"] = status.get("detail") or self._warnings[fence]
+                both = (self._warnings[fence], status.get("detail"))
+                status["detail"] = "; ".join(filter(None, both))
         return found
 
     @property
@@ -207,7 +208,14 @@ class GuardDriver:
         shared = self.attended.add(replica, spec, additions.folder, place, root.layers)
         await self.kept.begin(replica, spec, shared)
         await asyncio.to_thread(
-            contain, spec, replica, root, additions, folder=self.folder, gpus=self._gpus or {}
+            contain,
+            spec,
+            replica,
+            root,
+            additions,
+            folder=self.folder,
+            gpus=self._gpus or {},
+            version=self.spec_version,
         )
 
     def _note_log(self, replica: NewReplica) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import ipaddress
 import os
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ from zlayer_native.model.workload.private_parts import program_name
 from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import account_of, is_kept_apart
-from zlayer_native.replicas.additions import NOTHING, Additions
+from zlayer_native.replicas.additions import HOSTS, NOTHING, Additions
 from zlayer_native.replicas.assigned import folder_of, is_contained, name_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
@@ -26,7 +27,7 @@ from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Version of the specification that this daemon writes for a guard that reads it.
-SPEC_VERSION = 3
+SPEC_VERSION = 4
 
 
 def guard_spec(
@@ -69,13 +70,16 @@ def guard_spec(
     if account.root and not is_image:
         base["HOME"] = own_folder
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}
-    prepared |= prepare_volumes(replica, folder, account.ids)
+    prepared |= prepare_volumes(replica, folder, account.ids, additions)
     if additions.folder is not None:
         prepared["REPLICA_ARTIFACT"] = str(additions.folder)
     if is_contained(replica) or is_kept_apart(spec, account.ids):
         # `NAME: ${NAME}` must not give it the worker's logins.
         base = dict.fromkeys(spec["env"], "") | base
     env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)
+    env.pop(HOSTS, None)
+    if not _is_published(replica.get("address")):
+        fields.pop("listening", None)
     if (venv := additions.environment) is not None:
         env |= {"VIRTUAL_ENV": str(venv), "PATH": f"{venv}/bin:{env.get('PATH', os.defpath)}"}
     if (packages := additions.packages) is not None:
@@ -113,6 +117,14 @@ def guard_spec(
         "workdir": start,
         "user": None if account.ids is None else dataclasses.asdict(account.ids),
     }
+
+
+def _is_published(address: str | None) -> bool:
+    """Return whether a node has an address for other machines."""
+    try:
+        return not ipaddress.ip_address(address or "").is_loopback
+    except ValueError:
+        return False
 
 
 def _command(run: Any, venv: Path | None) -> tuple[list[str], dict[str, str]]:

@@ -2,8 +2,9 @@
 
     work/volumes/SERVICE.SLOT/NAME/                the data
                               .NAME.id             its id, and whether a move has superseded it
+                              .NAME.in-image       an image uses it, so others may have rights in it
                               .NAME.staged-ID/     a whole copy that the cluster may switch to
-                              .NAME.partial-ID/    a copy that is being received
+                              .NAME.partial-ID/    a copy that is being received or seeded
                               .removed-*/          data that is being deleted
 
 Each change is a rename, in an order in which a crash leaves no id beside other data.
@@ -27,6 +28,7 @@ _SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
 _NAME = re.compile(rf"({_SLOT})\.([\w-]+)", re.ASCII)
 _ENTRY = re.compile(r"(\w[\w-]*)|\.([\w-]+)\.(staged|partial)-(\d{1,18})", re.ASCII)
 _REMOVED = ".removed-"
+_IN_IMAGE = ".in-image"
 #: An extended attribute of a volume's folder, where the file system has those.
 _TAG = "user.zlayer.volume"
 
@@ -68,10 +70,15 @@ class StoredVolume:
         self._record = folder / "volumes-made" / name
         #: Says that the folder has `_TAG`, which an empty one in its place would lack.
         self._tagged = self._id_file.with_suffix(".tagged")
+        self._in_image = self._id_file.with_suffix(_IN_IMAGE)
 
     def copy(self, kind: str, number: int) -> Path:
         """Return the path of a `staged` or `partial` copy."""
         return self.path.with_name(f".{self.path.name}.{kind}-{int(number)}")
+
+    def new_copy(self) -> Path:
+        """Return the path of a partial copy that nothing else uses."""
+        return self.copy("partial", int.from_bytes(os.urandom(6)))
 
     def loss(self) -> str | None:
         """Return what a volume that was once used here has lost: its `folder` or its `disk`."""
@@ -121,20 +128,42 @@ class StoredVolume:
             sync_folder(self.path.parent)
 
     def make_parents(self) -> None:
-        """Make the folders above it, which other accounts may pass through."""
+        """Make the folders above it. The slot's is closed to other accounts at first."""
         self.path.parents[2].mkdir(0o700, parents=True, exist_ok=True)
-        for shared in (self.path.parents[1], self.path.parent):
-            if not shared.is_dir():
-                shared.mkdir(exist_ok=True)
-                sync_folder(shared.parent)
-            shared.chmod(0o711)
+        for above in (self.path.parents[1], self.path.parent):
+            if not above.is_dir():
+                above.mkdir(0o700, exist_ok=True)
+                sync_folder(above.parent)
+        self.path.parents[1].chmod(0o711)
 
-    def make(self, number: int | None) -> None:
-        """Make its folder, with this id; without one, it gets one when it is next looked at."""
+    def close_parent(self) -> None:
+        """Keep other accounts out of the slot's folder. A container gets its volumes by mounts."""
+        self.path.parent.chmod(0o700)
+
+    def note_image(self) -> None:
+        """Record that it has the mode of an image's folder, if the slot's folder protects it."""
+        if not self.path.parent.stat().st_mode & 0o077:
+            self._in_image.touch(0o600)
+
+    def open_parent(self) -> None:
+        """Let other accounts pass through the slot's folder, and close what images left open."""
+        for note in self.path.parent.glob(f".*{_IN_IMAGE}"):
+            with contextlib.suppress(FileNotFoundError):
+                note.with_name(note.stem[1:]).chmod(0o700)
+            note.unlink()
+        self.path.parent.chmod(0o711)
+
+    def make(self, number: int | None, first_data: Path | None = None) -> None:
+        """Make its folder, with this id; without one, it gets one when it is next looked at.
+
+        With `first_data`, that whole copy becomes the folder.
+        """
         with changing:
             self.make_parents()
             if number is not None:
                 self.mark(Identity(number))
+            if first_data is not None:
+                first_data.rename(self.path)
             self.path.mkdir(0o700, exist_ok=True)
             sync_folder(self.path.parent)
             self.note_use()
@@ -181,7 +210,7 @@ class StoredVolume:
                 path.rename(path.with_name(f"{_REMOVED}{os.urandom(8).hex()}"))
                 sync_folder(path.parent)
             if staged is None:
-                for file in (self._id_file, self._tagged, self._record):
+                for file in (self._id_file, self._tagged, self._in_image, self._record):
                     file.unlink(missing_ok=True)
 
 

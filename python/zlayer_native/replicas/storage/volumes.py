@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import functools
+import os
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from zlayer_native.model.generated.session import AssignedVolume, NewReplica
 from zlayer_native.model.workload.image_volumes import uncovered_warning
 from zlayer_native.model.workload.variables import volume_variable
-from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.account import Account, Ids
+from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
@@ -43,8 +46,12 @@ def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
     ]
 
 
-def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[str, str]:
+def prepare_volumes(
+    replica: NewReplica, folder: Path, ids: Ids | None, additions: Additions = NOTHING
+) -> dict[str, str]:
     """Make a replica's named volumes, give them to its user, and return all volumes' variables.
+
+    `additions` has its image, and the copies that were filled from that beforehand.
 
     Raises:
         Unsupported: a path of the host can't be used.
@@ -58,7 +65,7 @@ def prepare_volumes(replica: NewReplica, folder: Path, ids: Ids | None) -> dict[
         if not mount.source.exists():
             # It is never made: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
-    _claim_named(replica, folder, ids)
+    _claim_named(replica, folder, additions.account or Account({}, ids), additions.first_data)
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
 
 
@@ -70,20 +77,70 @@ def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
     return uncovered_warning(image.get("Volumes") or (), (one.get("at") for one in declared))
 
 
-def _claim_named(replica: NewReplica, folder: Path, ids: Ids | None) -> None:
+def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolume]]:
+    """Yield the volumes with `seed` that have yet to be made, with their names."""
+    for name, declared in replica["spec"].get("volumes", {}).items():
+        assigned = replica.get("volumes", {}).get(name)
+        if declared.get("seed") and not (assigned and assigned["made"]):
+            volume = _stored(replica, folder, name)
+            if not os.path.lexists(volume.path):
+                yield name, volume
+
+
+def fill_from_image(
+    replica: NewReplica, account: Account, name: str, volume: StoredVolume, copy: Path
+) -> None:
+    """Make the first data of a volume in `copy`. A project's account owns all of it."""
+    from zlayer_native.replicas.storage import image_volumes  # An idle worker does without it.
+
+    spec = replica["spec"]
+    if account.root is not None:
+        owner = account.ids if spec.get("project") and spec["user"] else None
+        image_volumes.fill(volume, copy, spec["volumes"][name], account.root, owner)
+
+
+def _stored(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
+    return StoredVolume(folder, f"{slot_of(replica)}.{name}")
+
+
+def _from_image(
+    replica: NewReplica, account: Account, name: str, volume: StoredVolume, copy: Path | None
+) -> Path | None:
+    """Return the copy that becomes a new volume; None for a place that is prepared already."""
+    if os.path.lexists(volume.path):
+        if replica["spec"]["volumes"][name].get("seed"):
+            raise _waits(volume, "has seed, which fills no folder that exists: remove the key, or")
+        return None
+    if copy is None or not copy.is_dir():
+        fill_from_image(replica, account, name, volume, copy := volume.new_copy())
+    return copy
+
+
+def _claim_named(
+    replica: NewReplica, folder: Path, account: Account, first_data: Mapping[str, Path]
+) -> None:
     """Check that each named volume is the slot's own, and make those that never were."""
-    is_new = False
+    is_new, ids = False, account.ids
+    image = account.root if account.root and account.root.layers else None
     for name, declared in replica["spec"].get("volumes", {}).items():
         if not declared.get("host"):
-            volume = StoredVolume(folder, f"{slot_of(replica)}.{name}")
+            volume = _stored(replica, folder, name)
             assigned = replica.get("volumes", {}).get(name)
             if assigned and not assigned["made"] and replica["spec"].get("kind") == "per_node":
                 _check_no_former_slot(replica, folder, volume)
+            fill = functools.partial(
+                _from_image, replica, account, name, volume, first_data.get(name)
+            )
             with changing:
-                _claim(volume, assigned)
+                _claim(volume, assigned, fill if image else None)
+                (volume.note_image if image else volume.open_parent)()
             is_new |= assigned is not None and not assigned["made"]
             # A program that starts as root chooses the owners itself.
-            if ids is not None and ids.uid != 0:
+            if ids is not None and image is not None:
+                from zlayer_native.replicas.storage import image_volumes
+
+                image_volumes.give(volume, declared, image, ids)
+            elif ids is not None and ids.uid != 0:
                 give_tree(volume.path, ids)
     if is_new:
         # Until then, a disk that is lost would be taken for one that never had the volume.
@@ -99,7 +156,11 @@ def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolum
             raise _waits(volume, why)
 
 
-def _claim(volume: StoredVolume, assigned: AssignedVolume | None) -> None:
+def _claim(
+    volume: StoredVolume,
+    assigned: AssignedVolume | None,
+    fill: Callable[[], Path | None] | None = None,
+) -> None:
     """A database takes an empty folder for a new start, so none stands in for lost data."""
     number, failed_moves = (assigned["id"], assigned["failed_moves"]) if assigned else (0, 0)
     volume.activate(number)
@@ -108,7 +169,7 @@ def _claim(volume: StoredVolume, assigned: AssignedVolume | None) -> None:
         # Servers before 0.3.0 do not know whether it was made; this machine may.
         if assigned["made"] if assigned else volume.loss():
             raise _waits(volume, f"has lost its {volume.loss() or 'folder'}: mount or restore")
-        volume.make(number or None)
+        volume.make(number or None, fill() if fill else None)
     elif number not in (0, identity.id):
         raise _waits(volume, "is not the data that is in")
     elif identity.is_stale(failed_moves):

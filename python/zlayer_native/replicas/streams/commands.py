@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import dataclasses
 import socket
 from pathlib import Path
 
@@ -11,22 +13,47 @@ from zlayer_native.model.streams import frames
 from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.model.streams.stream import Stream
+from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.guard import STREAMS_FROM, VERSION, socket_path
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.stdio import Stdio
+from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.system.supervision import first_of, start
 
 #: As a shell has them: for a program that can't be started, and before the number of a signal.
 _NOT_STARTED, _SIGNALLED = 127, 128
+#: Version of the guard's specification that brought the `user` of a command.
+_USERS_FROM = 4
 
 
 async def serve(stream: Stream, call: Call) -> None:
     """Run what the first frame asks for."""
     request, _ = await stream.receive()
-    await run(stream, call, request.get("argv", []), request.get("terminal"))
+    argv, account = request.get("argv", []), None
+    if (other := request.get("as")) is not None and call.kind == "exec":
+        argv, account = other["argv"], await _account(call, other["user"])
+        await stream.send({"as": other["user"]})
+    await run(stream, call, argv, request.get("terminal"), account)
 
 
-async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None = None) -> None:
+async def _account(call: Call, name: object) -> Account:
+    from zlayer_native.replicas.streams.other_user import account_for
+
+    if (replica := call.assignment(call.fence)) is None:
+        raise Refused(f"{call.label} is being stopped", code="not_running")
+    if call.processes.spec_version < _USERS_FROM:
+        raise Refused("its worker's guard is too old: see the worker's log", code="older_worker")
+    container = container_folder(call.processes.folder, call.replica)
+    return await asyncio.to_thread(account_for, name, replica["spec"], container, call.label)
+
+
+async def run(
+    stream: Stream,
+    call: Call,
+    argv: list[str],
+    terminal: Head | None = None,
+    account: Account | None = None,
+) -> None:
     """Have the guard run a command, and pass its input and output on. The last frame is `exit`."""
     driver, fence = call.processes, call.fence
     if driver.spec_version < STREAMS_FROM:
@@ -35,9 +62,11 @@ async def run(stream: Stream, call: Call, argv: list[str], terminal: Head | None
     request: Head = {"do": "attach", "replica": call.replica, "fence": fence, "env": env}
     if call.kind != "attach":
         request |= {"do": "exec", "argv": argv}
-    with contextlib.closing(
-        Stdio(terminal["size"] if terminal else None, driver.uid_of(fence))
-    ) as stdio:
+    uid = driver.uid_of(fence)
+    if account is not None and account.ids is not None:
+        request |= {"env": env | account.variables, "user": dataclasses.asdict(account.ids)}
+        uid = account.ids.uid
+    with contextlib.closing(Stdio(terminal["size"] if terminal else None, uid)) as stdio:
         guard = await _ask_guard(driver.folder, request, stdio.theirs)
         stdio.hand_over()
         notes: list[str] = []

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.additions import HOSTS
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.lanes import INPUTS_FILE
 
@@ -61,6 +62,7 @@ class NeedsProvider:
                     page = json.loads(await client.replica_material(fence, {"needs": len(outputs)}))
                     outputs += page["outputs"]
                     if not page["more"]:
-                        return page["variables"], outputs
+                        hosts = {HOSTS: json.dumps(page["hosts"])} if page.get("hosts") else {}
+                        return page["variables"] | hosts, outputs
         except ZLayerError as error:
             raise CannotStart(f"can't look up its needs yet: {error}", is_early=True) from None

@@ -24,6 +24,7 @@ from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.storage.host_paths import HostPaths, host_paths_of
+from zlayer_native.replicas.storage.volumes import fill_from_image, to_seed
 from zlayer_native.replicas.supplying.needs import reads_stored_files
 from zlayer_native.replicas.workdir import cache_folder
 from zlayer_native.system.log import get_logger
@@ -114,6 +115,8 @@ class Preparer:
         self._jobs: dict[int, _Job] = {}
         #: About the installation of running replicas, by their fences.
         self._warnings: dict[int, str] = {}
+        #: The copies that are filled for new volumes, by fence. The disk's sweep leaves them.
+        self._first_data: dict[int, dict[str, Path]] = {}
         #: By the fence of the running replica, and the version that will replace it.
         self._successors: dict[tuple[int, int], _Job] = {}
 
@@ -180,6 +183,8 @@ class Preparer:
         """End the preparation of all but `starting`; release what neither they nor `alive` use."""
         for fence in self._jobs.keys() - starting:
             self._jobs.pop(fence).task.cancel()
+        for fence in self._first_data.keys() - starting:
+            self._driver.disk.receiving -= {*self._first_data.pop(fence).values()}
         fences = {*starting, *alive}
         self._warnings = {fence: one for fence, one in self._warnings.items() if fence in fences}
         for provider in self._providers:
@@ -234,12 +239,31 @@ class Preparer:
             if provider.wants(replica):
                 progress.enter("starting")
                 variables |= await provider.provide(replica, account.ids)
-        for warning in additions.warnings:
+        first_data = await self._seed(replica, account, progress)
+        closed = self._roots.closed_ports(replica) if self._roots and account.root else []
+        for warning in (*additions.warnings, *closed):
             await progress.output(f"warning: {warning}\n")
             self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
         return additions._replace(
-            variables=variables, account=account if account.root else None, host_paths=paths
+            variables=variables,
+            account=account if account.root else None,
+            host_paths=paths,
+            first_data=first_data,
         )
+
+    async def _seed(
+        self, replica: NewReplica, account: Account, progress: Progress
+    ) -> dict[str, Path]:
+        """Copy the image's files for new volumes here, where it holds up no other replica."""
+        receiving, copies = self._driver.disk.receiving, dict[str, Path]()
+        for name, volume in [*to_seed(replica, self._driver.folder)]:
+            known = self._first_data.setdefault(replica["fence"], {})
+            receiving -= {known[name]} if name in known else set()  # Of a failed attempt.
+            copies[name] = known[name] = volume.new_copy()
+            receiving.add(copies[name])
+            progress.enter("fetching", lambda: "copying the image's files into a volume")
+            await asyncio.to_thread(fill_from_image, replica, account, name, volume, copies[name])
+        return copies
 
 
 def _has_program(replica: NewReplica) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import os
 from collections.abc import Awaitable, Callable, Sequence
@@ -10,6 +11,7 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from zlayer_native.replicas.assigned import low_ports
 from zlayer_native.replicas.workdir import images_folder
 
 if TYPE_CHECKING:
@@ -61,6 +63,18 @@ class Roots:
         if os.geteuid() != 0 and account.root and account.root.user.uid == 0 and not is_successor:
             await progress.note(_ONE_USER)
         return account
+
+    @staticmethod
+    def closed_ports(replica: NewReplica) -> list[str]:
+        """Return a warning for each port that no container of a worker without root can bind."""
+        lowest = 1024
+        with contextlib.suppress(OSError, ValueError):
+            lowest = int(Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").read_text())
+        return [
+            f"port {port} is privileged, and this worker is not root: use a port from {lowest} up,"
+            " or lower net.ipv4.ip_unprivileged_port_start on the node"
+            for port in low_ports(replica, lowest if os.geteuid() else 0)
+        ]
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release the images of all other replicas."""

@@ -26,6 +26,16 @@ def command(
     ],
     interactive: Interactive = False,
     terminal: Terminal = False,
+    user: Annotated[
+        str | None,
+        typer.Option(
+            "--user",
+            "-u",
+            metavar="USER",
+            help="Run as this account, if the replica could declare it as `user`; in an image also"
+            " USER:GROUP.",
+        ),
+    ] = None,
 ) -> None:
     """Run a command in a replica or beside a task, with its account, folder and variables.
 
@@ -35,7 +45,7 @@ def command(
     Examples:
         zlayerd exec web -- python manage.py check
         zlayerd exec -it sweep.7 -- bash
-        zlayerd exec -i db -- psql < dump.sql
+        zlayerd exec -i --user postgres db -- psql < dump.sql
     """
     from zlayer_native.cli.verbs.inside.terminal import converse
 
@@ -47,5 +57,7 @@ def command(
         output.note("standard input is not passed to the command: add -i")
     with remote.connect() as api, signals.handled():
         signals.release()
-        code = converse(api, target, "exec", words, has_input=has_input, has_terminal=terminal)
+        code = converse(
+            api, target, "exec", words, has_input=has_input, has_terminal=terminal, user=user
+        )
     raise SystemExit(code)

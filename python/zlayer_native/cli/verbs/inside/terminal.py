@@ -12,9 +12,8 @@ from zlayer_native.cli.following import backend_of, each
 from zlayer_native.cli.verbs.inside.screen_modes import ScreenModes
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.inside import targets
-from zlayer_native.client.inside.commands import Command
+from zlayer_native.client.inside.commands import Command, exec_request
 from zlayer_native.errors import Refused
-from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.stream import Stream, check_request
 from zlayer_native.system.supervision import start
 
@@ -32,9 +31,10 @@ def converse(
     *,
     has_input: bool,
     has_terminal: bool,
+    user: str | None = None,
 ) -> int:
     """Run a command to its end, and return its exit code."""
-    request: Head = {"argv": argv}
+    request = exec_request(argv, user)
     check_request(request)
     is_raw, code = has_terminal and has_input and local.is_terminal(0), -1
 

@@ -1,0 +1,80 @@
+"""An image's files, read from its layers as the kernel's overlay shows them. All functions block.
+
+Nothing can change a layer, and no link in one is followed on the host.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from zlayer_native.system.files.folders import LINKS_MAX
+
+#: Marks a folder that hides those of its name in lower layers: with root, and without.
+_OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
+
+
+class Entry(NamedTuple):
+    """A name in an image."""
+
+    status: os.stat_result
+    #: Where layers have it, the top one first. Only a folder has several.
+    paths: Sequence[Path]
+
+    @property
+    def is_folder(self) -> bool:
+        """Whether it is a folder, and no link to one."""
+        return stat.S_ISDIR(self.status.st_mode)
+
+    def child(self, name: str) -> Entry | None:
+        """Return the entry with this name in a folder."""
+        found: list[tuple[os.stat_result, Path]] = []
+        for path in (folder / name for folder in self.paths if self.is_folder):
+            try:
+                status = path.lstat()
+            except FileNotFoundError:
+                continue
+            is_folder = stat.S_ISDIR(status.st_mode)
+            is_deleted = stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
+            if is_deleted or (found and not is_folder):
+                break
+            found.append((status, path))
+            if not is_folder or _is_opaque(path):
+                break
+        return Entry(found[0][0], [path for _, path in found]) if found else None
+
+    def children(self) -> Iterator[tuple[str, Entry]]:
+        """Yield the entries of a folder, with their names."""
+        for name in sorted({one.name for folder in self.paths for one in folder.iterdir()}):
+            if (entry := self.child(name)) is not None:
+                yield name, entry
+
+
+def find(layers: Sequence[str], path: str) -> Entry | None:
+    """Return what an absolute path leads to in an image; its links stay within the image."""
+    way = [Entry(Path(layers[0]).stat(), [*map(Path, layers)])]
+    left, links = path.split("/")[::-1], 0
+    while left:
+        if (name := left.pop()) in ("", ".", ".."):
+            way = way[:-1] if name == ".." and way[1:] else way
+        elif (entry := way[-1].child(name)) is None or links > LINKS_MAX:
+            return None
+        elif stat.S_ISLNK(entry.status.st_mode):
+            target, links = str(entry.paths[0].readlink()), links + 1
+            way = way[:1] if target.startswith("/") else way
+            left += target.split("/")[::-1]
+        else:
+            way.append(entry)
+    return way[-1]
+
+
+def _is_opaque(folder: Path) -> bool:
+    for name in _OPAQUE:
+        with contextlib.suppress(OSError):
+            if os.getxattr(folder, name) == b"y":
+                return True
+    return False

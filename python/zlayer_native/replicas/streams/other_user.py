@@ -1,0 +1,71 @@
+"""`exec --user`: a command takes the accounts that its replica could declare as `user`."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import Refused
+from zlayer_native.model.scalars import labels
+from zlayer_native.replicas.account import Account, account_of
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.containers import accounts
+
+
+def account_for(name: object, spec: Mapping[str, Any], container: Path, label: str) -> Account:
+    """Return the variables and the ids that take the place of a replica's own. Blocks.
+
+    Args:
+        name: what the caller has asked for.
+        spec: the replica's declaration.
+        container: the folder of its container, if it has one.
+        label: the replica, for a message.
+
+    Raises:
+        Refused: it could not declare that account, or its node can't give it.
+    """
+    parts = name.split(":", 1 if spec.get("image") else 0) if isinstance(name, str) else [""]
+    if not isinstance(name, str) or not all(map(labels.is_name, parts)):
+        expected = "USER or USER:GROUP" if spec.get("image") else "the name of an account"
+        raise Refused(f"{label}: the user must be {expected}", code="invalid")
+    if name == spec["user"]:
+        return Account({}, None)
+    if project := spec.get("project"):
+        own = spec["user"] or "the worker's account"
+        why = f"in project {project} it runs as {own} alone: leave the user out"
+        raise Refused(f"{label}: {why}", code="not_granted")
+    try:
+        account = _in_image(name, container) if spec.get("image") else account_of(name)
+    except Unsupported as error:
+        raise Refused(f"{label}: {error}", code="invalid") from None
+    except (FileNotFoundError, ProcessLookupError):
+        raise Refused(f"{label}: its program is not running", code="not_running") from None
+    kept = {*spec["env"], *spec.get("env_from_secret", ()), *["HOME"] * spec.get("sandbox", False)}
+    return Account(
+        {key: one for key, one in account.variables.items() if key not in kept}, account.ids
+    )
+
+
+def _in_image(name: str, container: Path) -> Account:
+    """The launcher's folder has the configuration, and a link to each layer by its number."""
+    bundle = Path("/proc", (container / "started").readlink(), "cwd")
+    process = json.loads((bundle / "config.json").read_bytes())["process"]
+    numbers = sorted(int(one.name) for one in bundle.iterdir() if one.name.isdecimal())
+    layers = [str((bundle / str(number)).readlink()) for number in numbers]
+    try:
+        found = accounts.look_up(name, layers) or accounts.of_machine(name)
+    except Unsupported:
+        raise Unsupported(f"neither its image nor its node has the user {name}") from None
+    uid = process["user"]["uid"]
+    if os.geteuid() != 0:
+        if found.ids is not None and found.ids.uid != uid:
+            raise Unsupported(f"its worker is not root, so its container has only the user {uid}")
+        return Account({}, None)
+    variables = {"USER": "", "LOGNAME": "", **found.variables}
+    usual = accounts.look_up(str(uid), layers)
+    if usual and f"HOME={usual.variables['HOME']}" not in process["env"]:
+        del variables["HOME"]  # The image sets it for all users.
+    return Account(variables, found.ids)

@@ -1,0 +1,103 @@
+"""What a new named volume gets from its image, and what an existing one keeps."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import stat
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from zlayer_native.replicas.account import Account, Ids, Root
+from zlayer_native.replicas.additions import Additions
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.storage import layers, volume_store, volumes
+
+AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+
+
+@pytest.fixture
+def layer(tmp_path: Path) -> Path:
+    (data := tmp_path / "layer/data").mkdir(parents=True)
+    for name in ("a", "b"):
+        (data / name).write_text(name)
+    (data / "b").chmod(0o4755)
+    data.chmod(0o1777)
+    return data.parent
+
+
+def start(layer: Path, ids: Ids | None = None, *, in_image: bool = True, **spec: Any) -> Path:
+    """Prepares the volume of a replica, and returns its folder."""
+    spec = {"user": None, "volumes": {"data": {"at": "/data", "seed": in_image}}} | spec
+    replica: Any = {"service": "db", "slot": 0, "spec": spec}
+    root = Root(ids or Ids(0, 0, []), (), [str(layer)], {}) if in_image else None
+    volumes.prepare_volumes(replica, layer.parent, ids, Additions(account=Account({}, ids, root)))
+    return layer.parent / "work/volumes/db.0/data"
+
+
+def mode(path: Path) -> int:
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def test_a_copy_that_is_cut_short_is_no_volume(
+    layer: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def only_one(source: Path, target: Path, **_: Any) -> None:
+        if source.name == "b":
+            raise OSError("the disk is full")
+        target.touch()
+
+    with monkeypatch.context() as full, contextlib.suppress(OSError):
+        full.setattr(shutil, "copyfile", only_one)
+        start(layer)
+    assert volume_store.scan(layer.parent) == []
+    (left,) = volume_store.rubbish(layer.parent, ())
+    assert [one.name for one in left.iterdir()] == ["a"]
+    path = start(layer)
+    assert {one.name: one.read_text() for one in path.iterdir()} == {"a": "a", "b": "b"}
+    assert (mode(path.parent), mode(path), mode(path / "b")) == (0o700, 0o1777, 0o755)
+
+
+def test_an_existing_volume_stays_as_it_is(layer: Path) -> None:
+    path = start(layer, in_image=False)
+    start(layer)
+    assert (mode(path.parent), mode(path), [*path.iterdir()]) == (0o711, 0o700, [])
+
+
+def test_a_version_without_an_image_opens_no_volume_to_other_accounts(layer: Path) -> None:
+    start(layer)
+    path = start(layer, in_image=False)
+    assert (mode(path.parent), mode(path)) == (0o711, 0o700)
+
+
+def test_seed_is_not_ignored_for_a_prepared_folder(layer: Path) -> None:
+    (layer.parent / "work/volumes/db.0/data").mkdir(parents=True)
+    with pytest.raises(CannotStart, match="seed, which fills no folder that exists"):
+        start(layer)
+
+
+@AS_ROOT
+@pytest.mark.parametrize(
+    ("of_image", "spec", "owner"),
+    [(0o1777, {}, 0), (0o755, {}, 1234), (0o1777, {"project": "shop", "user": "shop"}, 1234)],
+)
+def test_it_has_the_images_owner_if_its_user_can_write_and_no_project_has_an_account(
+    layer: Path, of_image: int, spec: dict[str, str], owner: int
+) -> None:
+    (layer / "data").chmod(of_image)
+    path = start(layer, Ids(1234, 1234, []), **spec)
+    assert (mode(path), path.stat().st_uid, (path / "a").stat().st_uid) == (of_image, owner, owner)
+
+
+def test_no_link_leads_out_of_the_image(layer: Path) -> None:
+    for name, target in {"up": "../../..", "host": "/etc", "loop": "loop"}.items():
+        (layer / name).symlink_to(target)
+    found = layers.find([str(layer)], "/up/data")
+    assert found is not None
+    assert found.paths == [layer / "data"]
+    assert [layers.find([str(layer)], path) for path in ("/host", "/loop", "/data/a/b")] == [
+        None
+    ] * 3
