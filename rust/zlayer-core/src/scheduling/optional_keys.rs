@@ -36,16 +36,20 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     if spec.installs_packages() {
         spec.exact_requirements = current.is_some_and(|current| current.exact_requirements);
     }
-    spec.reachable_route =
-        spec.route.is_some() && current.is_some_and(|current| current.reachable_route);
+    spec.reachable_route = false;
+    // The file of the version that runs withdraws a failed update, and stays that version.
+    let running = known.and_then(|known| known.spec(known.rollout.target()).ok());
+    let is_new_route = spec.route.is_some() && running != Some(&**spec);
+    spec.reachable_route = is_new_route && current.is_some_and(|current| current.reachable_route);
     let is_auto = spec.place.affinity == Affinity::Auto && spec.is_job();
     if is_auto && current.is_none_or(|current| current.place.affinity != Affinity::Auto) {
         spec.place.affinity = Affinity::Spread;
     }
     if current != Some(&**spec) {
         spec.exact_requirements |= spec.installs_packages() && are_all_new();
-        spec.reachable_route |=
-            spec.route.is_some() && keeps_results(state) && !has_old_worker(state, REACHABLE_LEVEL);
+        spec.reachable_route |= is_new_route
+            && state.all_hold(REACHABLE_LEVEL)
+            && !has_old_worker(state, REACHABLE_LEVEL);
         if is_auto {
             let is_possible = spec.place.over.is_empty() && keeps_results(state);
             spec.place.affinity = if is_possible { Affinity::Auto } else { Affinity::Spread };
