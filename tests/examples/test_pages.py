@@ -13,6 +13,7 @@ from tests.examples.leftovers import emptied_afterwards
 from tests.examples.shell import Shell
 from tests.examples.situations import SITUATIONS
 from tests.harness import Cluster
+from tests.packages import wheel
 from tests.ports import free_ports_for_replicas
 from tests.requirements import require
 
@@ -53,7 +54,13 @@ def test_each_block_is_run_or_says_why_not(name: str) -> None:
 @pytest.fixture(scope="session")
 def with_worker(running: Cluster) -> Cluster:
     ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
-    running.start_worker("w1", running.token(), ports)
+    # In place of an index, for the package of docs/guides/requirements.md.
+    index = running.root / "wheels"
+    wheel(index, "tabulate", "0.9.0", more={"tabulate.py": '__version__ = "0.9.0"'})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("UV_FIND_LINKS", str(index))
+        patch.setenv("UV_OFFLINE", "1")
+        running.start_worker("w1", running.token(), ports)
     running.wait_placeable("w1", within=60)
     return running
 

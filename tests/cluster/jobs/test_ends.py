@@ -1,7 +1,7 @@
 """How tasks end on real workers. Their programs exit with 0 on the stop signal, as many do.
 
-The rows of "How a task ends" in docs/jobs.md that need a lost node, a restore, a schedule or the
-kernel are in the core's `job_tests/interruptions.rs` and the guard's `policy/tests.rs`.
+The rows of "How a task ends" in docs/reference/jobs.md that need a lost node, a restore, a schedule
+or the kernel are in the core's `job_tests/interruptions.rs` and the guard's `policy/tests.rs`.
 """
 
 from __future__ import annotations

@@ -50,6 +50,9 @@ def command(
     The exit code is 3 if the copy was made without something that it names: a link that leads
     outside, or a file that can't be read, or that vanished or shrank meanwhile.
 
+    Write a local name that has a colon as ./NAME. A PATTERN with a slash, such as logs/*.txt,
+    matches the end of a path. The worker needs /bin/sh, tar and coreutils.
+
     Examples:
         zlayerd cp web.0:report.csv .
         zlayerd cp fixtures web:data/

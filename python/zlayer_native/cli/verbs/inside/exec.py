@@ -42,6 +42,13 @@ def command(
     The exit code is the command's: 128+N after signal N, 127 if it could not be started. The
     command is stopped when its replica stops, or when this process ends.
 
+    When the command ends, its remaining processes get SIGTERM, or SIGHUP on a terminal, and are
+    killed 10 s later. On a terminal, `~.` at the start of a line ends the session, and `~~` types
+    `~`. The session also ends if the server is silent for 30 s.
+
+    A service or job with exactly the name TARGET wins over a replica or task. Of a service's
+    replicas, a healthy one is preferred.
+
     Examples:
         zlayerd exec web -- python manage.py check
         zlayerd exec -it sweep.7 -- bash

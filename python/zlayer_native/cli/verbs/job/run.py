@@ -230,6 +230,12 @@ def run(
     cancels the run. Standard input is passed on only with -i; such a task is never started again.
     Files that the command leaves stay on its node, and `zlayerd cp NAME.0:PATH .` copies them.
 
+    The exit code is 3 if somebody else cancelled the run or if output is missing, and 141 if the
+    reader of the output has gone, as under `| head`.
+
+    --like takes a service's artifact, image, requirements, variables, secrets, files, account,
+    workdir, umask, os and arch. Its ports get free numbers, and other options override it.
+
     Examples:
         zlayerd run -- hostname
         zlayerd run -n 200 --retries 2 --artifact . -- python3 shard.py
