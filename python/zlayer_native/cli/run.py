@@ -114,7 +114,7 @@ def _run_verb() -> Any:
             raise
         raise NotSupported(
             f"`{f'zlayerd {verb}'.strip()}` needs {error.name}, which is not installed:"
-            " `pip install zlayer-native` adds it"
+            " install the wheel of zlayer-native again, without --no-deps"
         ) from error
 
 

@@ -46,7 +46,7 @@ def test_what_is_missing_is_named_in_a_line(
     code, out, err = zlayerd(tmp_path, missing, *args)
     assert (code, out) == (exits.USAGE, "")
     assert err.startswith(f"error: `{' '.join(['zlayerd', *args[:1]])}` needs ")
-    assert err.endswith(": `pip install zlayer-native` adds it\n")
+    assert err.endswith(": install the wheel of zlayer-native again, without --no-deps\n")
     assert err.count("\n") == 1
     assert [path.name for path in tmp_path.iterdir()] == ["blocked"]
 

@@ -12,7 +12,7 @@ from zlayer_native._bridge.build import UNOPTIMISED, is_optimised
 def pytest_configure(config: pytest.Config) -> None:
     if not config.pluginmanager.hasplugin("benchmark"):
         raise pytest.UsageError(
-            "these benchmarks need pytest-benchmark: pip install 'zlayer-native[bench]'"
+            "these benchmarks need pytest-benchmark: run `pip install pytest-benchmark`"
         )
 
 

@@ -102,8 +102,8 @@ def _has_extra() -> bool:
         return True
     if CONTROL_DEVICE.exists():
         _log.warning(
-            "this machine has GPUs that services can't use: install zlayer-native[gpu], and"
-            " start again"
+            "this machine has GPUs that services can't use: run `pip install nvidia-ml-py` in the"
+            " daemon's environment, and restart the daemon"
         )
     return False
 

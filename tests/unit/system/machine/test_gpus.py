@@ -131,10 +131,10 @@ async def test_the_extra_is_missed_only_beside_a_driver(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
     monkeypatch.setattr("importlib.util.find_spec", lambda _: None)
-    for device, is_told in ((tmp_path / "none", False), (tmp_path, True)):
+    for device, is_logged in ((tmp_path / "none", False), (tmp_path, True)):
         monkeypatch.setattr("zlayer_native.system.machine.gpus.CONTROL_DEVICE", device)
         assert await find_gpus() == {}
-        assert ("zlayer-native[gpu]" in caplog.text) == is_told
+        assert ("pip install nvidia-ml-py" in caplog.text) == is_logged
 
 
 @pytest.mark.parametrize(
