@@ -1,8 +1,7 @@
 name: redis
-singleton: true
-place: {affinity: pin}          # its data is on its node
+volumes: {data: {}}
 env_from_secret: {PASSWORD: redis-password}
 # On standard input, the password stays out of the process list.
-exec: [bash, -c, 'exec redis-server - --bind "$REPLICA_ADDRESS" <<< "requirepass $PASSWORD"']
+exec: [bash, -c, 'exec redis-server - --bind "$REPLICA_ADDRESS" --dir "$VOLUME_DATA" <<< "requirepass $PASSWORD"']
 ports: {redis: 6379}
 health: {tcp: true}

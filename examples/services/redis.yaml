@@ -1,7 +1,6 @@
 name: redis
-singleton: true             # the old server saves and ends before the new one starts
-place: {affinity: pin}      # the data is in the replica's folder, on this node
-exec: [redis-server, --bind, 127.0.0.1, --port, "${PORT_REDIS}", --save, "60 1"]
+exec: [redis-server, --bind, 127.0.0.1, --port, "${PORT_REDIS}", --dir, "${VOLUME_DATA}", --save, "60 1"]
+volumes: {data: {}}
 ports: {redis: 6379}
 health:
   exec: [redis-cli, -e, -p, "${PORT_REDIS}", ping]

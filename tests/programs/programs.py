@@ -27,8 +27,8 @@ class Program:
     user: ClassVar[str | None] = None
     #: Variables that the test adds to the file's.
     env: ClassVar[dict[str, str]] = {}
-    #: Its data is on its node, so it waits for that node in a drain.
-    is_pinned = False
+    #: Its data is on its node, so a drain has to move that too.
+    has_volume = False
     #: What it writes when it gets its stop signal, and at the end of a clean shutdown.
     stopping: ClassVar[str]
     stopped: ClassVar[str]
@@ -108,7 +108,7 @@ class Gunicorn(Program):
 class RedisServer(Program):
     name = "redis"
     commands: ClassVar = {"redis-server": "redis-server", "redis-cli": "redis-tools"}
-    is_pinned = True
+    has_volume = True
     stopping = "Received SIGTERM"
     stopped = "Redis is now ready to exit"
 
@@ -122,7 +122,7 @@ class RedisServer(Program):
 
     @contextlib.contextmanager
     def busy(self, replica) -> Iterator[None]:
-        # Redis writes this to disk only when it is stopped; the next check looks for it.
+        # Redis writes this to disk only when it is stopped; the next check reads it.
         with self._client() as store:
             assert store.incr("visits") == next(self.numbers)
             yield
@@ -132,7 +132,7 @@ class Postgres(Program):
     name = "postgres"
     commands: ClassVar = {"postgres": "postgresql", "psql": "postgresql-client"}
     user = "postgres"
-    is_pinned = True
+    has_volume = True
     stopping = "received fast shutdown request"
     stopped = "database system is shut down"
 

@@ -52,7 +52,7 @@ class Life:
                 busy.append((replica, work))
             cause()
             while busy:
-                replica, work = told = self.service.wait(
+                replica, work = stopping = self.service.wait(
                     lambda: next(
                         (one for one in busy if self.has_said(one[0], self.program.stopping)), None
                     ),
@@ -60,7 +60,7 @@ class Life:
                 )
                 work.close()
                 self.wait_said(replica, self.program.stopped)
-                busy.remove(told)
+                busy.remove(stopping)
 
     def start(self) -> None:
         self.check(1)
@@ -79,14 +79,10 @@ class Life:
     def drain(self) -> None:
         node = self.replicas[0]["node_name"]
         there = [replica for replica in self.replicas if replica["node_name"] == node]
-        self.end(there, lambda: self.zlayerd("node", "drain", node, "--detach"))
+        options = ["--move-volumes"] if self.program.has_volume else []
+        self.end(there, lambda: self.zlayerd("node", "drain", node, "--detach", *options))
         self.zlayerd("node", "drain", node)
-        if not self.program.is_pinned:
-            self.check(2, apart_from=node)
-            return
-        assert self.service.state()["replicas"] == [], "it does not start without its data"
-        self.zlayerd("node", "undrain", node)
-        self.check(2)
+        self.check(2, apart_from=node)
 
     def kill_the_daemon(self) -> None:
         replica, fences = self.replicas[0], {one["fence"] for one in self.replicas}
