@@ -38,7 +38,7 @@ pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
         },
         stopping: wire.stopping,
         successor: (wire.successor_version != 0).then_some(wire.successor_version),
-        lane: wire.lane.map(lane_of),
+        lane: wire.lane.map(lane_of).map(Box::new),
     }
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
             .collect(),
         stopping: assignment.stopping,
         successor_version: assignment.successor.unwrap_or(0),
-        lane: assignment.lane.as_ref().map(lane_to_wire),
+        lane: assignment.lane.as_deref().map(lane_to_wire),
         volumes: Vec::new(),
     }
 }
@@ -147,6 +147,7 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
     NodeReport {
         revision: wire.revision,
         replicas: replicas.collect(),
+        healthy: Vec::new(),
         draining: wire.draining,
         restarting: wire.restarting,
         outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
@@ -328,6 +329,7 @@ mod tests {
         let report = NodeReport {
             revision: 9,
             replicas: states.map(replica).into(),
+            healthy: Vec::new(),
             draining: true,
             restarting: true,
             outcomes: Vec::new(),

@@ -69,11 +69,6 @@ impl StateView {
         self.other_changes.load(Ordering::Acquire)
     }
 
-    /// Returns a copy, which shares its records with the state.
-    pub(crate) fn copy(&self) -> State {
-        self.read().clone()
-    }
-
     /// Applies an entry. Returns its outcome and the newest event's revision after it.
     pub(crate) fn apply(&self, index: u64, entry: &Entry) -> (Outcome, u64) {
         let mut state = self.write();
@@ -161,7 +156,7 @@ mod tests {
             view.apply(index, &Entry { stamp_ms: UnixMs(0), command });
             assert_eq!(view.other_changes(), count);
         }
-        view.replace(view.copy());
+        view.replace(view.with_state(State::clone));
         assert_eq!(view.other_changes(), 3);
     }
 }

@@ -27,7 +27,7 @@ pub struct Assignment {
     pub successor: Option<u64>,
     /// Its tasks, if it is a job's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lane: Option<Lane>,
+    pub lane: Option<Box<Lane>>,
 }
 
 impl Assignment {

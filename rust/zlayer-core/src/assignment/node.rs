@@ -1,6 +1,6 @@
 //! Assignments of one node, as the servers keep them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use super::item::Assignment;
 use super::update::Update;
@@ -8,10 +8,18 @@ use super::update::Update;
 /// Changes of one node that are remembered. Chosen: a worker that was away for longer gets everything, which is seldom more.
 pub const HISTORY_MAX: usize = 256;
 
+/// Full vectors grow by one in this many parts. Chosen: doubling would leave a third of a server's largest table unused.
+const GROWTH_SHARE: usize = 8;
+
 /// Replicas that one node has to run, with their history.
 #[derive(Debug, Clone, Default)]
 pub struct NodeAssignments {
-    items: BTreeMap<u64, Assignment>,
+    /// In order of their fences. A new replica has the highest, so a vector does as well as a tree, in half the memory.
+    items: Vec<Assignment>,
+    /// The fences of `items`: each report is compared with them.
+    fences: Vec<u64>,
+    /// Number of `items` that have a lane.
+    lanes: usize,
     revision: u64,
     /// Revision and fence of each change after `compacted`.
     history: VecDeque<(u64, u64)>,
@@ -21,33 +29,60 @@ pub struct NodeAssignments {
 impl NodeAssignments {
     /// Make them as they were at their last change, without what was before: from a snapshot of the log.
     pub fn restored(revision: u64, items: impl IntoIterator<Item = Assignment>) -> Self {
-        let items = items.into_iter().map(|item| (item.fence, item)).collect();
-        Self { items, revision, history: VecDeque::new(), compacted: revision }
+        let mut items: Vec<Assignment> = items.into_iter().collect();
+        items.sort_by_key(|item| item.fence);
+        items.dedup_by_key(|item| item.fence);
+        items.shrink_to_fit();
+        let fences = items.iter().map(|item| item.fence).collect();
+        let lanes = items.iter().filter(|item| item.lane.is_some()).count();
+        Self { items, fences, lanes, revision, history: VecDeque::new(), compacted: revision }
     }
 
     /// Assign a replica, or change one. Revisions grow; several changes may share one.
     pub fn set(&mut self, revision: u64, item: Assignment) {
         self.note(revision, item.fence);
-        self.items.insert(item.fence, item);
+        self.lanes += usize::from(item.lane.is_some());
+        match self.fences.binary_search(&item.fence) {
+            Ok(at) => {
+                let before = std::mem::replace(&mut self.items[at], item);
+                self.lanes -= usize::from(before.lane.is_some());
+            }
+            Err(at) => {
+                if self.items.len() == self.items.capacity() {
+                    let more = 1 + self.items.len() / GROWTH_SHARE;
+                    self.items.reserve_exact(more);
+                    self.fences.reserve_exact(more);
+                }
+                self.fences.insert(at, item.fence);
+                self.items.insert(at, item);
+            }
+        }
     }
 
-    /// Assign a replica no more. Returns whether it was assigned.
-    pub fn remove(&mut self, revision: u64, fence: u64) -> bool {
-        let was_there = self.items.remove(&fence).is_some();
-        if was_there {
-            self.note(revision, fence);
+    /// Assign these replicas no more, in one pass over all.
+    pub fn remove(&mut self, revision: u64, fences: &BTreeSet<u64>) {
+        for fence in fences {
+            if let Some(item) = self.get(*fence) {
+                self.lanes -= usize::from(item.lane.is_some());
+                self.note(revision, *fence);
+            }
         }
-        was_there
+        self.items.retain(|item| !fences.contains(&item.fence));
+        self.fences.retain(|fence| !fences.contains(fence));
+        if self.items.len() < self.items.capacity() / 2 {
+            self.items.shrink_to_fit();
+            self.fences.shrink_to_fit();
+        }
     }
 
     fn note(&mut self, revision: u64, fence: u64) {
         self.revision = self.revision.max(revision);
-        self.history.push_back((self.revision, fence));
-        while self.history.len() > HISTORY_MAX {
-            if let Some((revision, _)) = self.history.pop_front() {
-                self.compacted = revision;
-            }
+        if self.history.len() == HISTORY_MAX
+            && let Some((revision, _)) = self.history.pop_front()
+        {
+            self.compacted = revision;
         }
+        self.history.push_back((self.revision, fence));
     }
 
     /// What a worker that has this revision lacks; nothing if it has all.
@@ -62,14 +97,14 @@ impl NodeAssignments {
         let begin = self.history.partition_point(|(changed, _)| *changed <= revision);
         let changed: BTreeSet<u64> = self.history.range(begin..).map(|(_, fence)| *fence).collect();
         let (set, removed): (Vec<u64>, Vec<u64>) =
-            changed.into_iter().partition(|fence| self.items.contains_key(fence));
-        let set = set.iter().filter_map(|fence| self.items.get(fence).cloned()).collect();
+            changed.into_iter().partition(|fence| self.get(*fence).is_some());
+        let set = set.iter().filter_map(|fence| self.get(*fence).cloned()).collect();
         Some(Update::Delta { from: revision, to: self.revision, set, removed })
     }
 
     /// Everything.
     pub fn snapshot(&self) -> Update {
-        Update::Snapshot { to: self.revision, set: self.items.values().cloned().collect() }
+        Update::Snapshot { to: self.revision, set: self.items.clone() }
     }
 
     /// Revision of the last change.
@@ -79,6 +114,21 @@ impl NodeAssignments {
 
     /// All replicas in order of their fences.
     pub fn items(&self) -> impl Iterator<Item = &Assignment> {
-        self.items.values()
+        self.items.iter()
+    }
+
+    /// Return their fences, in order.
+    pub fn fences(&self) -> &[u64] {
+        &self.fences
+    }
+
+    /// Return the replica with this fence.
+    pub fn get(&self, fence: u64) -> Option<&Assignment> {
+        self.items.get(self.fences.binary_search(&fence).ok()?)
+    }
+
+    /// Whether any replica is a lane of a job.
+    pub fn has_lanes(&self) -> bool {
+        self.lanes > 0
     }
 }

@@ -34,9 +34,9 @@ fn a_worker_that_resumes_gets_what_changed() {
     let mut worker = Desired::default();
     worker.apply(node.since(0).unwrap()).unwrap();
     assert_eq!(node.since(7), None);
-    node.remove(8, 5);
+    node.remove(8, &BTreeSet::from([5]));
     node.set(9, item(9));
-    node.remove(10, 9);
+    node.remove(10, &BTreeSet::from([9]));
     let (from, to, removed) = (7, 10, vec![5, 9]);
     let update = node.since(7).unwrap();
     assert_eq!(update, Update::Delta { from, to, set: vec![], removed });
@@ -72,7 +72,7 @@ fn what_was_restored_from_a_snapshot_has_no_history_before_it() {
     let mut node = NodeAssignments::restored(7, [item(3)]);
     assert_eq!(node.since(7), None);
     assert_eq!(node.since(6), Some(Update::Snapshot { to: 7, set: vec![item(3)] }));
-    node.remove(9, 3);
+    node.remove(9, &BTreeSet::from([3]));
     let removed = Update::Delta { from: 7, to: 9, set: vec![], removed: vec![3] };
     assert_eq!(node.since(7), Some(removed));
 }
@@ -90,7 +90,7 @@ proptest! {
             if is_set {
                 node.set(revision, item(fence));
             } else {
-                node.remove(revision, fence);
+                node.remove(revision, &BTreeSet::from([fence]));
             }
             prop_assert!(node.items().count().abs_diff(before) <= 1);
             match then {

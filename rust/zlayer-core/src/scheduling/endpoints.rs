@@ -83,9 +83,9 @@ impl Reachability {
         self.nodes.insert(id, reach);
     }
 
-    /// Note a worker's report, and whether it announces a restart.
-    pub(super) fn note_report(&mut self, id: NodeId, is_restarting: bool, now: MonoMs) {
-        let Some(node) = self.nodes.get_mut(&id) else { return };
+    /// Note a worker's report, and whether it announces a restart; return whether that may change any endpoints.
+    pub(super) fn note_report(&mut self, id: NodeId, is_restarting: bool, now: MonoMs) -> bool {
+        let Some(node) = self.nodes.get_mut(&id) else { return false };
         // A worker that is back may report before the log has its return.
         if is_restarting || node.liveness != Liveness::Suspect {
             node.is_restarting = is_restarting;
@@ -93,6 +93,7 @@ impl Reachability {
         if node.is_silent {
             self.graces.insert(id, now.plus(SILENCE_GRACE_MS));
         }
+        node.liveness == Liveness::Suspect
     }
 
     /// End the graces that are over, and return their nodes.

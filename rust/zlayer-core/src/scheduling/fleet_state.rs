@@ -22,6 +22,7 @@ use super::crashes::Crashes;
 use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
 use super::report::{NodeReport, ReplicaState, ReplicaStatus};
+use super::steady::Steady;
 use super::stopped_tasks::doubt_last_success;
 
 /// Events read from the control state at once. Chosen.
@@ -41,8 +42,10 @@ pub struct FleetState {
     pub fleet: Fleet,
     /// What was seen of nodes and replicas.
     pub view: View,
-    /// What is known of replicas, by fence.
+    /// What workers said last of replicas, by fence. A service's replica of which they only said that it is healthy has no entry.
     pub statuses: BTreeMap<u64, ReplicaStatus>,
+    /// Those that have none for this reason.
+    steady: Steady,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
     /// Where nodes are, and whether requests may be sent there.
@@ -123,12 +126,21 @@ impl FleetState {
             self.refresh(state, node.id, now);
         }
         self.records = state.services_after("").map(|one| (one.id, Arc::clone(one))).collect();
+        let is_assigned = |node, fence| state.assignments(node).and_then(|all| all.get(fence));
+        let gone = self.steady.all().filter(|(node, fence)| is_assigned(*node, *fence).is_none());
+        for (node, fence) in gone.collect::<Vec<_>>() {
+            self.unsteady(node, fence);
+        }
+        // A new leader has nothing to forget, and requests wait for this.
+        let is_new = self.carried_out.is_empty() && self.view.replicas.is_empty();
         let mut fences = BTreeSet::new();
         for service in state.services_after("") {
             for (_, replica) in service.replicas() {
-                fences.insert(replica.fence);
-                if !replica.stopping {
-                    self.keep(replica.fence, now);
+                if !is_new {
+                    fences.insert(replica.fence);
+                    if !replica.stopping {
+                        self.keep(replica.fence, now);
+                    }
                 }
                 if let Ok(spec) = service.spec(replica.version) {
                     self.fleet.hold(service.id, &spec.place, &replica.grant);
@@ -192,10 +204,13 @@ impl FleetState {
             EventKind::ServiceChanged | EventKind::ReplicasChanged | EventKind::RolloutChanged => {
                 touched.names.insert(event.service.clone());
             }
-            // Its replicas were forgotten with it: which services had some is known no more.
-            EventKind::Removed => {
+            // Its replicas were forgotten with it: only the fleet still knows which services had some.
+            _ if event.node_id != 0 && state.node(event.node_id).is_none() => {
+                let ids = self.fleet.services_on(event.node_id).iter().copied().collect();
+                touched.names.extend(names_of(state, ids));
+                // Slots that waited for this node may go to another one now.
+                touched.is_room_new |= self.is_member(event.node_id);
                 self.refresh(state, event.node_id, now);
-                touched.all = true;
             }
             _ if event.node_id != 0 => {
                 touched.is_room_new |= self.refresh(state, event.node_id, now);
@@ -212,6 +227,9 @@ impl FleetState {
         self.disks.follow(id, state.node(id));
         let Some(record) = state.node(id) else {
             self.fleet.remove_node(id);
+            for fence in self.steady.take(id) {
+                self.view.replicas.remove(&fence);
+            }
             self.view.lost.remove(&id);
             self.view.not_ready.remove(&id);
             self.view.draining.remove(&id);
@@ -288,7 +306,10 @@ impl FleetState {
             |one: &ReplicaStatus| one.state != ReplicaState::Ended && !fences.contains(&one.fence);
         // With any other revision the worker may still start what the lost servers assigned.
         let is_current = report.revision == assigned.map_or(0, |assigned| assigned.revision());
-        if is_current && !report.replicas.iter().any(is_stray) {
+        if is_current
+            && !report.replicas.iter().any(is_stray)
+            && report.healthy.iter().all(|fence| fences.contains(fence))
+        {
             self.confirmed.insert(node);
             self.view.unconfirmed.remove(&node);
         }
@@ -297,6 +318,8 @@ impl FleetState {
     /// Forget what replicas of a node did that is lost: they may be gone, until its worker reports again.
     fn doubt(&mut self, state: &State, node: NodeId, now: MonoMs) {
         self.awaited.insert(node, (now, state.last_fence()));
+        let steady = self.steady.take(node).into_iter();
+        self.statuses.extend(steady.map(|fence| (fence, ReplicaStatus::healthy(fence))));
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
             if let Some(seen) = self.view.replicas.get_mut(&item.fence)
                 && !matches!(seen.stage, Stage::Stopping { .. })
@@ -306,7 +329,7 @@ impl FleetState {
         }
     }
 
-    /// Take a worker's report; return the services that it concerns, and the replicas that failed.
+    /// Take a worker's report; return the services for which it has news, and the replicas that failed.
     pub(super) fn take_report(
         &mut self,
         state: &State,
@@ -317,9 +340,9 @@ impl FleetState {
         if self.is_unheard(node) {
             self.restart_deadlines(state, node, now);
         }
-        self.awaited.remove(&node);
-        self.carried_out.insert(node, report.revision);
-        self.reachability.note_report(node, report.restarting, now);
+        let mut concerns_all = self.awaited.remove(&node).is_some();
+        concerns_all |= self.carried_out.insert(node, report.revision).is_none();
+        concerns_all |= self.reachability.note_report(node, report.restarting, now);
         self.confirm(state, node, report);
         let was_leaving = self.view.shutting_down.contains(&node);
         if report.draining {
@@ -329,6 +352,7 @@ impl FleetState {
         }
         if was_leaving != report.draining {
             self.is_room_new |= self.refresh(state, node, now);
+            concerns_all = true;
         }
         let mut failed = Vec::new();
         let Some(assigned) = state.assignments(node) else { return (BTreeSet::new(), failed) };
@@ -338,8 +362,15 @@ impl FleetState {
         for outcome in &report.outcomes {
             outcomes.entry(outcome.fence).or_default().push(outcome.clone());
         }
-        for item in assigned.items() {
-            let status = statuses.get(&item.fence).copied();
+        let (healthy, mut concerned) = (report.all_healthy(), BTreeSet::new());
+        let others = self.steady.others(node, assigned.fences(), &healthy);
+        for item in others.into_iter().filter_map(|fence| assigned.get(fence)) {
+            let packed = healthy.binary_search(&item.fence).ok();
+            let packed = packed.map(|_| ReplicaStatus::healthy(item.fence));
+            let status = statuses.get(&item.fence).copied().or(packed.as_ref());
+            self.unsteady(node, item.fence);
+            let before = self.known_of(item.fence);
+            let is_repeated = status.is_none_or(|new| self.statuses.get(&item.fence) == Some(new));
             if let (Some(lane), Some(new)) = (&item.lane, outcomes.remove(&item.fence)) {
                 let is_doubtful = status.is_none_or(|status| status.state == ReplicaState::Ended)
                     && state.node(node).is_some_and(is_below_history_level);
@@ -370,8 +401,49 @@ impl FleetState {
                 self.note_exits(state, item, status, now);
                 self.observe(status, item.stopping, now);
             }
+            if item.lane.is_some() || !is_repeated || before != self.known_of(item.fence) {
+                concerned.insert(item.service);
+            }
+            if item.lane.is_none()
+                && status.is_some_and(ReplicaStatus::is_just_healthy)
+                && self.may_be_steady(item.fence)
+            {
+                self.statuses.remove(&item.fence);
+                self.steady.insert(node, item.fence);
+            }
         }
-        (services_on(state, node), failed)
+        (if concerns_all { services_on(state, node) } else { names_of(state, concerned) }, failed)
+    }
+
+    /// Return what a report can change of a replica, even if its status is the same as before or missing.
+    fn known_of(&self, fence: u64) -> (Option<Observed>, bool, Option<Cause>) {
+        let View { replicas, ended, causes, .. } = &self.view;
+        (replicas.get(&fence).cloned(), ended.contains(&fence), causes.get(&fence).copied())
+    }
+
+    /// Whether a report that a replica is healthy would change nothing in the view.
+    fn may_be_steady(&self, fence: u64) -> bool {
+        let (seen, has_ended, cause) = self.known_of(fence);
+        seen.is_some_and(|seen| matches!(seen.stage, Stage::Healthy { .. }))
+            && !has_ended
+            && cause.is_none()
+            && !self.view.preparing.contains(&fence)
+            && !self.view.successors.contains_key(&fence)
+    }
+
+    /// Have the next report on a replica read in full. That is due before anything that is known of it changes.
+    fn unsteady(&mut self, node: NodeId, fence: u64) {
+        if self.steady.remove(node, fence) {
+            self.statuses.insert(fence, ReplicaStatus::healthy(fence));
+        }
+    }
+
+    /// Check that no report which would change something is passed over.
+    pub(super) fn check_steady(&self) -> Result<(), String> {
+        let is_wrong = |fence| !self.may_be_steady(fence) || self.statuses.contains_key(&fence);
+        self.steady.all().find(|(_, fence)| is_wrong(*fence)).map_or(Ok(()), |(node, fence)| {
+            Err(format!("replica {fence} on {node} counts as steady: {:?}", self.known_of(fence)))
+        })
     }
 
     /// Add reported outcomes to those that are known. A report that comes late must not take any away: the task would run again.
@@ -587,6 +659,7 @@ impl FleetState {
         now: MonoMs,
     ) {
         for (_, ReplicaRecord { fence, grant, .. }) in service.replicas_among(fences) {
+            self.unsteady(grant.node, *fence);
             let told = state.assignments(grant.node).map(|assigned| assigned.revision());
             let is_heard = told <= self.carried_out.get(&grant.node).copied();
             if !is_heard {
@@ -612,6 +685,7 @@ impl FleetState {
             self.crashes.forget(*fence);
         }
         for (_, replica) in service.replicas_among(fences) {
+            self.steady.remove(replica.grant.node, replica.fence);
             if let Ok(spec) = service.spec(replica.version) {
                 self.fleet.release(service.id, &spec.place, &replica.grant);
             }
@@ -643,7 +717,10 @@ fn spec_of<'a>(state: &'a State, item: &Assignment) -> Option<&'a Spec> {
 /// Names of the services that have replicas on a node.
 fn services_on(state: &State, node: NodeId) -> BTreeSet<String> {
     let Some(assigned) = state.assignments(node) else { return BTreeSet::new() };
-    let ids: BTreeSet<ServiceId> = assigned.items().map(|item| item.service).collect();
+    names_of(state, assigned.items().map(|item| item.service).collect())
+}
+
+fn names_of(state: &State, ids: BTreeSet<ServiceId>) -> BTreeSet<String> {
     let services = ids.into_iter().filter_map(|id| state.service_by_id(id));
     services.map(|service| service.name.clone()).collect()
 }

@@ -50,6 +50,12 @@ pub struct ServiceMemory {
     pub waits: Vec<Wait>,
     /// When the service has to be looked at again, though nothing changes.
     pub look_at: Option<MonoMs>,
+    /// Least time between two looks that reports ask for, milliseconds.
+    pub(super) pause_ms: u64,
+    /// When the next such look may be.
+    pub(super) pause_until: MonoMs,
+    /// Changes whenever anything changes that the planner knows of the service or its replicas.
+    pub stamp: u64,
 }
 
 /// A job as a decision found it, and the lanes that the decision starts, each with the number of its run.

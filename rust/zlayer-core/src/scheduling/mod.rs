@@ -11,7 +11,9 @@
 //! A [`Planner`] lasts as long as one leadership. [`crate::reconcile`] decides about one service; this module knows which
 //! services to look at, and remembers what no entry has: since when a replica is healthy, what failed where.
 
+mod agenda;
 mod application_request;
+mod backlog;
 mod cause;
 mod crashes;
 mod decision;
@@ -30,11 +32,11 @@ mod planner;
 mod project_rules;
 mod queue;
 mod report;
-mod resting;
 mod revival;
 mod shared_groups;
 mod shared_moves;
 mod shared_volumes;
+mod steady;
 mod stopped_tasks;
 mod volume_reasons;
 mod volumes;
@@ -52,7 +54,9 @@ pub use needs::STATIC_OUTPUTS_MAX;
 pub use obstacles::{Obstacle, Shortage, Wanted};
 pub use planner::Planner;
 pub use queue::{Listed, MIN_RUN_MS, ProjectTotals, Queued};
-pub use report::{DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor};
+pub use report::{
+    DETAIL_MAX, NodeReport, PACKED_LEVEL, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
+};
 pub use revival::{cancelled_for, revives_runs};
 pub use shared_moves::Move;
 pub use shared_volumes::Announced;

@@ -23,6 +23,22 @@ const RARE_LOOK_MS: u64 = 10_000;
 /// Fewest such looks within `healthy_within_ms`: each renews the time that a slot has to find a place. Chosen.
 const RARE_LOOKS_MIN: u64 = 10;
 
+/// Replicas from which on a service gathers its reports between two looks. Chosen: a look at fewer takes under 0.2 ms.
+const PAUSED_FROM: usize = 200;
+
+/// Longest pause, milliseconds. Chosen.
+const PAUSE_MS_MAX: u64 = 500;
+
+/// Return the least time between two looks at a service that reports ask for, milliseconds.
+///
+/// It is about a hundred times what a look takes. With many `waits` it is longer, since no single report matters much then.
+pub(super) fn pause_ms(service: &ServiceRecord, waits: usize) -> u64 {
+    match service.slots.len() {
+        ..PAUSED_FROM => 0,
+        slots => ((slots / 10).max(waits / 2) as u64).min(PAUSE_MS_MAX),
+    }
+}
+
 /// Return when to look at a service again after this change; none if only a report, an event or a person can change anything.
 pub(super) fn next_look(
     fleet: &FleetState,
@@ -52,5 +68,5 @@ pub(super) fn next_look(
         // No event tells of room that another service leaves.
         Some(look_ms.map_or(ROOM_LOOK_MS, |_| LOOK_MS))
     };
-    look_ms.map(|ms| now.plus(ms))
+    look_ms.map(|ms| now.plus(ms.max(pause_ms(service, change.waits.len()))))
 }

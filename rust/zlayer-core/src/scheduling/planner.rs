@@ -1,5 +1,6 @@
 //! Decides what services run where, during one leadership.
 
+mod due;
 mod jobs;
 mod queue;
 mod releases;
@@ -7,17 +8,18 @@ mod releases;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::agenda::Agenda;
+use super::backlog::Backlog;
 use super::cause::may_be_versions;
 use super::decision::{Decision, Draft, ServiceRequest, Undecided};
 use super::dependants::Dependants;
 use super::early_reports::EarlyReports;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
-use super::needs::{NeedsLook, mark_retried, watched};
-use super::next_look::next_look;
+use super::needs::{NeedsLook, mark_retried};
+use super::next_look::{next_look, pause_ms};
 use super::queue::Queue;
 use super::report::NodeReport;
-use super::resting::RestingJobs;
 use super::shared_volumes::Announced;
 use super::{optional_keys, project_rules};
 use crate::advice::{Advice, AdviceVerb};
@@ -25,9 +27,7 @@ use crate::command::{Command, Refusal};
 use crate::job::JobVerb;
 use crate::placement::Failures;
 use crate::qualified_name::local_name;
-use crate::reconcile::{
-    Change, PlanBug, QueuePosition, rebalance, reconcile, reconcile_unheard, release,
-};
+use crate::reconcile::{Change, PlanBug, rebalance, reconcile, reconcile_unheard, release};
 use crate::record::NodeId;
 use crate::rollout::{Cause, Phase, Preparation, WaitFor};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
@@ -43,11 +43,14 @@ const REMOVED_MAX: usize = 10_000;
 pub struct Planner {
     fleet: FleetState,
     services: BTreeMap<String, ServiceMemory>,
-    /// Those of them that are no finished jobs.
-    active: BTreeSet<String>,
+    /// Those of them that new room may concern.
+    growing: BTreeSet<String>,
     /// Those of them that have a time for their next look.
-    timed: BTreeSet<String>,
-    resting: RestingJobs,
+    timed: Agenda<MonoMs>,
+    /// Large services that have news from reports, or wait for reports, until their pause is over.
+    paused: Agenda<MonoMs>,
+    /// Finished jobs, which only wait for their runs to expire, in the cluster's time.
+    resting: Agenda<UnixMs>,
     early: EarlyReports,
     queue: Queue,
     /// [`State::projects_revision`] when the quotas were taken over.
@@ -57,6 +60,10 @@ pub struct Planner {
     dependants: Dependants,
     /// Services to look at.
     due: BTreeSet<String>,
+    /// Those that earlier passes had no time for.
+    backlog: Backlog,
+    /// The newest [`ServiceMemory::stamp`].
+    stamp: u64,
     /// Services that may look different from outside since [`Planner::take_changed`].
     changed: BTreeSet<String>,
     /// Everything is to be taken over from the control state: at the begin, and when the fleet may not be as recorded.
@@ -77,15 +84,18 @@ impl Default for Planner {
         Self {
             fleet: FleetState::default(),
             services: BTreeMap::new(),
-            active: BTreeSet::new(),
-            timed: BTreeSet::new(),
-            resting: RestingJobs::default(),
+            growing: BTreeSet::new(),
+            timed: Agenda::default(),
+            paused: Agenda::default(),
+            resting: Agenda::default(),
             early: EarlyReports::default(),
             queue: Queue::default(),
             projects_revision: 0,
             has_passed: false,
             dependants: Dependants::default(),
             due: BTreeSet::new(),
+            backlog: Backlog::default(),
+            stamp: 0,
             changed: BTreeSet::new(),
             must_load: true,
             reserve_at: None,
@@ -117,11 +127,6 @@ impl Planner {
         for (node, report) in self.early.take_due(state, now) {
             self.take_report(state, node, &report, now);
         }
-        // It wants a replica on a new node, though none of its slots waits for one.
-        let is_per_node = |name: &str| {
-            let mut specs = state.service(name).into_iter().flat_map(|one| one.current_specs());
-            specs.any(|spec| spec.kind == Kind::PerNode)
-        };
         while let Some(name) = self.resting.take_due(self.time(now)) {
             self.due.insert(name);
         }
@@ -129,24 +134,14 @@ impl Planner {
             self.changed.retain(|name| state.service(name).is_some());
         }
         self.follow_projects(state, now);
-        let looked_at = if touched.is_room_new { &self.active } else { &self.timed };
-        for (name, memory) in memories(looked_at, &self.services) {
-            let is_time = memory.look_at.is_some_and(|at| at <= now);
-            let may_grow = || memory.pending > 0 || !memory.runs.is_empty() || is_per_node(name);
-            if is_time || touched.is_room_new && may_grow() {
-                self.due.insert(name.clone());
-            }
+        while let Some(name) = self.timed.take_due(now) {
+            self.due.insert(name);
+        }
+        if touched.is_room_new {
+            self.due.extend(self.growing.iter().cloned());
         }
         if self.reserve_at.is_some_and(|at| at <= now || touched.is_room_new) && !self.must_load {
             self.reserve(state, now);
-        }
-    }
-
-    /// Note that something has changed for these services.
-    fn touch(&mut self, names: impl IntoIterator<Item = String>) {
-        for name in names {
-            self.changed.insert(name.clone());
-            self.due.insert(name);
         }
     }
 
@@ -164,9 +159,14 @@ impl Planner {
         (known, self.changed.is_empty())
     }
 
+    /// Whether the next [`Planner::follow`] takes everything over from the control state, in a pass over all replicas.
+    pub fn is_about_to_load(&self) -> bool {
+        self.must_load && !self.services.values().any(|memory| memory.in_flight)
+    }
+
     /// Take everything over from the control state if that is due and possible; return whether it was done.
     fn load(&mut self, state: &State, now: MonoMs) -> bool {
-        let may_load = self.must_load && !self.services.values().any(|memory| memory.in_flight);
+        let may_load = self.is_about_to_load();
         if may_load {
             self.must_load = false;
             self.fleet.load(state, now);
@@ -191,7 +191,7 @@ impl Planner {
 
     fn take_report(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
-        self.touch(names);
+        self.touch_by_report(names);
         if state.node(node).is_some() {
             let keys = self.fleet.disks.take(node, &report.volumes);
             self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|one| one.name.clone()));
@@ -237,43 +237,6 @@ impl Planner {
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: Option<PlanBug>) {
         self.fleet.view.planted.bug = bug;
-    }
-
-    /// Return the services that have to be looked at, but for those with a decision on its way, or with workers that have yet
-    /// to report.
-    pub fn take_due(&mut self, state: &State, now: MonoMs) -> Vec<Draft> {
-        let mut drafts = Vec::new();
-        if self.must_load {
-            return drafts;
-        }
-        self.has_passed = true;
-        self.dependants.wake(state, &mut self.due, now);
-        for name in std::mem::take(&mut self.due) {
-            if self.is_in_flight(&name) {
-                self.due.insert(name);
-            } else if let Some(service) = state.service(&name) {
-                if !self.fleet.knows(service, now) {
-                    self.due.insert(name);
-                    continue;
-                }
-                watched(state, service)
-                    .for_each(|needed| self.dependants.add(state, needed, &name));
-                // Only a request can be refused.
-                drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
-            } else {
-                self.services.remove(&name);
-                self.active.remove(&name);
-                self.timed.remove(&name);
-                self.queue.remove(&name);
-                self.resting.set(&name, None);
-            }
-        }
-        // Room goes to those first that are ahead in the queue; services stay in order of their names.
-        drafts.sort_by_cached_key(|Draft { service, .. }| {
-            let (run, _) = service.job.as_ref()?.unfinished().next()?;
-            Some(self.fleet.view.reservations.with_turn(QueuePosition::of(service, run)))
-        });
-        drafts
     }
 
     /// Return the service as it is once a request is carried out.
@@ -387,7 +350,6 @@ impl Planner {
         if service.job.is_some() {
             return self.decide_job(service, if_revision, request, is_suspended, now);
         }
-        self.active.insert(service.name.clone());
         let memory = self.services.entry(service.name.clone()).or_default();
         let mut is_as_planned = !std::mem::take(&mut memory.has_new_failure) && request.is_none();
         if let Some(rollout) = &memory.rollout {
@@ -461,6 +423,9 @@ impl Planner {
             memory.pending = change.pending.len();
             memory.pending_slots.clone_from(&change.pending);
             memory.waits.clone_from(&change.waits);
+            // A new service has a wait for each replica.
+            memory.waits.shrink_to_fit();
+            memory.pause_ms = pause_ms(&service, change.waits.len());
             // Only an update fails at these deadlines; otherwise the wait goes on.
             let can_fail = change.rollout.is_updating() && change.rollout.from.is_some();
             for wait in memory.waits.iter_mut().filter(|_| !can_fail) {
@@ -490,10 +455,15 @@ impl Planner {
         let now = Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|one| one.dry_run));
         volumes.extend(self.fleet.shared_notes(&service, &change.start, (new_id, now)));
         let memory = self.services.entry(service.name.clone()).or_default();
-        if memory.look_at.is_some() {
-            self.timed.insert(service.name.clone());
+        self.stamp += 1;
+        memory.stamp = self.stamp;
+        self.timed.set(&service.name, memory.look_at);
+        // It wants a replica on a new node, though none of its slots waits for one.
+        let is_per_node = service.current_specs().any(|spec| spec.kind == Kind::PerNode);
+        if memory.pending > 0 || !memory.runs.is_empty() || is_per_node {
+            self.growing.insert(service.name.clone());
         } else {
-            self.timed.remove(&service.name);
+            self.growing.remove(&service.name);
         }
         let is_counted = !self.fleet.view.planted.is(PlanBug::ProposalsNotCounted);
         let lanes = change.job.as_ref().map_or(&[][..], |job| &job.step.lanes);
@@ -563,8 +533,8 @@ impl Planner {
         // Two new services may have been decided on with one id.
         match state.service(&service.name).filter(|_| *is_new) {
             Some(known) if known.id == service.id => {}
-            // Loading everything again would make each new job cost as much as all that are kept.
-            Some(known) if known.job.is_some() => {
+            // Loading everything again would make each new one cost as much as all that are there.
+            Some(known) => {
                 change.undo(service, &mut self.fleet.fleet);
                 for new in change.starts() {
                     if let Ok(spec) = service.spec(new.version) {
@@ -572,7 +542,7 @@ impl Planner {
                     }
                 }
             }
-            _ => self.must_load |= *is_new,
+            None => self.must_load |= *is_new,
         }
     }
 
@@ -605,13 +575,9 @@ impl Planner {
         self.services.get(name).is_some_and(|memory| memory.in_flight)
     }
 
-    /// When a service has to be looked at again though nothing changes.
-    pub fn next_look(&self) -> Option<MonoMs> {
-        memories(&self.timed, &self.services)
-            .filter_map(|(_, memory)| memory.look_at)
-            .chain(self.next_expiry())
-            .chain(self.reserve_at.filter(|_| !self.must_load))
-            .min()
+    /// Return the number of services and jobs that it remembers.
+    pub fn service_count(&self) -> usize {
+        self.services.len()
     }
 
     /// Check that these declarations of one project can share their volumes, before the first of them is applied.
@@ -636,12 +602,4 @@ impl Planner {
     pub fn memory(&self, name: &str) -> Option<&ServiceMemory> {
         self.services.get(name)
     }
-}
-
-/// Return the memories of the services with these names.
-fn memories<'a>(
-    names: &'a BTreeSet<String>,
-    all: &'a BTreeMap<String, ServiceMemory>,
-) -> impl Iterator<Item = (&'a String, &'a ServiceMemory)> {
-    names.iter().filter_map(|name| all.get_key_value(name))
 }

@@ -3,11 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use crate::job::{LeftFiles, TaskOutcome};
+use crate::level_range::FeatureLevel;
 use crate::rollout::Preparation;
 use crate::service::DiskVolume;
 
 /// Most bytes of a replica's detail that are kept.
 pub const DETAIL_MAX: usize = 256;
+
+/// Level from which on a leader reads [`NodeReport::healthy`].
+pub const PACKED_LEVEL: FeatureLevel = 6;
 
 /// Everything that a worker runs for services. As JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +22,10 @@ pub struct NodeReport {
     pub revision: u64,
     /// What it runs. What is assigned at `revision` or before and not listed has ended.
     pub replicas: Vec<ReplicaStatus>,
+    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. Only between servers, from [`PACKED_LEVEL`] on.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    pub healthy: Vec<u64>,
     /// The worker wants to stop: what it runs is moved to others.
     pub draining: bool,
     /// The worker's process is about to restart, and leaves its replicas running.
@@ -35,6 +43,30 @@ pub struct NodeReport {
 }
 
 impl NodeReport {
+    /// Return it with all that fits there in [`NodeReport::healthy`], which takes an eighth of the bytes.
+    #[must_use]
+    pub fn packed(mut self) -> Self {
+        self.healthy = self.all_healthy();
+        self.replicas.retain(|status| !status.is_just_healthy());
+        self.replicas.shrink_to_fit();
+        self
+    }
+
+    /// List all replicas in [`NodeReport::replicas`], for a leader below [`PACKED_LEVEL`].
+    pub fn unpack(&mut self) {
+        self.replicas.extend(self.healthy.drain(..).map(ReplicaStatus::healthy));
+    }
+
+    /// Return the sorted fences of the replicas whose status is [`ReplicaStatus::healthy`], wherever they are listed.
+    pub(super) fn all_healthy(&self) -> Vec<u64> {
+        let mut fences = Vec::with_capacity(self.healthy.len() + self.replicas.len());
+        fences.extend_from_slice(&self.healthy);
+        fences
+            .extend(self.replicas.iter().filter(|one| one.is_just_healthy()).map(|one| one.fence));
+        fences.sort_unstable();
+        fences
+    }
+
     /// Leave out what a leader below [`crate::job::RESULTS_LEVEL`] can't read.
     pub fn drop_results(&mut self) {
         self.left.clear();
@@ -72,6 +104,19 @@ pub struct ReplicaStatus {
     /// The version that the worker prepares to replace it; `detail` says more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<Successor>,
+}
+
+impl ReplicaStatus {
+    /// Make the status of a replica that is healthy, has never been restarted, and of which there is nothing else to say.
+    pub fn healthy(fence: u64) -> Self {
+        let (state, detail) = (ReplicaState::Healthy, String::new());
+        Self { fence, state, restarts: 0, detail, cause: None, successor: None }
+    }
+
+    /// Whether it is [`ReplicaStatus::healthy`].
+    pub(super) fn is_just_healthy(&self) -> bool {
+        *self == Self::healthy(self.fence)
+    }
 }
 
 /// A version that a worker fetches and installs while the replica that it replaces still runs.

@@ -29,6 +29,9 @@ pub const FORMER_KEPT: usize = 100;
 /// Replicas of one slot: the old one and the new one.
 pub(super) const REPLICAS_PER_SLOT: usize = 2;
 
+/// [`ServiceRecord::weight`] of a service without replicas. Chosen.
+const WEIGHT_MIN: usize = 10;
+
 /// A service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -130,9 +133,9 @@ pub struct ReplicaRecord {
     /// It is replaced by one on another node, and stopped then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// Its tasks, if it is a job's.
+    /// Its tasks, if it is a job's. Boxed: it is larger than all the rest, and most replicas have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lane: Option<Lane>,
+    pub lane: Option<Box<Lane>>,
 }
 
 /// A replica that has ended.
@@ -214,6 +217,11 @@ impl ServiceRecord {
     pub fn replicas(&self) -> impl Iterator<Item = (u32, &ReplicaRecord)> {
         let slots = self.slots.iter();
         slots.flat_map(|(slot, record)| record.replicas.iter().map(|replica| (*slot, replica)))
+    }
+
+    /// Return about how long a pass over the service takes, in units of the time for one replica.
+    pub fn weight(&self) -> usize {
+        WEIGHT_MIN + self.slots.len()
     }
 
     /// The version that a replica's worker prepares while the replica still runs; none if there is nothing to prepare.

@@ -36,7 +36,8 @@ impl ServiceRecord {
 
     /// Return all lanes, by slot.
     pub fn lanes(&self) -> impl Iterator<Item = (u32, &ReplicaRecord, &Lane)> {
-        self.replicas().filter_map(|(slot, replica)| Some((slot, replica, replica.lane.as_ref()?)))
+        self.replicas()
+            .filter_map(|(slot, replica)| Some((slot, replica, replica.lane.as_deref()?)))
     }
 
     /// Return the lanes of a run, by slot.
@@ -298,7 +299,7 @@ impl ServiceRecord {
             let Some(replica) = replica.filter(|replica| replica.lane.is_none()) else {
                 return invalid("step", format!("slot {slot} has no new replica"));
             };
-            replica.lane = Some(lane);
+            replica.lane = Some(Box::new(lane));
         }
         for slot in &step.recall {
             let replicas = self.slots.get_mut(slot).into_iter().flat_map(|slot| &mut slot.replicas);

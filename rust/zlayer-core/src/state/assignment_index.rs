@@ -58,10 +58,17 @@ impl AssignmentIndex {
         self.note(index, node);
     }
 
-    pub(super) fn remove(&mut self, index: u64, node: NodeId, fence: u64) {
-        if let Some(assigned) = self.nodes.get_mut(&node) {
-            Arc::make_mut(assigned).remove(index, fence);
-            self.note(index, node);
+    /// Remove replicas, each given by its node and its fence.
+    pub(super) fn remove(&mut self, index: u64, gone: impl IntoIterator<Item = (NodeId, u64)>) {
+        let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
+        for (node, fence) in gone {
+            by_node.entry(node).or_default().insert(fence);
+        }
+        for (node, fences) in by_node {
+            if let Some(assigned) = self.nodes.get_mut(&node) {
+                Arc::make_mut(assigned).remove(index, &fences);
+                self.note(index, node);
+            }
         }
     }
 

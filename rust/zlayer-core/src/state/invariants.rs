@@ -146,9 +146,14 @@ impl State {
                 assert!(self.nodes.contains_key(&node), "a replica on {node}, which is no member");
             }
         }
-        let assigned = self.assigned_nodes().filter_map(|node| self.assignments(node));
+        let assigned = || self.assigned_nodes().filter_map(|node| self.assignments(node));
+        for all in assigned() {
+            assert!(all.fences().is_sorted_by(|a, b| a < b), "fences out of order");
+            assert!(all.items().map(|item| &item.fence).eq(all.fences()), "the fences of a node");
+            assert_eq!(all.has_lanes(), all.items().any(|item| item.lane.is_some()), "its lanes");
+        }
         let assigned: BTreeSet<u64> =
-            assigned.flat_map(|assigned| assigned.items().map(|item| item.fence)).collect();
+            assigned().flat_map(|assigned| assigned.items().map(|item| item.fence)).collect();
         assert_eq!(assigned, fences, "assignments of nodes, and replicas of services");
     }
 

@@ -12,6 +12,7 @@ mod job;
 mod node;
 mod server;
 mod service;
+mod tally;
 
 pub use application::{MemberFacts, MemberStanding};
 pub use cluster::{ClusterFacts, ClusterHealth, Finding, Subject, Survey};
@@ -21,6 +22,7 @@ pub use job::{HoldUp, JobFacts, RunFacts};
 pub use node::NodeFacts;
 pub use server::{Contact, ServerFacts};
 pub use service::{ReplicaRef, ServiceFacts};
+pub use tally::{Tallies, Tally, ready_slots};
 
 #[cfg(test)]
 mod tests;

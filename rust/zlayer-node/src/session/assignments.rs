@@ -230,7 +230,7 @@ impl Assignments {
                 devices: grant.devices,
                 address,
                 spec,
-                lane,
+                lane: lane.map(|lane| *lane),
                 gang_devices,
                 volumes: self.volumes.get(&fence),
             })
@@ -238,9 +238,9 @@ impl Assignments {
         let runs = desired.items().filter(|item| running.fences.contains(&item.fence));
         let successors =
             runs.filter_map(|item| Some(Assignment { version: item.successor?, ..item.clone() }));
-        let lanes = desired
-            .items()
-            .filter_map(|item| Some(AssignedLane { fence: item.fence, lane: item.lane.as_ref()? }));
+        let lanes = desired.items().filter_map(|item| {
+            Some(AssignedLane { fence: item.fence, lane: item.lane.as_deref()? })
+        });
         Some(PlanView {
             revision: desired.revision(),
             stop: plan.stop,

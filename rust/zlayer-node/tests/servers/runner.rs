@@ -85,6 +85,7 @@ impl Runner {
             left: Vec::new(),
             revision: plan["revision"].as_u64().unwrap(),
             replicas: statuses.collect(),
+            healthy: Vec::new(),
             draining: self.draining,
             restarting: false,
             volumes: Vec::new(),

@@ -102,7 +102,7 @@ impl Applier {
             return;
         }
         self.unsaved_bytes.store(0, Ordering::Relaxed);
-        let copy = self.state.copy();
+        let copy = self.state.with_state(State::copy_to_save);
         let sent = self.copies().as_ref().is_some_and(|copies| copies.try_send(copy).is_ok());
         if !sent {
             self.end_snapshot();

@@ -159,7 +159,7 @@ fn collect_outcomes(
 }
 
 fn lane_in(service: &ServiceRecord, slot: u32) -> Option<&Lane> {
-    service.slots.get(&slot)?.replicas.last()?.lane.as_ref()
+    service.slots.get(&slot)?.replicas.last()?.lane.as_deref()
 }
 
 /// Return the outcome of the next task of a lane that has ended. None if the node is to blame: then its tasks count as lost.

@@ -4,6 +4,7 @@
 mod accounts;
 mod arrays;
 mod broken_nodes;
+mod costs;
 mod gangs;
 mod gpu_week;
 mod gpus;

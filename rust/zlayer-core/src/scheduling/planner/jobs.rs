@@ -63,8 +63,8 @@ impl Planner {
             !matches!(one.cause, Some(ReplicaCause::OutputsWait | ReplicaCause::CheckpointGone))
         });
         for status in lasting.filter(|one| !one.detail.is_empty()) {
-            let mut items = state.assignments(node).into_iter().flat_map(|all| all.items());
-            let Some(item) = items.find(|item| item.fence == status.fence) else { continue };
+            let item = state.assignments(node).and_then(|all| all.get(status.fence));
+            let Some(item) = item else { continue };
             let (Some(lane), Some(job)) = (&item.lane, state.service_by_id(item.service)) else {
                 continue;
             };
@@ -149,11 +149,6 @@ impl Planner {
             let rests = is_finished && service.job_spec().is_some_and(|job| job.schedule.is_none());
             let expiry = job.look_in_ms.map(|ms| UnixMs(time.0.saturating_add(ms.max(1))));
             self.resting.set(&service.name, expiry.filter(|_| rests));
-            if rests {
-                self.active.remove(&service.name);
-            } else {
-                self.active.insert(service.name.clone());
-            }
             let calendar = job.look_in_ms.filter(|_| !rests);
             let calendar = calendar.map(|ms| now.plus(ms.clamp(1, CALENDAR_LOOK_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);

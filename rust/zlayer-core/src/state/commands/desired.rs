@@ -134,9 +134,8 @@ impl State {
         let id = before.as_ref().map_or(self.next_service_id, |known| known.id);
         let after = record.map(|copy| ServiceRecord { id, revision: index, ..copy.clone() });
         let (old, new) = (assigned(before.as_deref()), assigned(after.as_ref()));
-        for (fence, (node, _)) in old.iter().filter(|(fence, _)| !new.contains_key(fence)) {
-            self.assignments.remove(index, *node, *fence);
-        }
+        let gone = old.iter().filter(|(fence, _)| !new.contains_key(fence));
+        self.assignments.remove(index, gone.map(|(fence, (node, _))| (*node, *fence)));
         for (fence, (node, item)) in new {
             if old.get(&fence).is_none_or(|(_, known)| *known != item) {
                 self.assignments.set(index, node, item);

@@ -212,9 +212,8 @@ impl State {
         started: &[u64],
     ) {
         let index = self.applied_index;
-        for (_, replica) in before.iter().flat_map(|service| service.replicas_among(&step.forget)) {
-            self.assignments.remove(index, replica.grant.node, replica.fence);
-        }
+        let gone = before.iter().flat_map(|service| service.replicas_among(&step.forget));
+        self.assignments.remove(index, gone.map(|(_, one)| (one.grant.node, one.fence)));
         let changed: BTreeSet<u64> = step.stop.iter().chain(started).copied().collect();
         let is_changed = |slot: u32, replica: &ReplicaRecord| {
             let lane_before = || before?.slots.get(&slot)?.replicas.last()?.lane.as_ref();

@@ -55,7 +55,7 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::ChangeService(request) => {
             return scheduler::change_service(&admin.services, request).await;
         }
-        AdminRequest::Services(query) => return scheduler::services(&admin.services, &query).await,
+        AdminRequest::Services(query) => return scheduler::services(&admin.services, query).await,
         AdminRequest::Service(query) => return scheduler::service(&admin.services, &query).await,
         AdminRequest::ChangeApplication(request) => {
             return applications::change(&admin.services, request).await;

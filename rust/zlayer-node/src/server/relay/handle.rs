@@ -33,7 +33,7 @@ pub(crate) async fn handle_request(
             handle_admin_request(&admin, replicated.as_ref(), request).await
         }
         ControlRequest::WorkerReports(request) => {
-            scheduler::take_reports(&admin.services, &request.reports)
+            scheduler::take_reports(&admin.services, request.reports).await
         }
         // Only the server itself says where it is: `PeerRpc` has taken those. The others are for a cluster without a vote.
         ControlRequest::Announce(_)

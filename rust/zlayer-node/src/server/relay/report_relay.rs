@@ -9,6 +9,7 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::scheduling::PACKED_LEVEL;
 use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
 
 use super::forward::Forwarder;
@@ -81,6 +82,11 @@ impl ReportRelay {
         if level < VOLUME_IDENTITY_LEVEL {
             for (_, report) in &mut reports {
                 *lacks_volumes |= !std::mem::take(&mut report.volumes).is_empty();
+            }
+        }
+        if level < PACKED_LEVEL {
+            for (_, report) in &mut reports {
+                report.unpack();
             }
         }
         if level < RESULTS_LEVEL {

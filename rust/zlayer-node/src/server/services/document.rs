@@ -11,7 +11,7 @@ use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
 use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::Verdict;
+use zlayer_core::verdict::{Tally, Verdict, ready_slots};
 
 use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
@@ -119,15 +119,15 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
     ))
 }
 
-/// The verdict on a service, and the time until its rollout is done.
-pub(super) type Judged = (Verdict, Option<u64>);
+/// The verdict on a service, and the counts that it follows from.
+pub(super) type Judged = (Verdict, Tally);
 
 /// One service in a line.
 pub(super) fn summary(
     fleet: &FleetState,
     service: &ServiceRecord,
     memory: &ServiceMemory,
-    (verdict, done_in_ms): Judged,
+    (verdict, Tally { facts, ready, moving }): Judged,
     now: MonoMs,
 ) -> ServiceOverview {
     let version = service.rollout.target();
@@ -141,18 +141,13 @@ pub(super) fn summary(
     let message = message(fleet, service, memory, now)
         .map(|one| one.text)
         .or_else(|| Some(waiting.as_ref()?.text.clone()));
-    let (mut running, mut moving) = (0, 0);
-    for (_, replica) in service.replicas() {
-        running += usize::from(!fleet.view.ended.contains(&replica.fence));
-        moving += usize::from(replica.leaving && is_reachable(fleet, replica));
-    }
     ServiceOverview {
         name: service.name.clone(),
         kind: spec.map(|spec| spec.kind).unwrap_or_default(),
         intent: service.intent,
         wanted: wanted_now(service),
-        ready: ready(fleet, service),
-        running,
+        ready,
+        running: facts.running,
         pending: memory.pending,
         moving,
         version,
@@ -164,25 +159,13 @@ pub(super) fn summary(
         message,
         verdict,
         abandoned_version: service.rollout.goes_back.then_some(service.rollout.to),
-        done_in_ms,
+        done_in_ms: facts.done_in_ms,
     }
-}
-
-fn is_reachable(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
-    !fleet.view.not_ready.contains(&replica.grant.node)
 }
 
 /// Replicas that are wanted now: of a service of one replica on each node, as many as there are slots.
 fn wanted_now(service: &ServiceRecord) -> usize {
     if is_counted(service) { service.wanted as usize } else { service.slots.len() }
-}
-
-/// Number of slots with a healthy replica.
-fn ready(fleet: &FleetState, service: &ServiceRecord) -> usize {
-    let is_ready = |replicas: &[ReplicaRecord]| {
-        replicas.iter().any(|replica| state_of(fleet, replica) == ShownState::Healthy)
-    };
-    service.slots.values().filter(|slot| is_ready(&slot.replicas)).count()
 }
 
 /// A service and its replicas, for those who watch them: without what changes as time goes by.
@@ -194,7 +177,7 @@ pub(super) fn items(
     let summary = Item::Service(ServiceSummary {
         version: service.rollout.target(),
         wanted: wanted_now(service) as u64,
-        ready: ready(fleet, service) as u64,
+        ready: ready_slots(fleet, service) as u64,
         phase: phase(service.rollout.phase).name().to_owned(),
     });
     let endpoints = fleet.reachability.endpoints(service, &fleet.view);
@@ -236,8 +219,9 @@ pub(super) fn message(
         }),
         Phase::RollingBack | Phase::RolledBack | Phase::Held(_) => memory.last_failure.clone(),
     };
-    let is_any_lost = !fleet.view.lost.is_empty();
-    let stays = service.replicas().take_while(|_| is_any_lost).find(|(_, replica)| {
+    let may_stay = !fleet.view.lost.is_empty()
+        && service.versions.values().any(|version| stays_when_lost(&version.spec));
+    let stays = service.replicas().take_while(|_| may_stay).find(|(_, replica)| {
         let spec = service.spec(replica.version);
         fleet.view.lost.contains_key(&replica.grant.node) && spec.is_ok_and(stays_when_lost)
     });

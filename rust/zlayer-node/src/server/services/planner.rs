@@ -1,6 +1,6 @@
 //! Guards the leader's [`Planner`], and shows its services. It proposes nothing: `scheduler` brings decisions into the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zlayer_core::project::DEFAULT;
@@ -8,10 +8,11 @@ use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
 };
+use zlayer_core::scope::Scope;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{ClusterFacts, ClusterHealth, Survey};
+use zlayer_core::verdict::{ClusterFacts, ClusterHealth, JobFacts, Survey, Tallies};
 use zlayer_raft::{LeaderId, StateView};
 
 use super::application_document::on_member;
@@ -33,12 +34,20 @@ const SERVICES_DEFAULT: usize = 1_000;
 const JOBS_DEFAULT: usize = 200;
 const JOBS_MAX: usize = 1_000;
 
+/// [`ServiceRecord::weight`] of what is looked at before others may use the planner. Chosen: some milliseconds.
+const TURN_WEIGHT: usize = 4_000;
+
+/// Reports that are taken before others may use the planner. Chosen: as long, if each has some hundred new replicas.
+const TURN_REPORTS: usize = 16;
+
 /// Services as they are; without items if they were removed.
 pub(crate) type ChangedServices = Vec<(Arc<str>, ServiceItems)>;
 
 /// The leader's planner; none while another server leads.
 pub(crate) struct SharedPlanner {
     leading: Mutex<Option<Leading>>,
+    /// Held by whoever is next. Without it, long work would take `leading` again before a waiting thread has woken.
+    next: Mutex<()>,
     clock: Arc<ClusterClock>,
 }
 
@@ -47,6 +56,7 @@ struct Leading {
     leader: LeaderId,
     planner: Planner,
     quota: ServiceQuota,
+    tallies: Tallies,
 }
 
 /// What became of a decision.
@@ -74,11 +84,18 @@ fn listed<'a>(
 
 impl SharedPlanner {
     pub(crate) fn new(clock: Arc<ClusterClock>) -> Self {
-        Self { leading: Mutex::default(), clock }
+        Self { leading: Mutex::default(), next: Mutex::default(), clock }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Leading>> {
+        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         self.leading.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the planner of a leadership is not in use, and has taken over the control state.
+    pub(super) fn is_ready(&self, leader: LeaderId) -> bool {
+        let is_ready = |one: &Leading| one.leader == leader && !one.planner.is_about_to_load();
+        self.leading.try_lock().is_ok_and(|leading| leading.as_ref().is_some_and(is_ready))
     }
 
     /// Use the planner of a leadership, which has followed the control state.
@@ -89,19 +106,64 @@ impl SharedPlanner {
         now: MonoMs,
         work: impl FnOnce(&mut Planner) -> T,
     ) -> T {
+        work(&mut self.follow(&mut self.lock(), state, leader, now).planner)
+    }
+
+    /// The same for work that decides nothing. It may take many turns: if this server has been elected again meanwhile, it goes
+    /// on with the new planner, which it must not replace.
+    fn read<T>(
+        &self,
+        state: &StateView,
+        leader: LeaderId,
+        now: MonoMs,
+        work: impl FnOnce(&mut Leading) -> T,
+    ) -> T {
         let mut leading = self.lock();
-        let leading = match &mut *leading {
-            Some(known) if known.leader == leader => known,
-            other => other.insert(Leading {
-                leader,
-                planner: Planner::default(),
-                quota: ServiceQuota::default(),
-            }),
-        };
+        let newer = leading.as_ref().map(|known| known.leader).filter(|of| of.term > leader.term);
+        work(self.follow(&mut leading, state, newer.unwrap_or(leader), now))
+    }
+
+    /// Return the planner of a leadership, once it has followed the control state.
+    fn follow<'a>(
+        &self,
+        leading: &'a mut Option<Leading>,
+        state: &StateView,
+        leader: LeaderId,
+        now: MonoMs,
+    ) -> &'a mut Leading {
+        leading.take_if(|known| known.leader != leader);
+        let leading = leading.get_or_insert_with(|| Leading {
+            leader,
+            planner: Planner::default(),
+            quota: ServiceQuota::default(),
+            tallies: Tallies::default(),
+        });
         leading.planner.set_time_open(!self.clock.is_decided());
         leading.planner.set_time(now, self.clock.now());
+        if leading.planner.is_about_to_load() {
+            // That is a pass over all replicas, so it reads a copy: the log goes on meanwhile.
+            leading.planner.follow(&state.with_state(State::clone), now);
+        }
         state.with_state(|state| leading.planner.follow(state, now));
-        work(&mut leading.planner)
+        leading
+    }
+
+    /// Work through items, and let others use the planner in between. `work` returns the weight of what it has looked at.
+    fn in_turns<Item>(
+        &self,
+        (state, leader, now): (&StateView, LeaderId, MonoMs),
+        items: impl IntoIterator<Item = Item>,
+        mut work: impl FnMut(&mut Leading, Item) -> usize,
+    ) {
+        let mut items = items.into_iter().peekable();
+        while items.peek().is_some() {
+            self.read(state, leader, now, |leading| {
+                let mut weight = 0;
+                while let Some(item) = items.next_if(|_| weight < TURN_WEIGHT) {
+                    weight += work(leading, item);
+                }
+            });
+        }
     }
 
     /// Forget everything, unless the leadership is of `open_term`, in which this server may lead again.
@@ -128,23 +190,26 @@ impl SharedPlanner {
         now: MonoMs,
         reports: &[(NodeId, NodeReport)],
     ) {
-        self.with(state, leader, now, |planner| {
-            state.with_state(|state| planner.take_reports(state, now, reports));
-        });
+        for some in reports.chunks(TURN_REPORTS) {
+            self.read(state, leader, now, |Leading { planner, .. }| {
+                state.with_state(|state| planner.take_reports(state, now, some));
+            });
+        }
     }
 
-    /// Decide about all services for which something has changed.
-    pub(crate) fn pass(&self, state: &StateView, leader: LeaderId, now: MonoMs) -> Vec<Decision> {
+    /// Decide about services for which something has changed, as many as one turn takes; also return when the next pass is due.
+    pub(crate) fn pass(
+        &self,
+        state: &StateView,
+        leader: LeaderId,
+        now: MonoMs,
+    ) -> (Vec<Decision>, Option<MonoMs>) {
         self.with(state, leader, now, |planner| {
-            let drafts = state.with_state(|state| planner.take_due(state, now));
+            let drafts = state.with_state(|state| planner.take_some_due(state, now, TURN_WEIGHT));
             // The log goes on meanwhile.
-            drafts.into_iter().filter_map(|draft| planner.decide(draft, now)).collect()
+            let decisions = drafts.into_iter().filter_map(|draft| planner.decide(draft, now));
+            (decisions.collect(), planner.next_look())
         })
-    }
-
-    /// When a service has to be looked at again though nothing changes.
-    pub(crate) fn next_look(&self) -> Option<MonoMs> {
-        self.lock().as_ref().and_then(|leading| leading.planner.next_look())
     }
 
     /// Decide what somebody asks for; return it with a description for people.
@@ -258,12 +323,19 @@ impl SharedPlanner {
                     .collect();
             (services, state.revision())
         });
+        let mut counted = Vec::with_capacity(services.len());
+        self.in_turns((state, leader, now), &services, |leading, service| {
+            let (tally, is_counted) = leading.tallies.get(&leading.planner, service, now);
+            counted.push(tally);
+            if is_counted { service.weight() } else { 1 }
+        });
         let unknown = ServiceMemory::default();
-        self.with(state, leader, now, |planner| {
+        self.read(state, leader, now, |Leading { planner, .. }| {
             let judge = Judge::new(planner, state, now);
-            let items = services.iter().map(|service| {
+            let items = services.iter().zip(counted).map(|(service, tally)| {
                 let memory = planner.memory(&service.name).unwrap_or(&unknown);
-                document::summary(planner.fleet(), service, memory, judge.service(service), now)
+                let judged = judge.tallied(service, tally);
+                document::summary(planner.fleet(), service, memory, judged, now)
             });
             ServicesPage { items: items.collect(), revision }
         })
@@ -281,19 +353,12 @@ impl SharedPlanner {
         let service = service.filter(|service| service.job.is_none())?;
         let nodes = service.replicas().map(|(_, replica)| replica.grant.node);
         let nodes = nodes.chain(service.former.iter().map(|former| former.node));
-        let mut names: BTreeMap<NodeId, String> = nodes.map(|id| (id, String::new())).collect();
-        state.with_state(|state| {
-            let is_asked = |id: &NodeId| names.contains_key(id);
-            names = state
-                .nodes()
-                .filter(|node| is_asked(&node.id))
-                .map(|node| (node.id, node.name.clone()))
-                .collect();
-        });
+        let names = names_of(state, nodes);
         let unknown = ServiceMemory::default();
-        self.with(state, leader, now, |planner| {
+        self.read(state, leader, now, |Leading { planner, tallies, .. }| {
             let memory = planner.memory(&service.name).unwrap_or(&unknown);
-            let judged = Judge::new(planner, state, now).service(&service);
+            let (tally, _) = tallies.get(planner, &service, now);
+            let judged = Judge::new(planner, state, now).tallied(&service, tally);
             document::service(planner.fleet(), &service, memory, judged, query.why, &names, now)
         })
     }
@@ -308,9 +373,23 @@ impl SharedPlanner {
         facts: &ClusterFacts,
         project: Option<&str>,
     ) -> ClusterHealth {
-        self.with(state, leader, now, |planner| {
-            Judge::new(planner, state, now).cluster(survey, facts, project)
-        })
+        let mut survey = survey.within(Scope::of(project));
+        let all: Vec<Arc<ServiceRecord>> =
+            state.with_state(|state| listed(state, project.or(Some("*")), "").cloned().collect());
+        self.in_turns((state, leader, now), &all, |Leading { planner, tallies, .. }, one| {
+            if let Some(job) = JobFacts::of(planner, one, now) {
+                survey.job(&one.name, &job);
+                return one.weight();
+            }
+            let (tally, is_counted) = tallies.get(planner, one, now);
+            survey.service(&one.name, &tally.facts);
+            if is_counted { one.weight() } else { 1 }
+        });
+        let mut health = survey.finish(facts);
+        self.read(state, leader, now, |Leading { planner, tallies, .. }| {
+            Judge::new(planner, state, now).add_details(&mut health, &all, tallies);
+        });
+        health
     }
 
     /// A page of jobs.
@@ -348,10 +427,7 @@ impl SharedPlanner {
         let traced = run.iter().flat_map(|run| &run.traces).map(|trace| trace.node);
         let failed = run.iter().flat_map(|run| &run.failures).map(|group| group.first.node);
         let nodes = service.replicas().map(|(_, one)| one.grant.node).chain(traced).chain(failed);
-        let names = state.with_state(|state| {
-            let asked = nodes.filter_map(|id| state.node(id));
-            asked.map(|node| (node.id, node.name.clone())).collect()
-        });
+        let names = names_of(state, nodes);
         self.with(state, leader, now, |planner| {
             JobDocument::of(planner, service, now)?.view(query, &names)
         })
@@ -364,27 +440,31 @@ impl SharedPlanner {
         leader: LeaderId,
         now: MonoMs,
     ) -> (ChangedServices, bool) {
-        self.with(state, leader, now, |planner| {
-            let mut nodes = BTreeMap::new();
-            let (services, is_all) = state.with_state(|state| {
-                let (names, is_all) = planner.take_changed(state, now);
-                let services = names.into_iter().map(|name| {
-                    let service = state.service(&name).filter(|one| one.job.is_none()).cloned();
-                    let replicas = service.iter().flat_map(|service| service.replicas());
-                    for node in replicas.filter_map(|(_, replica)| state.node(replica.grant.node)) {
-                        nodes.entry(node.id).or_insert_with(|| node.name.clone());
-                    }
-                    (name, service)
-                });
-                (services.collect::<Vec<_>>(), is_all)
+        let (names, is_all) = self.with(state, leader, now, |planner| {
+            state.with_state(|state| planner.take_changed(state, now))
+        });
+        let mut changed = Vec::with_capacity(names.len());
+        self.in_turns((state, leader, now), names, |Leading { planner, .. }, name| {
+            let service = state.with_state(|state| state.service(&name).cloned());
+            let service = service.filter(|one| one.job.is_none());
+            let items = service.map(|service| {
+                let nodes = names_of(state, service.replicas().map(|(_, one)| one.grant.node));
+                document::items(planner.fleet(), &service, &nodes)
             });
-            // The log goes on meanwhile.
-            let items = services.into_iter().map(|(name, service)| {
-                let items =
-                    service.map(|service| document::items(planner.fleet(), &service, &nodes));
-                (name.into(), items.unwrap_or_default())
-            });
-            (items.collect(), is_all)
-        })
+            let items = items.unwrap_or_default();
+            let weight = 1 + items.len();
+            changed.push((name.into(), items));
+            weight
+        });
+        (changed, is_all)
     }
+}
+
+/// Return the names of those of these nodes that are members.
+fn names_of(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, String> {
+    let nodes: BTreeSet<NodeId> = nodes.collect();
+    state.with_state(|state| {
+        let members = nodes.into_iter().filter_map(|id| state.node(id));
+        members.map(|node| (node.id, node.name.clone())).collect()
+    })
 }

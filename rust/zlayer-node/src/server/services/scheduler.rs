@@ -10,6 +10,7 @@ use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Decision, NodeReport, Planner, Undecided};
 use zlayer_core::state::{EVENTS_KEPT_MIN, State, events_kept};
+use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::planner::Fate;
@@ -27,11 +28,8 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between two looks while nothing waits. Chosen: whether this server leads is looked at as often.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Part of a core, one in this many, that long passes may take. Chosen: as for the feed of services.
-const SHARE: u32 = 5;
-
-/// Longest pass after which the next may follow at once. Chosen: a service of some thousand replicas.
-const SHORT_PASS: Duration = Duration::from_millis(5);
+/// Reports that are taken on the caller's thread, if the planner is free. Chosen: for so few, a change of threads costs as much.
+const REPORTS_AT_ONCE: usize = 4;
 
 /// Time until an entry is sent again whose fate is unknown. Chosen: the disk or the other servers are slow then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -52,12 +50,11 @@ impl Scheduler {
     pub(crate) async fn run(self) {
         let services = &self.services;
         let mut events = services.common.log.watch();
-        let mut peaks = Peaks::default();
+        let (mut peaks, mut due) = (Peaks::default(), None::<MonoMs>);
         loop {
             trim_after_removals(services, &mut peaks);
             let now = services.common.clock.now();
-            let due = leader(services).and_then(|_| services.planner.next_look());
-            let wait = due.map(|at| Duration::from_millis(at.since(now)));
+            let wait = due.take().map(|at| Duration::from_millis(at.since(now)));
             let idle = services.common.checks.next(IDLE_INTERVAL);
             let next = wait.map_or(idle, |wait| idle.min(Instant::now() + wait.min(IDLE_INTERVAL)));
             tokio::select! {
@@ -73,11 +70,10 @@ impl Scheduler {
                 continue;
             };
             let passed = plan(services, move |services| {
-                let (begin, now) = (Instant::now(), services.common.clock.now());
-                (services.planner.pass(&services.common.state, leader, now), begin.elapsed())
+                services.planner.pass(&services.common.state, leader, services.common.clock.now())
             });
-            let (decisions, took) = passed.await.unwrap_or_default();
-            let goes_on = decisions.iter().any(|decision| !decision.change.later.is_empty());
+            let (decisions, next_look) = passed.await.unwrap_or_default();
+            due = next_look;
             for decision in decisions {
                 let services = Arc::clone(services);
                 tokio::spawn(async move {
@@ -97,9 +93,6 @@ impl Scheduler {
                 });
             }
             end_releases(services, leader).await;
-            if let Some(rest) = rest_after(took, goes_on) {
-                services.common.stopping.run_until_cancelled(sleep(rest)).await;
-            }
         }
     }
 }
@@ -142,15 +135,6 @@ fn trim_after_removals(services: &Services, Peaks(most, highest): &mut Peaks) {
             super::heap::trim();
         });
     }
-}
-
-/// Return the time without a pass after one that took so long. `goes_on`: it has left starts to the next pass.
-///
-/// One report makes a pass look at all replicas of its services, and reports and requests wait for the planner meanwhile. Without
-/// a rest, the reports on a large service would keep one core busy for as long as they come. A pass that has left starts
-/// gets none: those replicas wait for the next one, and the planner is free during the commit.
-fn rest_after(took: Duration, goes_on: bool) -> Option<Duration> {
-    (took > SHORT_PASS && !goes_on).then(|| (took * (SHARE - 1)).min(IDLE_INTERVAL))
 }
 
 /// Use the planner in a blocking thread. A panic is logged and does not stop the server: the next leader would meet the same
@@ -295,17 +279,20 @@ async fn decide_and_commit(
 }
 
 /// Take the reports of a server's workers, on the leader.
-pub(crate) fn take_reports(
-    services: &Services,
-    reports: &[(NodeId, NodeReport)],
+pub(crate) async fn take_reports(
+    services: &Arc<Services>,
+    reports: Vec<(NodeId, NodeReport)>,
 ) -> Result<AdminResponse, AdminError> {
     let leader = leader_or_error(services)?;
-    services.planner.take_reports(
-        &services.common.state,
-        leader,
-        services.common.clock.now(),
-        reports,
-    );
+    let is_quick = reports.len() <= REPORTS_AT_ONCE && services.planner.is_ready(leader);
+    let take = move |Services { planner, common, .. }: &Services| {
+        planner.take_reports(&common.state, leader, common.clock.now(), &reports);
+    };
+    if is_quick {
+        take(services);
+    } else {
+        plan(services, take).await.map_err(|error| ProposeError::stopped(&error))?;
+    }
     services.planner_wake.notify_one();
     services.decisions.send_modify(|count| *count += 1);
     Ok(Outcome::Done.into())
@@ -313,14 +300,16 @@ pub(crate) fn take_reports(
 
 /// Return a page of services, on the leader.
 pub(crate) async fn services(
-    services: &Services,
-    query: &ServicesQuery,
+    services: &Arc<Services>,
+    query: ServicesQuery,
 ) -> Result<AdminResponse, AdminError> {
     services.common.log.confirm_leader().await?;
     let leader = leader_or_error(services)?;
-    let now = services.common.clock.now();
-    let page = services.planner.services(&services.common.state, leader, now, query);
-    Ok(AdminResponse::document(&page))
+    let listed = plan(services, move |Services { planner, common, .. }| {
+        let page = planner.services(&common.state, leader, common.clock.now(), &query);
+        AdminResponse::document(&page)
+    });
+    Ok(listed.await.map_err(|error| ProposeError::stopped(&error))?)
 }
 
 /// Return one service with its replicas, on the leader.
@@ -346,14 +335,6 @@ pub(crate) async fn service(
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_a_long_pass_is_followed_by_a_rest_and_that_is_bounded() {
-        let ms = Duration::from_millis;
-        assert_eq!(rest_after(ms(5), false), None);
-        assert_eq!(rest_after(ms(50), false), Some(ms(200)));
-        assert_eq!(rest_after(ms(60_000), false), Some(ms(500)));
-    }
-
     #[tokio::test(start_paused = true)]
     async fn only_a_log_without_room_delays_the_next_decision() {
         for (outcome, pause) in [
@@ -366,12 +347,5 @@ mod tests {
             pause_if_full(&outcome).await;
             assert_eq!(begin.elapsed(), pause, "{outcome:?}");
         }
-    }
-
-    #[test]
-    fn no_rest_delays_the_remaining_starts_of_a_large_change() {
-        let took = Duration::from_millis(100);
-        assert_eq!(rest_after(took, true), None);
-        assert!(rest_after(took, false).is_some());
     }
 }

@@ -7,12 +7,9 @@ use zlayer_core::advice::Explanation;
 use zlayer_core::qualified_name::local_name;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Planner, ServiceMemory};
-use zlayer_core::scope::Scope;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{
-    ClusterFacts, ClusterHealth, HealthState, JobFacts, ReplicaRef, ServiceFacts, Survey,
-};
+use zlayer_core::verdict::{ClusterHealth, HealthState, ReplicaRef, ServiceFacts, Tallies, Tally};
 use zlayer_raft::StateView;
 
 use super::document::{Judged, hold_note, message, wanted_room};
@@ -36,42 +33,35 @@ impl<'a> Judge<'a> {
 
     /// Judge a service that is no job.
     pub(super) fn service(&self, service: &ServiceRecord) -> Judged {
-        let mut facts = ServiceFacts::of(self.planner, service, self.now);
+        self.tallied(service, Tally::of(self.planner, service, self.now))
+    }
+
+    /// The same, if its replicas have been counted.
+    pub(super) fn tallied(&self, service: &ServiceRecord, mut tally: Tally) -> Judged {
+        let facts = &mut tally.facts;
         if self.explained.get() <= EXPLAINED_MAX {
             facts.check_fit(self.planner.fleet(), service);
         }
         let verdict = facts.verdict();
-        let detail = (verdict.health < HealthState::Ok).then(|| self.detail(service, &facts));
+        let detail = (verdict.health < HealthState::Ok).then(|| self.detail(service, facts));
         let retried = hold_note(service).filter(|_| facts.failing.is_some());
-        (verdict.with_detail(detail.flatten()).with_detail(retried), facts.done_in_ms)
+        (verdict.with_detail(detail.flatten()).with_detail(retried), tally)
     }
 
-    /// Add all services and jobs to a survey, and finish it. Only those that it lists get their details.
-    pub(super) fn cluster(
+    /// Give the services and jobs among the cluster's findings their details.
+    pub(super) fn add_details(
         &self,
-        survey: Survey,
-        facts: &ClusterFacts,
-        project: Option<&str>,
-    ) -> ClusterHealth {
-        let mut survey = survey.within(Scope::of(project));
-        let all: Vec<Arc<ServiceRecord>> = self.state.with_state(|state| match project {
-            Some(project) => state.services_in(project, "").cloned().collect(),
-            None => state.services_after("").cloned().collect(),
-        });
-        for one in &all {
-            match JobFacts::of(self.planner, one, self.now) {
-                Some(job) => survey.job(&one.name, &job),
-                None => survey.service(&one.name, &ServiceFacts::of(self.planner, one, self.now)),
-            }
-        }
-        let mut health = survey.finish(facts);
+        health: &mut ClusterHealth,
+        all: &[Arc<ServiceRecord>],
+        tallies: &mut Tallies,
+    ) {
         for finding in health.findings.iter_mut().filter(|finding| finding.id.is_none()) {
             let Some(one) = all.iter().find(|one| one.name == finding.name) else { continue };
             let of_job = JobDocument::of(self.planner, one, self.now);
             let of_job = of_job.and_then(|job| job.verdict(None));
-            finding.verdict = of_job.unwrap_or_else(|| self.service(one).0);
+            finding.verdict = of_job
+                .unwrap_or_else(|| self.tallied(one, tallies.get(self.planner, one, self.now).0).0);
         }
-        health
     }
 
     /// Say the first thing to know about a service that is not as declared.

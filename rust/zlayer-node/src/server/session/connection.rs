@@ -288,10 +288,9 @@ impl Connection {
 
     /// Make room in the connection's budget for reports of the replicas that the node is assigned.
     pub(crate) fn expect_reports(&self, state: &State, limits: &ServerLimits) {
-        let replicas = state.assignments(self.node_id).map_or(0, |all| all.items().size_hint().0);
-        let has_lanes = state
-            .assignments(self.node_id)
-            .is_some_and(|all| all.items().any(|item| item.lane.is_some()));
+        let assigned = state.assignments(self.node_id);
+        let replicas = assigned.map_or(0, |all| all.fences().len());
+        let has_lanes = assigned.is_some_and(|all| all.has_lanes());
         let replicas = replicas + usize::from(has_lanes) * super::byte_budget::OUTCOMES_AS_REPLICAS;
         self.socket.budget.expect_replicas(replicas, limits.message_bytes_max);
     }

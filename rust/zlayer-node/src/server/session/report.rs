@@ -165,7 +165,7 @@ impl<I> ReportStream<I> {
         }
         if let Some(replicas) = &report.replicas {
             let node = self.caller.connection.node_id;
-            self.sessions.worker_reports.note(node, self.session, report_of(replicas));
+            self.sessions.worker_reports.note(node, self.session, report_of(replicas).packed());
             // The outcomes of the worker's other tasks wait for this answer.
             if ack.is_none() && !replicas.outcomes.is_empty() && self.may_report_at_once(now) {
                 self.sessions.local.hurry();

@@ -125,7 +125,9 @@ impl WorkerReports {
             inner.next = node.saturating_add(1);
             if let Some((_, report)) = inner.newest.get(&node) {
                 let sizes = report.replicas.iter().map(|one| REPLICA_BYTES + one.detail.len());
+                // They may have to be unpacked for the leader.
                 bytes += sizes.sum::<usize>()
+                    + report.healthy.len() * REPLICA_BYTES
                     + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
                 let volumes = report.volumes.iter().map(|one| one.service.len() + one.name.len());
                 bytes += volumes.map(|names| REPLICA_BYTES + names).sum::<usize>();

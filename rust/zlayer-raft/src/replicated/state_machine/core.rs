@@ -237,7 +237,7 @@ impl StateMachineCore {
         if self.planted.has(RaftBug::SnapshotWithoutMembers) {
             applied.members = StoredMembership::default();
         }
-        StateCopy { applied, state: self.view.copy() }
+        StateCopy { applied, state: self.view.with_state(State::copy_to_save) }
     }
 
     /// Replaces the applied state by a snapshot.

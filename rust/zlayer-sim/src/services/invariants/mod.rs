@@ -3,6 +3,7 @@
 pub(super) mod convergence;
 mod floor;
 mod forgotten;
+mod indexes;
 mod invariant;
 mod jobs;
 mod one_owner;
@@ -26,6 +27,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(reasons::Reasons),
         Box::new(convergence::Convergence),
         Box::new(verdicts::Verdicts::default()),
+        Box::new(indexes::Indexes::default()),
     ]
 }
 

@@ -1,0 +1,41 @@
+//! Names in the order of the times at which they are due. There may be tens of thousands, so no pass goes through them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// When services or jobs have to be looked at again.
+#[derive(Debug, Default)]
+pub(super) struct Agenda<Time> {
+    by_name: BTreeMap<String, Time>,
+    by_time: BTreeSet<(Time, String)>,
+}
+
+impl<Time: Copy + Ord> Agenda<Time> {
+    /// Set when a name is due; none if it is not.
+    pub(super) fn set(&mut self, name: &str, at: Option<Time>) {
+        if let Some((name, before)) = self.by_name.remove_entry(name) {
+            self.by_time.remove(&(before, name));
+        }
+        if let Some(at) = at {
+            self.by_name.insert(name.to_owned(), at);
+            self.by_time.insert((at, name.to_owned()));
+        }
+    }
+
+    /// Return when a name is due.
+    pub(super) fn get(&self, name: &str) -> Option<Time> {
+        self.by_name.get(name).copied()
+    }
+
+    /// Return when the next one is due.
+    pub(super) fn next(&self) -> Option<Time> {
+        self.by_time.first().map(|(at, _)| *at)
+    }
+
+    /// Take a name that is due at this time.
+    pub(super) fn take_due(&mut self, time: Time) -> Option<String> {
+        self.next().filter(|at| *at <= time)?;
+        let (_, name) = self.by_time.pop_first()?;
+        self.by_name.remove(&name);
+        Some(name)
+    }
+}

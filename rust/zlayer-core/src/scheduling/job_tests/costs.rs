@@ -1,0 +1,180 @@
+//! A change costs what it changes: which services the planner looks at, and when.
+
+use super::rig::Rig;
+use crate::command::{Command, Outcome};
+use crate::record::NodeId;
+use crate::scheduling::{NodeReport, ReplicaState};
+use crate::service::{Run, ServiceVerb, Spec};
+use crate::time::MonoMs;
+use crate::verdict::{Tallies, Tally};
+
+fn apply(replicas: u32) -> ServiceVerb {
+    let mut spec = Box::new(Spec::new(Run::Exec(vec!["serve".into()])));
+    spec.update.healthy_for_ms = 0;
+    ServiceVerb::Apply { replicas: Some(replicas), spec }
+}
+
+/// Make a cluster of this many nodes, on which the services `a`, `b` and `c` have all their replicas.
+fn settled(nodes: usize, replicas: u32) -> Rig {
+    let mut rig = Rig::new(&vec![1; nodes], 0);
+    rig.tick();
+    for name in ["a", "b", "c"] {
+        rig.ask(name, apply(replicas)).unwrap();
+    }
+    rig.pass(600);
+    rig
+}
+
+fn first_node(rig: &Rig) -> NodeId {
+    *rig.workers.keys().next().unwrap()
+}
+
+/// Look at what is due, up to this weight, and return the names. Nothing has to be committed.
+fn looks(rig: &mut Rig, room: usize) -> Vec<String> {
+    let now = MonoMs(rig.now);
+    rig.planner.follow(&rig.state, now);
+    let drafts = rig.planner.take_some_due(&rig.state, now, room);
+    let names = drafts.iter().map(|draft| draft.service.name.clone()).collect();
+    for draft in drafts {
+        rig.proposed.extend(rig.planner.decide(draft, now));
+    }
+    assert_eq!(rig.planner.check_indexes(), Ok(()));
+    names
+}
+
+fn send(rig: &mut Rig, node: NodeId, report: NodeReport) -> Vec<String> {
+    rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, report.packed())]);
+    looks(rig, usize::MAX)
+}
+
+#[test]
+fn a_report_concerns_only_the_services_for_which_it_has_news() {
+    let mut rig = settled(2, 4);
+    let node = first_node(&rig);
+    let healthy = rig.report_of(node);
+    assert!(send(&mut rig, node, healthy.clone()).is_empty());
+    assert!(rig.planner.fleet().statuses.is_empty());
+
+    let mut sick = healthy.clone();
+    sick.replicas[0].state = ReplicaState::Unhealthy;
+    assert_eq!(send(&mut rig, node, sick.clone()), ["a"]);
+    assert!(send(&mut rig, node, sick).is_empty());
+    assert_eq!(send(&mut rig, node, healthy.clone()), ["a"]);
+
+    // What is not listed has ended.
+    let mut short = healthy;
+    let fence = short.replicas.pop().unwrap().fence;
+    assert_eq!(send(&mut rig, node, short), ["c"]);
+    assert_eq!(rig.proposed.pop().unwrap().change.give_up, [fence]);
+}
+
+#[test]
+fn the_same_report_is_news_after_a_loss() {
+    let mut rig = settled(2, 4);
+    let node = first_node(&rig);
+    let (healthy, now) = (rig.report_of(node), MonoMs(rig.now));
+    let ready = |rig: &Rig| Tally::of(&rig.planner, rig.state.service("b").unwrap(), now).ready;
+    rig.lose(node);
+    assert_eq!(looks(&mut rig, usize::MAX), ["a", "b", "c"]);
+    rig.revive(node);
+    looks(&mut rig, usize::MAX);
+    assert_eq!(ready(&rig), 2);
+    assert_eq!(send(&mut rig, node, healthy), ["a", "b", "c"]);
+    assert_eq!(ready(&rig), 4);
+}
+
+#[test]
+fn a_packed_report_unpacks_to_the_same_replicas() {
+    let mut rig = settled(1, 2);
+    let mut report = rig.report_of(first_node(&rig));
+    report.replicas[1].restarts = 1;
+    report.replicas[4].detail = "the limit is not enforced".into();
+    let mut packed = report.clone().packed();
+    assert_eq!((packed.healthy.len(), packed.replicas.len()), (4, 2));
+    packed.unpack();
+    packed.replicas.sort_by_key(|status| status.fence);
+    assert_eq!(packed, report);
+    let json = serde_json::to_value(&packed).unwrap();
+    assert!(json.get("healthy").is_none(), "earlier leaders refuse it");
+}
+
+#[test]
+fn a_large_service_gathers_its_reports_and_holds_up_no_other() {
+    let mut rig = settled(1, 1);
+    rig.ask("a", apply(300)).unwrap();
+    rig.pass(400);
+    let node = first_node(&rig);
+    let mut report = rig.report_of(node);
+    report.replicas[0].restarts = 1;
+    assert_eq!(send(&mut rig, node, report.clone()), ["a"], "the first one is not delayed");
+    report.replicas[0].restarts = 2;
+    report.replicas[1].restarts = 1;
+    assert_eq!(send(&mut rig, node, report), ["b"]);
+    assert_eq!(rig.planner.next_look(), Some(MonoMs(rig.now + 30)));
+    rig.now += 30;
+    assert_eq!(looks(&mut rig, usize::MAX), ["a"]);
+}
+
+#[test]
+fn passes_with_little_room_take_the_services_in_turn() {
+    let mut rig = settled(2, 4);
+    let node_id = first_node(&rig);
+    let mut order = Vec::new();
+    for cordoned in [true, false, true, false] {
+        // Each time, all three become due again.
+        rig.commit(Command::SetCordoned { node_id, cordoned });
+        order.extend(looks(&mut rig, 1));
+        assert!(rig.planner.next_look().is_some_and(|at| at.0 <= rig.now));
+    }
+    assert_eq!(order, ["a", "b", "c", "a"]);
+}
+
+#[test]
+fn services_that_are_made_at_once_concern_no_other() {
+    let mut rig = settled(2, 4);
+    rig.propose("d", apply(2)).unwrap();
+    rig.propose("e", apply(4)).unwrap();
+    for decision in std::mem::take(&mut rig.proposed) {
+        rig.commit(decision.command.clone());
+        rig.planner.committed(&decision, &rig.state, MonoMs(rig.now));
+    }
+    assert_eq!(looks(&mut rig, usize::MAX), ["d", "e"]);
+    for service in rig.state.services_after("") {
+        for node in rig.workers.keys() {
+            let own = service.replicas().filter(|(_, one)| one.grant.node == *node).count();
+            assert_eq!(rig.planner.fleet().fleet.replicas_on(service.id, *node) as usize, own);
+        }
+    }
+}
+
+#[test]
+fn the_removal_of_a_node_concerns_only_its_services() {
+    let mut rig = settled(3, 1);
+    let node_id = first_node(&rig);
+    rig.lose(node_id);
+    assert_eq!(rig.commit(Command::RemoveNode { node_id, force: true }), Outcome::Done);
+    assert_eq!(looks(&mut rig, usize::MAX), ["a"]);
+    assert_eq!(rig.proposed.pop().unwrap().change.start.len(), 1);
+}
+
+#[test]
+fn a_tally_is_kept_until_its_service_changes() {
+    let (mut rig, mut tallies) = (settled(2, 4), Tallies::default());
+    let mut counted = |rig: &Rig| {
+        let is_counted = |name: &&str| {
+            let (service, now) = (rig.state.service(name).unwrap(), MonoMs(rig.now));
+            let (tally, is_counted) = tallies.get(&rig.planner, service, now);
+            assert_eq!(tally, Tally::of(&rig.planner, service, now));
+            is_counted
+        };
+        ["a", "b", "c"].into_iter().filter(is_counted).collect::<Vec<_>>()
+    };
+    assert_eq!(counted(&rig), ["a", "b", "c"]);
+    rig.pass(100);
+    assert!(counted(&rig).is_empty());
+    let node = first_node(&rig);
+    let mut report = rig.report_of(node);
+    report.replicas[0].state = ReplicaState::Unhealthy;
+    rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, report)]);
+    assert_eq!(counted(&rig), ["a"]);
+}

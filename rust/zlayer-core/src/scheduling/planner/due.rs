@@ -1,0 +1,154 @@
+//! Which services the planner has to look at, and when.
+//!
+//! A look costs a pass over the replicas of one service. So a service is due only when something of its own has changed, a large
+//! one gathers its reports between two looks, and a pass leaves to the next one what would keep requests waiting.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Planner;
+use crate::reconcile::QueuePosition;
+use crate::scheduling::decision::Draft;
+use crate::scheduling::needs::watched;
+use crate::scheduling::next_look::pause_ms;
+use crate::state::State;
+use crate::time::MonoMs;
+
+/// The scan for workers that have yet to report costs one in this many parts of a look, about.
+const SCAN_SHARE: usize = 10;
+
+impl Planner {
+    /// Note that something has changed for these services.
+    pub(super) fn touch(&mut self, names: impl IntoIterator<Item = String>) {
+        for name in names {
+            self.note_change(&name);
+            self.due.insert(name);
+        }
+    }
+
+    /// The same, by a report. A large service is looked at once its pause is over.
+    pub(super) fn touch_by_report(&mut self, names: BTreeSet<String>) {
+        for name in names {
+            self.note_change(&name);
+            match self.services.get(&name).filter(|memory| memory.pause_ms > 0) {
+                _ if self.paused.get(&name).is_some() => {}
+                Some(memory) => self.paused.set(&name, Some(memory.pause_until)),
+                None => _ = self.due.insert(name),
+            }
+        }
+    }
+
+    fn note_change(&mut self, name: &str) {
+        if let Some(memory) = self.services.get_mut(name) {
+            self.stamp += 1;
+            memory.stamp = self.stamp;
+        }
+        if !self.changed.contains(name) {
+            self.changed.insert(name.to_owned());
+        }
+    }
+
+    /// Return the services that have to be looked at, but for those with a decision on its way, or with workers that have yet
+    /// to report.
+    pub fn take_due(&mut self, state: &State, now: MonoMs) -> Vec<Draft> {
+        self.take_some_due(state, now, usize::MAX)
+    }
+
+    /// As [`Planner::take_due`], but of the services only the first, until their weight reaches `room`.
+    /// [`Planner::next_look`] is then at once. Jobs are always taken: they get room in the order of the queue.
+    pub fn take_some_due(&mut self, state: &State, now: MonoMs, mut room: usize) -> Vec<Draft> {
+        let mut drafts = Vec::new();
+        if self.must_load {
+            return drafts;
+        }
+        self.has_passed = true;
+        while let Some(name) = self.paused.take_due(now) {
+            if let Some(memory) = self.services.get_mut(&name) {
+                memory.pause_until = now.plus(memory.pause_ms);
+            }
+            self.due.insert(name);
+        }
+        self.dependants.wake(state, &mut self.due, now);
+        for name in std::mem::take(&mut self.due) {
+            if state.service(&name).is_some_and(|service| service.job.is_none()) {
+                self.backlog.push(name);
+            } else {
+                self.take_one(state, name, now, &mut drafts);
+            }
+        }
+        while room > 0
+            && let Some(name) = self.backlog.pop()
+        {
+            room = room.saturating_sub(self.take_one(state, name, now, &mut drafts));
+        }
+        // Room goes to those first that are ahead in the queue; services are in order of their names.
+        drafts.sort_by(|a, b| a.service.name.cmp(&b.service.name));
+        drafts.sort_by_cached_key(|Draft { service, .. }| {
+            let (run, _) = service.job.as_ref()?.unfinished().next()?;
+            Some(self.fleet.view.reservations.with_turn(QueuePosition::of(service, run)))
+        });
+        drafts
+    }
+
+    /// Add the draft of a service, or keep the service for later; return the weight of the work.
+    fn take_one(
+        &mut self,
+        state: &State,
+        name: String,
+        now: MonoMs,
+        drafts: &mut Vec<Draft>,
+    ) -> usize {
+        if self.is_in_flight(&name) {
+            self.due.insert(name);
+            return 0;
+        }
+        self.paused.set(&name, None);
+        let Some(service) = state.service(&name) else {
+            self.services.remove(&name);
+            self.growing.remove(&name);
+            self.timed.set(&name, None);
+            self.queue.remove(&name);
+            self.resting.set(&name, None);
+            return 0;
+        };
+        if !self.fleet.knows(service, now) {
+            let pause_ms = pause_ms(service, 0);
+            if pause_ms == 0 {
+                self.due.insert(name);
+                return 0;
+            }
+            self.paused.set(&name, Some(now.plus(pause_ms)));
+            return service.weight() / SCAN_SHARE;
+        }
+        watched(state, service).for_each(|needed| self.dependants.add(state, needed, &name));
+        // Only a request can be refused.
+        drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
+        service.weight()
+    }
+
+    /// When a service has to be looked at again though nothing changes.
+    pub fn next_look(&self) -> Option<MonoMs> {
+        let at_once = (!self.backlog.is_empty()).then_some(MonoMs(0));
+        // These wait for the load, which waits for a commit.
+        let held_up = [at_once, self.paused.next(), self.reserve_at];
+        let held_up = held_up.into_iter().flatten().filter(|_| !self.must_load);
+        held_up.chain(self.timed.next()).chain(self.next_expiry()).min()
+    }
+
+    /// Compare what is kept up to date with a scan of everything. For tests and the simulator.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check_indexes(&self) -> Result<(), String> {
+        for (name, memory) in &self.services {
+            let is_due = self.due.contains(name) || self.backlog.contains(name);
+            if !is_due && self.timed.get(name) != memory.look_at {
+                return Err(format!("the look at {name} at {:?} is not planned", memory.look_at));
+            }
+            if (memory.pending > 0 || !memory.runs.is_empty()) && !self.growing.contains(name) {
+                return Err(format!("new room would not wake {name}"));
+            }
+        }
+        self.fleet.check_steady()
+    }
+}

@@ -1,0 +1,91 @@
+//! The counts of each service, kept until something of it changes: a listing then costs its services, not their replicas.
+
+use std::collections::BTreeMap;
+
+use super::service::ServiceFacts;
+use crate::rollout::Stage;
+use crate::scheduling::{FleetState, Planner};
+use crate::service::{ReplicaRecord, ServiceRecord};
+use crate::time::MonoMs;
+
+/// Tallies of removed services that may be kept beyond as many as there are services.
+const REMOVED_MAX: usize = 100;
+
+/// All that a listing needs of a service's replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tally {
+    /// What its verdict follows from.
+    pub facts: ServiceFacts,
+    /// Slots with a healthy replica.
+    pub ready: usize,
+    /// Replicas on nodes with a lease that are being moved.
+    pub moving: usize,
+}
+
+impl Tally {
+    /// Count the replicas of a service that is no job.
+    pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
+        let fleet = planner.fleet();
+        let moves = |(_, one): &(u32, &ReplicaRecord)| one.leaving && has_lease(fleet, one);
+        Self {
+            facts: ServiceFacts::of(planner, service, now),
+            ready: ready_slots(fleet, service),
+            moving: service.replicas().filter(moves).count(),
+        }
+    }
+
+    /// Whether time alone can't change it.
+    fn lasts(&self, fleet: &FleetState, service: &ServiceRecord, now: MonoMs) -> bool {
+        let may_change = |one: &ReplicaRecord| {
+            stage(fleet, one) == Stage::Starting || fleet.crashes.is_looping(one.fence, now)
+        };
+        self.facts.done_in_ms.is_none_or(|ms| ms == 0)
+            && !service.replicas().any(|(_, one)| has_lease(fleet, one) && may_change(one))
+    }
+}
+
+/// Count the slots of a service that have a healthy replica.
+pub fn ready_slots(fleet: &FleetState, service: &ServiceRecord) -> usize {
+    let is_ready = |one: &ReplicaRecord| {
+        has_lease(fleet, one)
+            && !one.stopping
+            && !fleet.view.ended.contains(&one.fence)
+            && matches!(stage(fleet, one), Stage::Healthy { .. })
+    };
+    service.slots.values().filter(|slot| slot.replicas.iter().any(is_ready)).count()
+}
+
+fn has_lease(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
+    !fleet.view.not_ready.contains(&replica.grant.node)
+}
+
+fn stage(fleet: &FleetState, replica: &ReplicaRecord) -> Stage {
+    fleet.view.replicas.get(&replica.fence).map_or(Stage::Starting, |seen| seen.stage)
+}
+
+/// The tallies of one planner, each with the revision of its service and the stamp of the planner's memory.
+#[derive(Debug, Default)]
+pub struct Tallies(BTreeMap<String, ((u64, u64), Tally)>);
+
+impl Tallies {
+    /// Return [`Tally::of`] a service, and whether its replicas had to be counted for that.
+    pub fn get(
+        &mut self,
+        planner: &Planner,
+        service: &ServiceRecord,
+        now: MonoMs,
+    ) -> (Tally, bool) {
+        let key = planner.memory(&service.name).map(|memory| (service.revision, memory.stamp));
+        if let Some((_, kept)) = self.0.get(&service.name).filter(|(of, _)| Some(*of) == key) {
+            return (kept.clone(), false);
+        }
+        let tally = Tally::of(planner, service, now);
+        if let Some(key) = key.filter(|_| tally.lasts(planner.fleet(), service, now)) {
+            self.0.insert(service.name.clone(), (key, tally.clone()));
+        }
+        if self.0.len() > 2 * planner.service_count() + REMOVED_MAX {
+            self.0.retain(|name, _| planner.memory(name).is_some());
+        }
+        (tally, true)
+    }
+}

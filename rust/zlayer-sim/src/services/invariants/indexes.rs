@@ -1,0 +1,36 @@
+//! What the leader keeps up to date is what a scan of everything would find.
+//!
+//! A kept tally is dropped by the same notice that makes its service due. So a stale one also shows a change that no look follows.
+
+use zlayer_core::time::MonoMs;
+use zlayer_core::verdict::{Tallies, Tally};
+
+use super::invariant::{CheckResult, Invariant, Moment};
+
+#[derive(Default)]
+pub(super) struct Indexes {
+    /// Those of the present leader. Some time passes between two leaders.
+    tallies: Tallies,
+}
+
+impl Invariant for Indexes {
+    fn name(&self) -> &'static str {
+        "indexes"
+    }
+
+    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
+        let Some(planner) = moment.planner else {
+            self.tallies = Tallies::default();
+            return Ok(());
+        };
+        let now = MonoMs(moment.now);
+        for service in moment.state.services_after("").filter(|one| one.job.is_none()) {
+            let (kept, is_counted) = self.tallies.get(planner, service, now);
+            if !is_counted && kept != Tally::of(planner, service, now) {
+                let counted = Tally::of(planner, service, now);
+                return Err(format!("{} is kept as {kept:?}, but is {counted:?}", service.name));
+            }
+        }
+        planner.check_indexes()
+    }
+}
