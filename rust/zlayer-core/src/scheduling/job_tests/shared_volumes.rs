@@ -65,7 +65,7 @@ fn users_that_are_placed_at_once_get_one_node_which_outlasts_them() {
     assert_eq!(settled(&mut rig), [1_001; 2]);
     assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::InUse);
     rig.tell("cron", crate::job::JobVerb::Remove).unwrap();
-    assert_eq!(settled(&mut rig), []);
+    assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::Unused);
     let refused = rig.commit(Command::RemoveNode { node_id: 1_001, force: false });
     assert!(format!("{refused:?}").contains("has the volumes media:"), "{refused:?}");
@@ -96,7 +96,7 @@ fn an_update_starts_first_and_a_drain_waits() {
     rig.drain(node, true, false);
     assert_eq!(settled(&mut rig), [node; 2]);
     rig.drain(node, true, true);
-    assert_eq!(settled(&mut rig), []);
+    assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_move_stops_all_users_and_switches_all_tied_volumes_or_none() {
     assert_ne!(rig.commit(switch()), Outcome::Done);
     assert!(rig.state.volumes().slots().all(|(.., own)| own.node == 1_000));
     change(&mut rig, "_static", VolumeChange::Hold);
-    assert_eq!(settled(&mut rig), []);
+    assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     assert_eq!([rig.commit(switch()), rig.commit(switch())], [Outcome::Done, Outcome::Done]);
     assert_eq!(settled(&mut rig), [1_002; 4]);
     assert_eq!(rig.finish("cron", 20_000).state(), RunState::Succeeded);
@@ -184,7 +184,7 @@ fn a_job_goes_on_when_a_hold_is_not_renewed() {
     rig.apply("cron", sharing(job(1, array(1)), "", &["media"]));
     rig.pass(200);
     change(&mut rig, "_media", VolumeChange::Hold);
-    assert_eq!(settled(&mut rig), []);
+    assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     assert_eq!(rig.finish("cron", 25_000).state(), RunState::Succeeded);
     assert_eq!(rig.state.volumes().of_slot("_media", 0).unwrap().hold, None);
 }
@@ -195,7 +195,7 @@ fn a_worker_of_an_earlier_release_gets_no_user() {
     rig.tick();
     assert_eq!(service("", &["media"]).min_level(), 6);
     rig.ask("web", apply(1, service("", &["media"]))).unwrap();
-    assert_eq!(settled(&mut rig), []);
+    assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     let node = rig.add_node(4, Some(6));
     assert_eq!(settled(&mut rig), [node]);
 }
