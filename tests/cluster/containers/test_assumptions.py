@@ -169,7 +169,7 @@ def test_process_1_ends_the_run_and_a_volume_is_seeded_once(rig: Rig, official: 
 @pytest.mark.parametrize("worker", ["root", "user"])
 def test_process_1_gets_the_stop_signal_and_gives_its_exit_code(rig: Rig, worker: str) -> None:
     keys = {"image": rig.pinned(rig.image), "init": False, **rig.on(worker)}
-    assert "'code': 41" in str(rig.job(f"first-{worker}", "sleep 600 & exit $((40 + $$))", **keys))
+    assert "'exit': 41" in str(rig.job(f"first-{worker}", "sleep 600 & exit $((40 + $$))", **keys))
     script = "trap 'echo $$ >$REPLICA_DIR/said; exit' TERM; touch /tmp/up; sleep 600 & wait"
     health = {"exec": ["test", "-e", "/tmp/up"], "every": "500ms", "timeout": "60s"}
     volumes = {"home": {"at": "/home/new", "seed": True}}
@@ -207,7 +207,11 @@ def test_a_user_binds_a_low_port_that_it_declares_unless_its_project_has_an_acco
     answer = rig.put("services", "web?project=shop", **service).json()
     assert "runs as nobody, the account of project shop, and not as the image's" in str(answer)
     assert f"port {port} is privileged, and nobody may not bind it" in str(answer)
-    rig.wait_for("web?project=shop", "'state': 'healthy'")
+    eventually(
+        lambda: "'state': 'healthy'" in str(rig.server.get("/api/v1/services/web", project="shop")),
+        within=PATIENCE,
+        what="its replica",
+    )
     inside = ("exec", "--project=shop", "web")
     assert int(rig.shown(*inside, "--user=nobody", "--", "sh", "-c", held), 16) == 0
     code, _, said = rig.cli(*inside, "--user=root", "--", "id")
