@@ -133,7 +133,7 @@ def test_podman_gives_it_the_same(image: str, tmp_path: Path) -> None:
     (tmp_path / "containers.conf").write_text('[engine]\nlock_type="file"\nevents_logger="none"\n')
     # crun refuses a machine with both versions of cgroups.
     hybrid = "mount --bind /sys/fs/cgroup/unified /sys/fs/cgroup 2>/dev/null"
-    script = f'{hybrid}; mount -t tmpfs none /run; CONTAINERS_CONF=containers.conf exec "$@"'
+    script = f'{hybrid}; mount -t tmpfs none /run; CONTAINERS_CONF=$PWD/containers.conf exec "$@"'
     command = ["unshare", "--mount", "sh", "-c", script, "-", "podman", f"--root={tmp_path}/store"]
     command += ["--cgroup-manager=cgroupfs", "run", "--rm", "--quiet", "--tls-verify=false"]
     command += ["--network=host", "--cgroups=disabled", "--ulimit=host", "--add-host=db:127.0.0.1"]

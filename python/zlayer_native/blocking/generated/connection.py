@@ -144,9 +144,12 @@ class Connection(ProcessBound):
         *,
         input: bytes | str = b"",
         timeout: float | None = None,
+        user: str | None = None,
     ) -> ExecResult:
         """Run a command in a replica, with its account, folder and variables."""
-        return self._loop.run(self._inner.exec(target, command, input=input, timeout=timeout))
+        return self._loop.run(
+            self._inner.exec(target, command, input=input, timeout=timeout, user=user)
+        )
 
     def cp(
         self,

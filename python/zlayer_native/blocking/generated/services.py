@@ -76,7 +76,7 @@ class ClusterServices(ProcessBound):
         return self._loop.run(self._inner.resume(name))
 
     def rollback(self, name: str, to: int | None = None) -> ServiceChange:
-        """Roll back to version `to`, or by default to the previous version."""
+        """Roll back to version `to`, or by default to the last one that ran with other settings."""
         return self._loop.run(self._inner.rollback(name, to))
 
     def rebalance(self, name: str, max_moves: int = 10, *, dry_run: bool = False) -> ServiceChange:

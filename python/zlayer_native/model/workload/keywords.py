@@ -23,6 +23,7 @@ class ServiceKeywords(TypedDict, total=False):
     args: Sequence[str] | None
     image_secret: str | None
     image_digests: Mapping[str, Any] | None
+    init: bool | None
     sandbox: bool | None
     user: str | None
     workdir: str | None
@@ -65,6 +66,7 @@ class JobKeywords(TypedDict, total=False):
     args: Sequence[str] | None
     image_secret: str | None
     image_digests: Mapping[str, Any] | None
+    init: bool | None
     sandbox: bool | None
     user: str | None
     workdir: str | None
