@@ -44,6 +44,8 @@ BODY_BYTES_MAX = 64 * 1024
 _LARGER_BODIES = {
     "/api/v1/values": REQUEST_BYTES_MAX,
     "/api/v1/secrets/": REQUEST_BYTES_MAX,
+    "/api/v1/secrets": 2 * REQUEST_BYTES_MAX,
+    "/api/v1/volumes/check": SOURCE_BYTES_MAX,
     "/api/v1/services/": SOURCE_BYTES_MAX,
     "/api/v1/jobs/": SOURCE_BYTES_MAX,
 }

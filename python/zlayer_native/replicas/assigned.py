@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.model.scalars.projects import PROJECT_VARIABLE, local_name
+from zlayer_native.model.scalars.volume_names import shared_key
 from zlayer_native.model.workload.variables import (
     ADDRESS,
     GPU_INDICES,
@@ -130,3 +131,16 @@ def _cuda(visible: list[str], gpus: Gpus) -> dict[str, str]:
 def _of_worker(name: str) -> str:
     """Return a variable of this process, unless it is one of the daemon's own settings."""
     return "" if name.startswith("ZLAYER_") else os.environ.get(name, "")
+
+
+def volume_slot(replica: NewReplica, name: str) -> tuple[str, int]:
+    """Return the service and the slot under which one of a replica's named volumes is kept."""
+    if replica["spec"]["volumes"][name].get("shared"):
+        return shared_key(replica["service"], name), 0
+    return replica["service"], replica["slot"]
+
+
+def volume_slots(replica: NewReplica) -> set[tuple[str, int]]:
+    """Return those of all its named volumes."""
+    declared = replica["spec"].get("volumes", {})
+    return {volume_slot(replica, name) for name, one in declared.items() if not one.get("host")}

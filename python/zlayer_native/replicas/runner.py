@@ -29,7 +29,7 @@ from zlayer_native.model.generated.session import (
     StreamAsked,
 )
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import name_of
+from zlayer_native.replicas.assigned import name_of, volume_slots
 from zlayer_native.replicas.driver import CannotStart, Driver, boot_ms
 from zlayer_native.replicas.lanes import is_any_awaited
 from zlayer_native.system.log import get_logger
@@ -247,10 +247,7 @@ class ServiceRunner:
             await self._start(replica, assigned)
         await self._driver.hand_tasks(plan.get("lanes", ()))
         if self._disk is not None:
-            starting = (
-                one for one in plan["start"] if "volumes" in one["spec"] and "lane" not in one
-            )
-            await self._disk.refresh({(one["service"], one["slot"]) for one in starting})
+            await self._disk.refresh({slot for one in plan["start"] for slot in volume_slots(one)})
         is_preparing = self._follow_preparations(plan)
         self._report(plan)
         return (

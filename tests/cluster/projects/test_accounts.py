@@ -72,6 +72,28 @@ def test_only_its_owner_or_an_admin_gets_into_a_service_and_its_volume(
     assert (answer.status_code, "?project=" in answer.text) == (403, True), answer.text
 
 
+def test_a_volume_stays_its_owners_when_no_version_declares_it(
+    lab: SimpleNamespace, tmp_path: Path
+) -> None:
+    lab.ada.serve("diary", volumes={"data": {}})
+    lab.ada.serve("diary")
+    export = ("volume", "export", "diary.0.data", "--file", str(tmp_path / "taken.tar"))
+    assert "only ada or an admin may" in lab.bob.cli(*export)[1]
+    assert lab.ada.cli("service", "rm", "diary", "--yes", "--wait")[0] == 0
+    assert lab.bob.http.delete("/api/v1/volumes/diary.0.data").status_code == 403
+    with pytest.raises(InvalidRequest, match="belongs to the account daemon of token ada"):
+        lab.bob.serve("diary", volumes={"data": {}})
+    assert lab.ada.http.delete("/api/v1/volumes/diary.0.data").is_success
+
+
+def test_a_shared_volume_is_its_owners_too(lab: SimpleNamespace) -> None:
+    volumes = {"notes": {"shared": True}}
+    assert lab.ada.run("note", "stat -c %U $VOLUME_NOTES", volumes=volumes) == ["daemon"]
+    assert lab.bob.http.delete("/api/v1/volumes/notes").status_code == 403
+    with pytest.raises(InvalidRequest, match="only ada or an admin may"):
+        lab.bob.run("peek", "ls $VOLUME_NOTES", volumes=volumes)
+
+
 def test_a_service_that_a_colleague_takes_over_starts_in_an_empty_folder(
     lab: SimpleNamespace,
 ) -> None:

@@ -122,6 +122,8 @@ TEAM_ROUTES = [
     ("POST", "/api/v1/volumes/{volume}/move", Scope.OPERATE),
     ("POST", "/api/v1/volumes/{volume}/adopt", Scope.ADMIN),
     ("POST", "/api/v1/volumes/adopt", Scope.ADMIN),
+    ("POST", "/api/v1/volumes/check", Scope.OPERATE),
+    ("POST", "/api/v1/secrets", Scope.OPERATE),
     ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
     ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
 ]

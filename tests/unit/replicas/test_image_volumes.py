@@ -101,3 +101,22 @@ def test_no_link_leads_out_of_the_image(layer: Path) -> None:
     assert [layers.find([str(layer)], path) for path in ("/host", "/loop", "/data/a/b")] == [
         None
     ] * 3
+
+
+@AS_ROOT
+def test_no_user_of_a_shared_volume_takes_it_from_another(layer: Path) -> None:
+    path = layer.parent / "work/volumes/_media.0/media"
+
+    def owner_after(uid: int | None, *, made: bool = True, **keys: bool) -> int:
+        spec = {"user": None, "volumes": {"media": {"shared": True, "at": "/media", **keys}}}
+        assigned = {"media": {"id": 7, "made": made, "failed_moves": 0}}
+        replica: Any = {"service": f"user-{uid}", "slot": 3, "spec": spec, "volumes": assigned}
+        ids = None if uid is None else Ids(uid, uid, [])
+        account = Account({}, ids, ids and Root(ids, (), [str(layer)], {}))
+        with contextlib.nullcontext() if made else pytest.raises(CannotStart):
+            volumes.prepare_volumes(replica, layer.parent, ids, Additions(account=account))
+        return path.stat().st_uid
+
+    assert owner_after(101, made=False, read_only=True) == 0
+    assert [owner_after(uid) for uid in (1000, 101, None)] == [1000] * 3
+    assert (mode(path.parent), mode(path)) == (0o700, 0o755)

@@ -171,6 +171,9 @@ class LocalBackend:
             return await secrets.remove(name)
         return await secrets.put(name, value, for_job=for_job)
 
+    async def put_secrets(self, values: Mapping[str, bytes]) -> Any:
+        return await SecretOperations(self._core, self._key, owner()).put_many(values)
+
     async def health(self) -> Mapping[str, Any]:
         return await self._core.admin_request({"health": {}})
 

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.secret_key import SecretKey
+from zlayer_native.client.admin.secrets import check_amount
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.model.generated.commands import Command, SecretWritten
+from zlayer_native.model.generated.commands import Command, SecretsWritten, SecretWritten
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 from zlayer_native.model.scalars import labels
 from zlayer_native.model.scalars.projects import local_name, qualify
@@ -25,6 +27,8 @@ class SecretSummary(TypedDict):
     updated_by: str
     #: Names of the services that use it.
     services: list[str]
+    #: Those of them that are jobs; left out if there are none.
+    jobs: NotRequired[list[str]]
     #: False if it was restored from a backup without the original cluster's keys; set it again.
     is_readable: bool
     #: True if it belongs to a job of `updated_by`, and is removed with it; otherwise left out.
@@ -46,6 +50,28 @@ class SecretStored(TypedDict):
     outdated: NotRequired[list[str]]
 
 
+class SecretVersion(TypedDict):
+    """One of several secrets that were written."""
+
+    name: str
+    #: Version of the secret: the number of values it has had.
+    version: int
+    #: False if the secret already had this value.
+    changed: bool
+
+
+class SecretsStored(TypedDict):
+    """The result of writing several secrets in one step."""
+
+    #: Sorted by name.
+    secrets: list[SecretVersion]
+    #: Names of the services and jobs that got a new version, which has all the new values.
+    restarted: list[str]
+    #: Names of those that keep the old values until they are applied again, because their
+    #: project's settings have changed.
+    outdated: list[str]
+
+
 @dataclass(frozen=True)
 class SecretOperations:
     """Changes secrets of the core's project in the name of `actor`."""
@@ -57,9 +83,7 @@ class SecretOperations:
     async def put(self, name: str, value: bytes, *, for_job: bool = False) -> SecretStored:
         """Encrypt and store a value; `for_job` is described at `NewSecret`."""
         _check_name(name)
-        if not 1 <= len(value) <= VALUE_BYTES_MAX:
-            why = f"value: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
-            raise InvalidRequest(why, code="invalid")
+        _check_size("value", value)
         full = qualify(self.core.project, name)
         sealed = self.key.seal(full, value)
         if for_job:
@@ -75,6 +99,27 @@ class SecretOperations:
         if outdated := done.get("outdated"):
             stored["outdated"] = [*map(local_name, outdated)]
         return stored
+
+    async def put_many(self, values: Mapping[str, bytes]) -> SecretsStored:
+        """Encrypt and store all of these values, or none."""
+        check_amount(values)
+        sealed = {}
+        for name, value in values.items():
+            _check_name(name)
+            _check_size(f"values.{name}", value)
+            full = qualify(self.core.project, name)
+            sealed[full] = self.key.seal(full, value)
+        done = cast(
+            "SecretsWritten", await self._propose({"type": "put_secrets", "values": sealed})
+        )
+        return {
+            "secrets": [
+                {"name": local_name(name), "version": version, "changed": name in done["changed"]}
+                for name, version in sorted(done["versions"].items())
+            ],
+            "restarted": [*map(local_name, done["restarted"])],
+            "outdated": [*map(local_name, done["outdated"])],
+        }
 
     async def remove(self, name: str) -> None:
         """Remove a secret that no service uses."""
@@ -95,6 +140,8 @@ class SecretOperations:
                 "services": item["services"],
                 "is_readable": item["key_id"] == self.key.key_id,
             }
+            if jobs := item.get("jobs"):
+                summary["jobs"] = jobs
             if item.get("for_job"):
                 summary["for_job"] = True
             found.append(summary)
@@ -102,6 +149,12 @@ class SecretOperations:
 
     async def _propose(self, command: Command) -> object:
         return await self.core.propose({"type": "by", "actor": self.actor, "command": command})
+
+
+def _check_size(field: str, value: bytes) -> None:
+    if not 1 <= len(value) <= VALUE_BYTES_MAX:
+        why = f"{field}: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
+        raise InvalidRequest(why, code="invalid")
 
 
 def _check_name(name: str) -> None:

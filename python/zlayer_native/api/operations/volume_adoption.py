@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, TypedDict
 from zlayer_native.api.operations.volume_slots import Slot
 from zlayer_native.api.operations.volume_transfers import check_can_leave
 from zlayer_native.errors import Refused, VolumeNotFound, ZLayerError
-from zlayer_native.model.scalars.projects import local_name, project_of
+from zlayer_native.model.scalars.projects import project_of
+from zlayer_native.model.scalars.volume_names import volume_name
 from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
@@ -166,7 +167,7 @@ async def adopt_all(core: Server, actor: str) -> VolumesAdopted:
     by_service: dict[str, dict[str, None]] = {}
     for found in (await core.admin_request({"volumes": {}}))["found"]:
         copy = found["copy"]
-        name = f"{local_name(copy['service'])}.{copy['slot']}.{copy['name']}"
+        name = volume_name(copy["service"], copy["slot"], copy["name"])
         by_service.setdefault(copy["service"], {})[name] = None
     done: VolumesAdopted = {"adopted": [], "skipped": []}
     room = asyncio.Semaphore(_AT_ONCE)

@@ -7,7 +7,7 @@ import contextlib
 import math
 import re
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._bridge.documents import parse
@@ -24,6 +24,7 @@ from zlayer_native.errors import (
     ZLayerError,
 )
 from zlayer_native.model.scalars.projects import DEFAULT, qualify
+from zlayer_native.model.scalars.volume_names import is_shared, shared_key, volume_name
 from zlayer_native.model.streams.stream import ALIVE_SECS, Stream, broken, opened
 from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import time_limit
@@ -31,12 +32,15 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
     from zlayer_native.model.generated.admin import DisksView, VolumeRecord
-    from zlayer_native.model.generated.commands import Command, VolumeChange
+    from zlayer_native.model.generated.commands import Command, SlotCopies, VolumeChange
     from zlayer_native.model.streams.frames import Head
 
 _NAME = re.compile(
     r"([A-Za-z0-9][\w.-]{0,62})\.(0|[1-9]\d{0,9})\.([A-Za-z0-9][\w-]{0,62})", re.ASCII
 )
+_SHARED_NAME = re.compile(r"[A-Za-z0-9][\w-]{0,62}", re.ASCII)
+#: What a message says of the names of volumes.
+NAMES = "a name is SERVICE.SLOT.VOLUME, such as db.0.data, or that of a shared volume"
 #: The feature level from which on a worker keeps identities.
 _LEVEL = 6
 #: Seconds between two renewals of a hold, which the leader ends after 15.
@@ -56,8 +60,10 @@ def new_id() -> int:
 
 def split(name: str) -> tuple[str, int, str]:
     """Return the service, the slot and the name within the service."""
+    if _SHARED_NAME.fullmatch(name):
+        return shared_key("", name), 0, name
     if not (parts := _NAME.fullmatch(name)) or ".." in name or int(parts[2]) >> 32:
-        why = f"there is no volume {name[:200]}; a name is SERVICE.SLOT.VOLUME, such as db.0.data"
+        why = f"there is no volume {name[:200]}; {NAMES}"
         raise VolumeNotFound(why, code="volume_not_found")
     return parts[1], int(parts[2]), parts[3]
 
@@ -75,7 +81,7 @@ async def receive(stream: Stream) -> tuple[Head, bytes]:
 
 
 class Slot:
-    """The volumes of the slot of the volume `name`.
+    """The volumes of the slot of the volume `name`; or that alone, if it is a shared one.
 
     Attributes:
         view: what the leader said last of the service's volumes.
@@ -95,6 +101,16 @@ class Slot:
     def qualified(self, volume: str) -> str:
         """Return what a worker calls one of its volumes."""
         return f"{self.service}.{self.number}.{volume}"
+
+    def name_of(self, volume: str) -> str:
+        """Return what people call one of its volumes."""
+        return volume_name(self.service, self.number, volume)
+
+    def tied(self) -> list[Slot]:
+        """Return the other slots that the move which was read last takes along, still unread."""
+        tied = self.view.get("tied", ())
+        names = (volume_name(one["service"], one["slot"], one["name"]) for one in tied)
+        return [Slot(self._core, self._actor, self.project, name) for name in names]
 
     @property
     def node_id(self) -> int | None:
@@ -200,6 +216,25 @@ class Slot:
         by: Command = {"type": "by", "actor": self._actor, "command": command}
         await _repeated(lambda: self._core.propose(by))
 
+    async def switch(self, node_id: int, number: int, others: Sequence[Slot]) -> None:
+        """Switch all its volumes and those of the `others` to the copies with one id, at once."""
+        if not others:
+            ids = dict.fromkeys(self.records, number)
+            await self.change({"switch": {"node_id": node_id, "ids": ids}})
+            return
+        copies: list[SlotCopies] = [
+            {
+                "service": one.service,
+                "slot": one.number,
+                "token": one._token,
+                "ids": dict.fromkeys(one.records, number),
+            }
+            for one in (self, *others)
+        ]
+        command: Command = {"type": "switch_volumes", "node_id": node_id, "slots": copies}
+        by: Command = {"type": "by", "actor": self._actor, "command": command}
+        await _repeated(lambda: self._core.propose(by))
+
     async def forget(self) -> None:
         """Remove the record of the named volume."""
         command: Command = {
@@ -266,8 +301,10 @@ class Slot:
             if node["state"] != state:
                 state, since = node["state"], loop.time()
             if loop.time() - since > _AWAY_SECS.get(state, math.inf):
+                own = f"{self.local_service}.{self.number}"
+                who = f"a user of {self.name}" if is_shared(self.service) else own
                 raise VolumeInUse(
-                    f"{self.local_service}.{self.number} may still run on node {node['name']},"
+                    f"{who} may still run on node {node['name']},"
                     f" which is {node['state']}: once that machine is off, run"
                     f" `zlayerd node remove {node['id']} --force`",
                     code="volume_in_use",

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from typing import Any, TypedDict
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any, TypeAlias, TypedDict
 
 from zlayer_native.api.operations.volume_slots import Slot, new_id, receive
 from zlayer_native.client.following.volumes import Tell, Write
 from zlayer_native.errors import InvalidRequest, Refused, ZLayerError
+from zlayer_native.model.scalars.volume_names import is_shared
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import all_of
@@ -24,11 +25,14 @@ _PROGRESS_SECS = 0.1
 #: Seconds for tidying up on the workers. What is left after them is listed as `found`.
 _TIDY_SECS = 60.0
 
+#: Raises unless the caller may move the volume with a name.
+Check: TypeAlias = Callable[[str], Awaitable[None]]
+
 
 class VolumeCopied(TypedDict):
     """The result of an export, an import or a move."""
 
-    #: `SERVICE.SLOT.VOLUME` of each volume. A move takes all those of the slot.
+    #: Name of each volume. A move takes all those of the slot, and those that share their users.
     names: list[str]
     project: str
     #: The node that has them now.
@@ -67,7 +71,7 @@ async def export(slot: Slot, write: Write, tell: Tell, *, stop: bool) -> VolumeC
     ):
         async for chunk in chunks:
             await write(chunk)
-    return _result(slot, [slot.volume], node_id, progress)
+    return _result(slot, [slot.name], node_id, progress)
 
 
 async def import_(
@@ -101,52 +105,89 @@ async def import_(
             await slot.change({"switch": {"node_id": target, "ids": {slot.volume: number}}})
     finally:
         await _tidy(slot, target, number, [slot.volume])
-    return _result(slot, [slot.volume], target, progress)
+    return _result(slot, [slot.name], target, progress)
 
 
-async def move(slot: Slot, tell: Tell, *, to: int | str | None) -> VolumeCopied:
-    """Move all volumes of a slot to a node; without one, to any that could run its replica."""
+async def move(
+    slot: Slot, tell: Tell, *, to: int | str | None, check: Check | None = None
+) -> VolumeCopied:
+    """Move all volumes of a slot to a node; without one, to any that could run its replica.
+
+    Those that shared volumes tie to them move too, if `check` allows each of their names.
+    """
     await slot.read()
     slot.check_upgraded()
-    source, volumes = slot.record["node_id"], [*slot.records]
+    source = slot.record["node_id"]
     target = None if to is None else slot.find_node(to)
     if target == source:
         await tell({"note": f"{slot.name} is on {slot.label(source)} already"})
-        return _result(slot, volumes, source, _Progress(tell, 0))
+        return _result(slot, _names([slot]), source, _Progress(tell, 0))
     await slot.read(move_slot=slot.number, move_to=target)
     if slot.view["obstacle"]:
-        why = f"volume {slot.name} can't move, since its replica could not run there"
+        who = "users" if is_shared(slot.service) else "replica"
+        why = f"volume {slot.name} can't move, since its {who} could not run there"
         raise Refused(f"{why}: {slot.view['obstacle']}", code="refused")
     if (target := target or slot.view["target"]) is None:
         why = f"volume {slot.name} has no service that could choose a node: name one with --to"
         raise InvalidRequest(why, code="invalid")
-    number, progress = new_id(), _Progress(tell, size := await _size(slot, volumes))
-    for volume in volumes:
-        await slot.ask(target, _order(slot, volume, target, number, size) | {"check": True})
-    superseded: dict[str, int] = {}
+    for other in (others := slot.tied()):
+        if check is not None:
+            await check(other.name)
+        await other.read()
+    slots, size = [slot, *others], 0
+    if any(one.node_id != source for one in slots):
+        why = f"another command has changed volume {slot.name} meanwhile: try again"
+        raise Refused(why, code="refused")
+    for one in slots:
+        size += await _size(one, [*one.records])
+    if others:
+        tied = ", ".join(_names(others))
+        await tell({"note": f"the users of {slot.name} also have {tied}, so all move together"})
+    number, progress = new_id(), _Progress(tell, size)
+    for one in slots:
+        for volume in one.records:
+            await one.ask(target, _order(one, volume, target, number, size) | {"check": True})
+    await _copy_and_switch(slots, (source, target), number, progress, tell)
+    return _result(slot, _names(slots), target, progress)
+
+
+async def _copy_and_switch(
+    slots: list[Slot], nodes: tuple[int, int], number: int, progress: _Progress, tell: Tell
+) -> None:
+    """Hold the slots, copy their volumes from one node to the other, and switch all at once."""
+    (source, target), left = nodes, list[str]()
+    volumes = {slot: [*slot.records] for slot in slots}
+    superseded: dict[Slot, dict[str, int]] = {slot: {} for slot in slots}
     try:
-        async with slot.held():
-            for volume in volumes:
-                async with contextlib.aclosing(
-                    _archive(slot, volume, progress, is_held=True)
-                ) as chunks:
-                    await _stage(slot, target, _order(slot, volume, target, number, 0), chunks)
-            await slot.change("hand_over")
-            for volume, record in slot.records.items():
-                mark = {"id": record["id"], "failed_moves": record["failed_moves"]}
-                done = await slot.ask(source, {"supersede": slot.qualified(volume), **mark})
-                superseded[volume] = done["superseded"]
-            await slot.change(
-                {"switch": {"node_id": target, "ids": dict.fromkeys(volumes, number)}}
-            )
+        async with contextlib.AsyncExitStack() as holds:
+            for slot in slots:
+                await holds.enter_async_context(slot.held())
+            for slot in slots:
+                for volume in volumes[slot]:
+                    order = _order(slot, volume, target, number, 0)
+                    archive = _archive(slot, volume, progress, is_held=True)
+                    async with contextlib.aclosing(archive) as chunks:
+                        await _stage(slot, target, order, chunks)
+            for slot in slots:
+                await slot.change("hand_over")
+                for volume, record in slot.records.items():
+                    mark = {"id": record["id"], "failed_moves": record["failed_moves"]}
+                    done = await slot.ask(source, {"supersede": slot.qualified(volume), **mark})
+                    superseded[slot][volume] = done["superseded"]
+            await slots[0].switch(target, number, slots[1:])
     finally:
-        is_in_use = await _tidy(slot, target, number, volumes)
-        left = await _delete_sources(slot, source, superseded) if is_in_use else [*superseded]
-    for volume in left:
-        name = f"{slot.local_service}.{slot.number}.{volume}"
-        remove = f"`zlayerd volume rm {name} --node {source} --project {slot.project}`"
-        await tell({"note": f"the old copy is still on {slot.label(source)}: {remove} deletes it"})
-    return _result(slot, volumes, target, progress)
+        for slot, marked in superseded.items():
+            is_in_use = await _tidy(slot, target, number, volumes[slot])
+            stay = await _delete_sources(slot, source, marked) if is_in_use else marked
+            left += map(slot.name_of, stay)
+    for name in left:
+        remove = f"`zlayerd volume rm {name} --node {source} --project {slots[0].project}`"
+        where = slots[0].label(source)
+        await tell({"note": f"the old copy is still on {where}: {remove} deletes it"})
+
+
+def _names(slots: list[Slot]) -> list[str]:
+    return [slot.name_of(volume) for slot in slots for volume in slot.records]
 
 
 def check_can_leave(slot: Slot, target: int, volumes: list[str]) -> None:
@@ -157,7 +198,7 @@ def check_can_leave(slot: Slot, target: int, volumes: list[str]) -> None:
     for volume in volumes if slot.node_id != target else ():
         record = slot.records[volume]
         if record["has_data"] is not False and slot.is_connected(record["node_id"]):
-            name = f"{slot.local_service}.{slot.number}.{volume}"
+            name = slot.name_of(volume)
             raise Refused(
                 f"volume {name} is on {slot.label(record['node_id'])}, and a slot's volumes are on"
                 f" one node: run `zlayerd volume move {name} --to {target}` first",
@@ -165,9 +206,9 @@ def check_can_leave(slot: Slot, target: int, volumes: list[str]) -> None:
             )
 
 
-def _result(slot: Slot, volumes: list[str], node_id: int, progress: _Progress) -> VolumeCopied:
+def _result(slot: Slot, names: list[str], node_id: int, progress: _Progress) -> VolumeCopied:
     return {
-        "names": [f"{slot.local_service}.{slot.number}.{volume}" for volume in volumes],
+        "names": names,
         "project": slot.project,
         "node_id": node_id,
         "node": slot.label(node_id).removeprefix("node "),

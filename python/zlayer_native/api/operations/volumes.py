@@ -6,22 +6,35 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, TypedDict
+from typing import TYPE_CHECKING, Literal, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations import volume_adoption, volume_transfers
 from zlayer_native.api.operations.opening import VOLUMES_KIND, open_stream
 from zlayer_native.api.operations.volume_adoption import VolumeAdopted, VolumesAdopted
-from zlayer_native.api.operations.volume_slots import Slot
-from zlayer_native.api.operations.volume_transfers import VolumeCopied
+from zlayer_native.api.operations.volume_slots import NAMES, Slot
+from zlayer_native.api.operations.volume_transfers import Check, VolumeCopied
 from zlayer_native.client.following.volumes import Tell, Write
-from zlayer_native.errors import Refused, Unreachable, VolumeInUse, VolumeNotFound, ZLayerError
+from zlayer_native.errors import (
+    InvalidRequest,
+    Refused,
+    Unreachable,
+    VolumeInUse,
+    VolumeNotFound,
+    ZLayerError,
+)
+from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of, qualify
+from zlayer_native.model.scalars.volume_names import is_shared, volume_name
+from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.services.spec import to_spec
 from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
-    from zlayer_native.model.generated.admin import FoundCopy
+    from zlayer_native.model.generated.admin import Announced, FoundCopy
+    from zlayer_native.model.jobs.declaration import Job
+    from zlayer_native.model.workload.workload import Workload
 
 #: Workers that are asked at a time, volumes in one question, and seconds for all answers.
 _ASKED_MAX, _NAMES_MAX, _MEASURE_SECS = 32, 200, 15.0
@@ -29,10 +42,14 @@ _UNMEASURED = "not measured"
 
 
 class _Located(TypedDict):
-    #: `SERVICE.SLOT.VOLUME`.
+    #: `SERVICE.SLOT.VOLUME`, or `VOLUME` alone for a shared one.
     name: str
     project: str
+    #: It belongs to its project, and all services and jobs that name it have the same folder.
+    shared: bool
+    #: Empty for a shared one.
     service: str
+    #: 0 for a shared one.
     slot: int
     #: Its name in the service file.
     volume: str
@@ -55,6 +72,8 @@ class VolumeSummary(_Located):
     state: Literal["in_use", "wanted", "unused"]
     #: Its worker has reported that it does not have the data.
     is_missing: bool
+    #: Names of the services and jobs that declare it.
+    users: list[str]
 
 
 class FoundVolume(_Located):
@@ -83,9 +102,10 @@ class VolumeRemoved(TypedDict):
 
 def _located(service: str, slot: int, volume: str, node_id: int, node: str | None) -> _Located:
     return {
-        "name": f"{local_name(service)}.{slot}.{volume}",
+        "name": volume_name(service, slot, volume),
         "project": project_of(service),
-        "service": local_name(service),
+        "shared": is_shared(service),
+        "service": "" if is_shared(service) else local_name(service),
         "slot": slot,
         "volume": volume,
         "node_id": node_id,
@@ -124,6 +144,10 @@ class VolumeOperations:
     def _slot(self, name: str, project: str | None = None) -> Slot:
         return Slot(self.core, self.actor, project or self.scope or DEFAULT, name)
 
+    def _on_disk(self, one: _Located) -> str:
+        """Return what its worker calls a volume."""
+        return self._slot(one["name"], one["project"]).qualified(one["volume"])
+
     async def listing(self, *, sizes: bool) -> VolumesAnswer:
         """Return the recorded volumes and the found ones; with `sizes`, ask their workers."""
         await self.core.read_barrier()
@@ -140,6 +164,7 @@ class VolumeOperations:
                 "created_ms": one["created_ms"],
                 "state": one["state"],
                 "is_missing": f"{one['service']}.{one['slot']}.{one['name']}" in missing,
+                "users": [*map(local_name, one["users"])],
             }
             for one in parse(self.core.within(self.scope).volumes())["items"]
         ]
@@ -162,7 +187,7 @@ class VolumeOperations:
         for one in listed["items"]:
             if (one["project"], one["name"]) == (project, name):
                 return one
-        why = f"there is no volume {name[:200]} in project {project}; a name is SERVICE.SLOT.VOLUME"
+        why = f"there is no volume {name[:200]} in project {project}; {NAMES}"
         for found in listed["found"]:
             if (found["project"], found["name"]) == (project, name):
                 node = found["node_id"]
@@ -200,7 +225,7 @@ class VolumeOperations:
         await asyncio.gather(*map(ask, by_node.values()))
 
     async def _measure(self, own: list[VolumeSummary | FoundVolume]) -> None:
-        names = [qualify(one["project"], one["name"]) for one in own]
+        names = [*map(self._on_disk, own)]
         with await open_stream(self.core, own[0]["node_id"], VOLUMES_KIND) as stream:
             await stream.send({"measure": names, "ids": [one.get("copy_id", 0) for one in own]})
             for one in own:
@@ -228,11 +253,16 @@ class VolumeOperations:
         # Its replica has a node, but can't be running on the data for all that is known.
         is_awaited = volume["state"] == "in_use" and is_gone and record and slot.view["identifies"]
         stop = f"run `zlayerd service stop {volume['service']} --wait` first"
+        if volume["shared"]:
+            stop = f"stop or remove its users first ({', '.join(volume['users'][:10])})"
         if volume["state"] == "in_use" and not is_awaited:
             why = f"volume {name} is in use: {stop}, or remove its node if that is lost for good"
             raise VolumeInUse(why, code="volume_in_use")
         if volume["state"] != "unused" and not force:
-            why = f"volume {name} is wanted, and its slot would start empty: {stop}, or use --force"
+            who = "users" if volume["shared"] else "slot"
+            why = (
+                f"volume {name} is wanted, and its {who} would start empty: {stop}, or use --force"
+            )
             raise VolumeInUse(why, code="volume_in_use")
         async with slot.held() if is_awaited else contextlib.nullcontext():
             number = record["id"] if record else 0
@@ -254,7 +284,7 @@ class VolumeOperations:
                 code="refused",
             ) from None
         with stream:
-            await stream.send({"remove": qualify(volume["project"], volume["name"]), "id": number})
+            await stream.send({"remove": self._on_disk(volume), "id": number})
             return bool((await stream.receive())[0]["removed"])
 
     async def _remove_found(self, name: str, node: int | str) -> VolumeRemoved:
@@ -297,7 +327,28 @@ class VolumeOperations:
         return await volume_transfers.import_(self._slot(name), chunks, tell, node=node, size=size)
 
     async def move(
-        self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
+        self,
+        name: str,
+        tell: Tell,
+        *,
+        to: int | str | None,
+        project: str | None = None,
+        check: Check | None = None,
     ) -> VolumeCopied:
-        """Move the volumes of a slot."""
-        return await volume_transfers.move(self._slot(name, project), tell, to=to)
+        """Move the volumes of a slot, and those that have to be on the same node."""
+        return await volume_transfers.move(self._slot(name, project), tell, to=to, check=check)
+
+    async def announce(self, users: Sequence[Workload]) -> None:
+        """Refuse declarations that can't share their volumes; have new ones placed to suit all."""
+        announced: list[Announced] = [
+            {
+                "name": qualify(self.scope or DEFAULT, one.name),
+                "replicas": (one.replicas or 0) if isinstance(one, Service) else 0,
+                "spec": to_spec(one) if isinstance(one, Service) else job_to_spec(cast("Job", one)),
+            }
+            for one in users
+        ]
+        if why := (await self.core.admin_request({"volumes": {"announced": announced}}))[
+            "obstacle"
+        ]:
+            raise InvalidRequest(why, code="invalid")

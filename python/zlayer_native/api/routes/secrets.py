@@ -11,7 +11,12 @@ from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.problem import Problem
-from zlayer_native.api.operations.secrets import SecretOperations, SecretStored, SecretSummary
+from zlayer_native.api.operations.secrets import (
+    SecretOperations,
+    SecretsStored,
+    SecretStored,
+    SecretSummary,
+)
 from zlayer_native.api.security import access, actor
 
 
@@ -23,6 +28,13 @@ class NewSecret(parsing.Body):
     #: Only the caller's own jobs can use the secret, and it can't be changed. It is removed with
     #: the last of them, or if none has used it within an hour.
     for_job: bool = False
+
+
+class NewSecrets(parsing.Body):
+    """The values of several secrets."""
+
+    #: Each value in Base64, by the name of its secret: at most 64, and 256 KiB before encoding.
+    values: dict[str, str]
 
 
 class SecretsAnswer(TypedDict):
@@ -54,6 +66,14 @@ class Secrets(Handlers):
             raise parsing.invalid_field("value", "expected base64") from None
         name = request.path_params["name"]
         return Json(await self._operations(request).put(name, value, for_job=body.for_job))
+
+    async def put_many(self, request: Request, body: NewSecrets) -> Json[SecretsStored]:
+        """Create or update several secrets, or none. Each of their users gets one new version."""
+        try:
+            values = {key: base64.b64decode(one, validate=True) for key, one in body.values.items()}
+        except ValueError:
+            raise parsing.invalid_field("values", "expected base64") from None
+        return Json(await self._operations(request).put_many(values))
 
     async def remove(self, request: Request) -> Json[SecretRemoved]:
         """Delete a secret. Fails with `secret_in_use` while a service uses it."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import AsyncIterator, Coroutine, Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, TypedDict
 
 from pydantic import Field
 from starlette.requests import Request
@@ -11,6 +12,7 @@ from starlette.requests import Request
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.workloads import read_workload
 from zlayer_native.api.operations.volume_adoption import VolumeAdopted, VolumesAdopted
 from zlayer_native.api.operations.volume_transfers import VolumeCopied
 from zlayer_native.api.operations.volumes import (
@@ -21,6 +23,8 @@ from zlayer_native.api.operations.volumes import (
 )
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.api.sockets import Socket
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.services.declaration import Service
 from zlayer_native.system.supervision import first_of
 
 _Node = Annotated[
@@ -60,6 +64,19 @@ class VolumeMove(parsing.Body):
     to: _Node = None
 
 
+class VolumeUsers(parsing.Body):
+    """Services and jobs that are about to be applied together."""
+
+    #: Each in the form of its file, with `name`, and for a job with `kind`; at most 200.
+    declarations: Annotated[list[dict[str, Any]], Field(max_length=200)]
+
+
+class VolumeUsersChecked(TypedDict):
+    """The services and jobs that can share their volumes."""
+
+    names: list[str]
+
+
 class _Export(parsing.Parameters):
     stop: fields.Switch = False
 
@@ -92,7 +109,7 @@ class Volumes(Handlers):
         return Json({"items": items, "found": found})
 
     async def show(self, request: Request) -> Json[VolumeSummary]:
-        """Get a volume, named `SERVICE.SLOT.VOLUME`, with its path and size."""
+        """Get a volume, named `SERVICE.SLOT.VOLUME` or if shared `VOLUME`, with path and size."""
         return Json(await self._operations(request).show(request.path_params["volume"]))
 
     async def remove(self, request: Request, query: VolumeRemoval) -> Json[VolumeRemoved]:
@@ -100,6 +117,18 @@ class Volumes(Handlers):
         name, operations = request.path_params["volume"], self._operations(request)
         await accounts.check_volume(request, name)
         return Json(await operations.remove(name, force=query.force, node=query.node))
+
+    async def check(self, request: Request, body: VolumeUsers) -> Json[VolumeUsersChecked]:
+        """Check that services and jobs can be on one node with the shared volumes that they name.
+
+        For ten minutes, a new volume then goes to a node that suits them all. Nothing is stored.
+        """
+        users = [
+            read_workload(Job if one.get("kind") == "job" else Service, str(one.get("name")), one)
+            for one in body.declarations
+        ]
+        await self._operations(request).announce(users)
+        return Json({"names": [one.name for one in users]})
 
     async def adopt(self, request: Request, body: VolumeAdoption) -> Json[VolumeAdopted]:
         """Make data that was found on a node the volume's own. A project's token is refused."""
@@ -121,8 +150,8 @@ class Volumes(Handlers):
             pass
 
         name = request.path_params["volume"]
-        await accounts.check_volume(request, name)
-        return Json(await self._operations(request).move(name, ignore, to=body.to))
+        await (check := functools.partial(accounts.check_volume, request))(name)
+        return Json(await self._operations(request).move(name, ignore, to=body.to, check=check))
 
     async def stream_export(self, socket: Socket, query: _Export) -> None:
         """Send a volume's archive."""
@@ -152,7 +181,8 @@ class Volumes(Handlers):
         """Move a slot's volumes, for as long as the caller stays."""
         await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
-        await _answer(socket, operations.move(name, socket.send_frame, to=query.to))
+        check = functools.partial(accounts.check_volume, socket.request)
+        await _answer(socket, operations.move(name, socket.send_frame, to=query.to, check=check))
 
     async def _accept(self, socket: Socket) -> tuple[str, VolumeOperations]:
         socket.request.scope["method"] = "CONNECT"  # Audited as a write.

@@ -12,6 +12,7 @@ from zlayer_native.api.security.auth import Scope
 from zlayer_native.errors import Refused
 from zlayer_native.model.generated.views import MemberAccess
 from zlayer_native.model.scalars.projects import DEFAULT, SEPARATOR
+from zlayer_native.model.scalars.volume_names import shared_key
 
 
 def member(request: Request) -> Member:
@@ -45,13 +46,15 @@ async def check_entry(request: Request, replica: str) -> list[int] | None:
 
 
 async def check_volume(request: Request, volume: str) -> None:
-    """Check that the caller may read, move, replace or delete `SERVICE.SLOT.VOLUME`.
+    """Check that the caller may read, move, replace or delete a volume.
 
     Raises:
-        Problem: its service runs as the account of another token.
+        Problem: it belongs to the account of another token.
     """
     if _is_limited(request, volume):
         await access.core(request).read_barrier()
+        if "." not in volume:
+            _check(_ask(request, shared_key("", volume), None))
         # The names of services and of volumes may both have dots.
         for at in (at for at, character in enumerate(volume) if character == "."):
             if volume[at + 1 :].partition(".")[0].isdecimal():

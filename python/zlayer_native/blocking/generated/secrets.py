@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import zlayer_native.client.library.secrets as original
@@ -22,9 +23,17 @@ class ClusterSecrets(ProcessBound):
     def _describe(self) -> str:
         return self._inner._describe()
 
-    def put(self, name: str, value: bytes | str) -> SecretChange:
+    def put(
+        self, name: str, value: bytes | str, *, wait: bool = False, timeout: float | None = None
+    ) -> SecretChange:
         """Create or change a secret. If the value changes, services that use it are redeployed."""
-        return self._loop.run(self._inner.put(name, value))
+        return self._loop.run(self._inner.put(name, value, wait=wait, timeout=timeout))
+
+    def put_many(
+        self, values: Mapping[str, bytes | str], *, wait: bool = False, timeout: float | None = None
+    ) -> tuple[SecretChange, ...]:
+        """Create or change several secrets of one project in one step, or none of them."""
+        return self._loop.run(self._inner.put_many(values, wait=wait, timeout=timeout))
 
     def remove(self, name: str) -> None:
         """Remove a secret."""

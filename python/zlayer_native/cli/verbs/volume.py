@@ -55,13 +55,14 @@ def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
     state = "missing" if item.get("is_missing") else item["state"]
     cells = [item["name"], item["project"], _node(item), _size(item), state]
     created = text.since(item["created_ms"]) if "created_ms" in item else "-"
-    more = [item["path"] or "-", item["detail"] or "-"] if wide else []
+    users = ",".join(item.get("users", ()))
+    more = [item["path"] or "-", item["detail"] or "-", users or "-"] if wide else []
     return [*map(Cell, (*cells, created, *more))]
 
 
 _VOLUMES = Listing(
     headers=("NAME", "PROJECT", "NODE", "SIZE", "STATE", "CREATED"),
-    wide_headers=("PATH", "DETAIL"),
+    wide_headers=("PATH", "DETAIL", "USERS"),
     row=_row,
     name="name",
     empty="no volumes",

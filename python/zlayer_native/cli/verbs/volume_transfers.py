@@ -29,7 +29,8 @@ Name = Annotated[
     typer.Argument(
         metavar="VOLUME",
         autocompletion=suggestions.volumes,
-        help="Service, slot and name of the volume, such as db.0.data.",
+        help="Service, slot and name of the volume, such as db.0.data; or the name of a"
+        " shared one.",
     ),
 ]
 _UNCHANGED = "nothing was changed"
@@ -186,6 +187,8 @@ def move(
     The replica is stopped during the copy, and starts on the new node once the copy is whole. The
     old copy is then deleted. If the move is cut, the replica starts again where it was.
 
+    A shared volume stops all services and jobs that name it, and their other volumes move with it.
+
     Example:
         zlayerd volume move db.0.data --to worker-2
     """
@@ -196,8 +199,11 @@ def move(
         if not yes:
             item = api.get(volume_path(name))
             size = "size unknown" if item["size_bytes"] is None else text.size(item["size_bytes"])
+            stop = f"{item['service']}.{item['slot']}"
+            if item.get("shared"):
+                stop = ", ".join(item["users"]) or "nothing"
             confirm(
-                f"Stop {item['service']}.{item['slot']} of project {item['project']}, and move"
+                f"Stop {stop} of project {item['project']}, and move"
                 f" {name} ({size}) from {item['node'] or item['node_id']}"
                 f" to {to or 'another node'}?",
                 refused=_UNCHANGED,

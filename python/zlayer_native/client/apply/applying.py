@@ -107,6 +107,7 @@ async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> li
         earlier.add(part.name)
     if problems:
         raise error_of(problems)
+    await checks.check_shared_volumes(backend, parts)
     for part in parts:
         part.warnings += await checks.address_warnings(backend, by_name, part)
     return parts

@@ -9,6 +9,7 @@ from zlayer_native.client.following.backend import Backend, Document, Kind, code
 from zlayer_native.errors import ZLayerError
 
 if TYPE_CHECKING:
+    from zlayer_native.client.following.volumes import VolumeBackend
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
@@ -16,6 +17,10 @@ if TYPE_CHECKING:
 
 class ApplyBackend(Backend, Protocol):
     """A `Backend` that changes services and jobs. Verbs and bodies are those of the HTTP API."""
+
+    @property
+    def volumes(self) -> VolumeBackend:
+        """The named volumes."""
 
     async def apply(
         self,

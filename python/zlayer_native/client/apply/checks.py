@@ -30,6 +30,29 @@ def check_routes(parts: Sequence[Part]) -> None:
         raise error_of(problems)
 
 
+async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> None:
+    """Show the cluster all users of shared volumes together: a dry run sees only one of them."""
+    users = {
+        part.name: part
+        for part in parts
+        if any(one.shared for one in part.workload.volumes.values())
+    }
+    if len(users) < 2:
+        return
+    declared = []
+    for part in users.values():
+        # Without `replicas`, a service keeps its number.
+        count = {"replicas": part.planned["wanted"]} if part.kind == "services" else {}
+        declared.append(part.workload.model_copy(update=count))
+    try:
+        await backend.volumes.announce(declared)
+    except ZLayerError as error:
+        found = re.fullmatch(r"(\S+): (volumes\.\S+): (.+)", str(error), re.DOTALL)
+        if not found or found[1] not in users:
+            raise
+        raise error_of([users[found[1]].problem(found[2], found[3])]) from None
+
+
 async def in_order_of_needs(
     backend: ApplyBackend, parts: Mapping[str, Part], *, allows_missing: bool = False
 ) -> list[Part]:

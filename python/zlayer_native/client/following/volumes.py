@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any, Protocol, TypeAlias
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.threads import in_thread
+
+if TYPE_CHECKING:
+    from zlayer_native.model.workload.workload import Workload
 
 #: Takes a `note` for people, or the bytes `done` with the `whole`, which is an estimate or None.
 Tell: TypeAlias = Callable[[Mapping[str, Any]], Awaitable[None]]
@@ -52,7 +55,10 @@ class VolumeBackend(Protocol):
     async def move(
         self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
     ) -> Any:
-        """Move the volumes of a slot."""
+        """Move the volumes of a slot, and those that have to be on the same node."""
+
+    async def announce(self, users: Sequence[Workload]) -> None:
+        """Refuse declarations that can't share their volumes; have new ones placed to suit all."""
 
 
 def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
@@ -72,13 +78,18 @@ async def move_off(
 ) -> AsyncGenerator[tuple[Mapping[str, Any], Any]]:
     """Move slot after slot off a node. Yield a volume of each, with the result or the error."""
     slots = {
-        (one["project"], one["service"], one["slot"]): one for one in await volumes.on_node(node_id)
+        (one["project"], one["service"] or one["name"], one["slot"], one.get("shared")): one
+        for one in await volumes.on_node(node_id)
     }
+    moved: set[tuple[str, str]] = set()
     for one in slots.values():
+        if (one["project"], one["name"]) in moved:  # A shared volume has taken it along.
+            continue
         try:
             done = await volumes.move(
                 one["name"], tell_of(one["name"]), to=None, project=one["project"]
             )
+            moved.update((one["project"], name) for name in done["names"])
         except ZLayerError as error:
             done = error
         yield one, done

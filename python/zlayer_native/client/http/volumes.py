@@ -4,8 +4,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
-from typing import Any
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native.client.following.volumes import Tell, Write
 from zlayer_native.client.http.backend import HttpBackend, query_of
@@ -14,6 +14,13 @@ from zlayer_native.errors import ApiError, OutcomeUnknown, Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import start
+
+if TYPE_CHECKING:
+    from zlayer_native.model.workload.workload import Workload
+
+#: The keys that decide where a service or job can run, and as which account.
+_PLACING = {"name", "replicas", "volumes", "select", "os", "arch", "place", "resources", "ports"}
+_PLACING |= {"user", "image", "image_digests", "sandbox"}
 
 
 class HttpVolumes:
@@ -41,6 +48,15 @@ class HttpVolumes:
 
     async def adopt_all(self) -> Any:
         return await self._backend.call(self._backend.api.post, f"{VOLUMES}/adopt", {})
+
+    async def announce(self, users: Sequence[Workload]) -> None:
+        declarations = [
+            one.model_dump(mode="json", include=_PLACING, exclude_unset=True)
+            | {"kind": one.kind, "exec": ["true"]}
+            for one in users
+        ]
+        body = {"declarations": declarations}
+        await self._backend.call(self._backend.api.post, f"{VOLUMES}/check", body)
 
     async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> Any:
         with self._backend.errors(), await self._open(name, "export", {"stop": stop}) as stream:

@@ -10,7 +10,6 @@ from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.following.backend import Document
 
 if TYPE_CHECKING:
-    from zlayer_native.client.following.volumes import VolumeBackend
     from zlayer_native.client.library.events import EventsPart
 
 
@@ -20,10 +19,6 @@ class ClusterBackend(ApplyBackend, Protocol):
     @property
     def state(self) -> str:
         """`open` or `closed`, for people."""
-
-    @property
-    def volumes(self) -> VolumeBackend:
-        """The named volumes."""
 
     async def now(self) -> float:
         """Return the cluster's time, as well as it is known here, in Unix seconds."""
@@ -45,6 +40,9 @@ class ClusterBackend(ApplyBackend, Protocol):
 
     async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
         """Store a secret, or with None remove it. One `for_job` serves only the caller's jobs."""
+
+    async def put_secrets(self, values: Mapping[str, bytes]) -> Any:
+        """Store several secrets in one step."""
 
     async def health(self) -> Mapping[str, Any]:
         """Return the cluster's health."""

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from zlayer_native._public import public
+from zlayer_native.client.admin.secrets import awaited_version, users_of
+from zlayer_native.client.apply.backend import find
 from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.client.library.services import wait_for_version
+from zlayer_native.errors import RolloutFailed
 from zlayer_native.system.process_bound import ProcessBound
 
 
@@ -54,6 +59,24 @@ class SecretChange:
     outdated: tuple[str, ...] = ()
 
 
+def _bytes_of(value: bytes | str) -> bytes:
+    if not isinstance(value, str | bytes | bytearray | memoryview):
+        raise TypeError(f"value: expected bytes or str, got {type(value).__name__}")
+    return value.encode(errors="surrogateescape") if isinstance(value, str) else bytes(value)
+
+
+async def _wait(
+    backend: ClusterBackend, names: Sequence[str], outdated: Sequence[str], timeout: float | None
+) -> None:
+    """Wait for all users, also if this call has changed nothing: it may be a repeat."""
+    for user in users_of(await backend.secrets(), names)[0]:
+        if found := await find(backend, "services", user):
+            await wait_for_version(backend, user, awaited_version(found), timeout)
+    if outdated:
+        why = f"the old value is kept by {', '.join(outdated)}: apply their files again"
+        raise RolloutFailed(why, phase="done")
+
+
 @public
 class ClusterSecrets(ProcessBound):
     """The secrets of a cluster's services. A value can't be read back: only replicas get it.
@@ -68,24 +91,59 @@ class ClusterSecrets(ProcessBound):
     def _describe(self) -> str:
         return self._backend.state
 
-    async def put(self, name: str, value: bytes | str) -> SecretChange:
+    async def put(
+        self, name: str, value: bytes | str, *, wait: bool = False, timeout: float | None = None
+    ) -> SecretChange:
         """Create or change a secret. If the value changes, services that use it are redeployed.
 
         Args:
             name: name of the secret.
             value: 1 byte to 64 KiB; text is stored as UTF-8.
+            wait: return only when all replicas of the services that use it have this value.
+            timeout: seconds to wait for each service; None waits indefinitely.
 
         Raises:
             InvalidRequest: the name or the value can't be used.
             LimitReached: there are too many secrets.
+            RolloutFailed: with `wait`, a service stays on the old value. The new one is stored.
+            RolloutTimeout: with `wait`, the timeout expired.
         """
-        if not isinstance(value, str | bytes | bytearray | memoryview):
-            raise TypeError(f"value: expected bytes or str, got {type(value).__name__}")
-        content = value.encode(errors="surrogateescape") if isinstance(value, str) else bytes(value)
+        content = _bytes_of(value)
         backend, (own,) = self._backend.locate(name)
         done = await backend.put_secret(own, content)
         restarted, outdated = tuple(done["restarted"]), tuple(done.get("outdated", ()))
+        if wait:
+            await _wait(backend, [own], outdated, timeout)
         return SecretChange(name, done["version"], done["changed"], restarted, outdated)
+
+    async def put_many(
+        self, values: Mapping[str, bytes | str], *, wait: bool = False, timeout: float | None = None
+    ) -> tuple[SecretChange, ...]:
+        """Create or change several secrets of one project in one step, or none of them.
+
+        No replica gets some of the new values without the others. `wait`, `timeout` and the errors
+        are those of `put`.
+
+        Args:
+            values: by name; at most 64, and 256 KiB in all.
+            wait: return only when all replicas of the services that use them have these values.
+            timeout: seconds to wait for each service.
+
+        Returns:
+            A result for each secret, in the order of `values`. Each has the same `restarted` and
+            `outdated`, which are those of the whole step.
+        """
+        contents = [*map(_bytes_of, values.values())]
+        backend, own = self._backend.locate(*values)
+        done = await backend.put_secrets(dict(zip(own, contents, strict=True)))
+        restarted, outdated = tuple(done["restarted"]), tuple(done["outdated"])
+        if wait:
+            await _wait(backend, own, outdated, timeout)
+        stored = {one["name"]: (one["version"], one["changed"]) for one in done["secrets"]}
+        return tuple(
+            SecretChange(name, *stored[local], restarted, outdated)
+            for name, local in zip(values, own, strict=True)
+        )
 
     async def remove(self, name: str) -> None:
         """Remove a secret.

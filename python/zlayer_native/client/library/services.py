@@ -195,20 +195,7 @@ class ClusterServices(ProcessBound):
             name, version = service, None
         else:
             name, version = service.name, service.version
-
-        def is_over(found: Mapping[str, Any]) -> bool:
-            if failed := rollout.failure(found, version):
-                raise RolloutFailed(failed, phase=found["phase"])
-            return rollout.is_done(found, version)
-
-        backend, (own,) = self._backend.locate(name)
-        with backend.advising():
-            try:
-                done = await first(service_states(backend, own, timeout), is_over)
-            except Late as late:
-                awaited = rollout.awaited(late.found) if late.found else late.trouble
-                why = f"timed out after {timeout:g} s waiting for {name}; its rollout continues"
-                raise RolloutTimeout(f"{why}: {awaited}") from None
+        done = await wait_for_version(self._backend, name, version, timeout)
         return ServiceView.of({**done, "name": name})
 
     def watch(self, *names: str) -> AsyncIterator[ServiceState]:
@@ -287,3 +274,23 @@ class ClusterServices(ProcessBound):
         return ServiceChange.of(
             {**await backend.change("services", own, verb, **body), "name": name}
         )
+
+
+async def wait_for_version(
+    cluster: ClusterBackend, name: str, version: int | None, timeout: float | None
+) -> Mapping[str, Any]:
+    """Wait as `ClusterServices.wait` does, and return the service's document."""
+
+    def is_over(found: Mapping[str, Any]) -> bool:
+        if failed := rollout.failure(found, version):
+            raise RolloutFailed(failed, phase=found["phase"])
+        return rollout.is_done(found, version)
+
+    backend, (own,) = cluster.locate(name)
+    with backend.advising():
+        try:
+            return await first(service_states(backend, own, timeout), is_over)
+        except Late as late:
+            awaited = rollout.awaited(late.found) if late.found else late.trouble
+            why = f"timed out after {timeout:g} s waiting for {name}; its rollout continues"
+            raise RolloutTimeout(f"{why}: {awaited}") from None

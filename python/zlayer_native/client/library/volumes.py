@@ -24,7 +24,7 @@ class Volume:
     """A named volume, or data for one that was found on a node.
 
     Attributes:
-        name: `SERVICE.SLOT.VOLUME`.
+        name: `SERVICE.SLOT.VOLUME`, or `VOLUME` alone for a shared one.
         project: name of its project.
         node_id: id of its node.
         node: name of that node; None if it was removed.
@@ -32,6 +32,8 @@ class Volume:
         path: its folder on the node; None if that is not known.
         size_bytes: disk space that it takes; None if that is not known.
         detail: what else there is to know; may be empty.
+        shared: whether all services and jobs that name it have the same folder.
+        users: names of the services and jobs that declare it.
     """
 
     name: str
@@ -42,6 +44,8 @@ class Volume:
     path: str | None
     size_bytes: int | None
     detail: str
+    shared: bool = False
+    users: tuple[str, ...] = ()
 
 
 @public
@@ -50,7 +54,7 @@ class VolumeCopy:
     """The result of an export, an import or a move.
 
     Attributes:
-        names: the volumes that were copied. A move takes all those of the slot.
+        names: the volumes that were copied. A move takes all that have to be on one node.
         node_id: id of the node that has them now.
         node: name of that node.
         size_bytes: size of their archives.
@@ -82,7 +86,8 @@ class VolumeAdoption:
 
 def _volume(item: Mapping[str, Any]) -> Volume:
     state = "missing" if item.get("is_missing") else item["state"]
-    return Volume(**of_view(Volume, {**item, "state": state}))
+    users = tuple(item.get("users", ()))
+    return Volume(**of_view(Volume, {"shared": False, **item, "state": state, "users": users}))
 
 
 def _copy(done: Mapping[str, Any]) -> VolumeCopy:
@@ -174,6 +179,8 @@ class ClusterVolumes(ProcessBound):
         on_progress: Callable[[int, int | None], None] | None = None,
     ) -> VolumeCopy:
         """Move a slot's volumes to a node, or to any that suits. Its replica stops meanwhile.
+
+        A shared volume stops all its users, and their other volumes move with it.
 
         Raises:
             Refused: the replica could not run there, or the node has no room; nothing was changed.

@@ -14,6 +14,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequenc
 from typing import TYPE_CHECKING, Any, Self
 
 from zlayer_native import errors
+from zlayer_native.client.admin.secrets import put_together
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.client.http import artifacts
 from zlayer_native.client.http.backend import HttpBackend, query_of
@@ -230,6 +231,9 @@ class RemoteBackend(HttpBackend):
             return await self.call(self.api.delete, secret_path(name))
         body = {"value": base64.b64encode(value).decode(), **({"for_job": True} if for_job else {})}
         return await self.call(self.api.put, secret_path(name), body)
+
+    async def put_secrets(self, values: Mapping[str, bytes]) -> Any:
+        return await self.call(put_together, self.api, values)
 
     async def health(self) -> Mapping[str, Any]:
         return await self.get("/api/v1/cluster/health")

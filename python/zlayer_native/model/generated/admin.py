@@ -5,6 +5,13 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
+from zlayer_native.model.generated.applications import (
+    ApplicationQuery,
+    ApplicationRequest,
+    ApplicationsQuery,
+    SourcesQuery,
+)
+
 from zlayer_native.model.generated.commands import SealedSecret
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.generated.jobs import JobQuery, JobsQuery
@@ -19,6 +26,7 @@ from zlayer_native.model.generated.services import (
     Verdict,
 )
 from zlayer_native.model.generated.session import DiskVolume
+from zlayer_native.model.generated.spec import Spec
 from zlayer_native.model.generated.views import VolumeUse
 
 
@@ -140,6 +148,36 @@ class AdminRequestService(TypedDict):
     service: ServiceQuery
 
 
+class AdminRequestChangeApplication(TypedDict):
+    """
+    Release, roll back or remove an application. Answered by a document: what was changed, or
+    would be.
+    """
+
+    change_application: ApplicationRequest
+
+
+class AdminRequestApplications(TypedDict):
+    """List the applications. Answered by a document."""
+
+    applications: ApplicationsQuery
+
+
+class AdminRequestApplication(TypedDict):
+    """Look at one application. Answered by a document."""
+
+    application: ApplicationQuery
+
+
+class AdminRequestSources(TypedDict):
+    """
+    List what was applied from the files of a folder, as this server knows it. Answered by a
+    document.
+    """
+
+    sources: SourcesQuery
+
+
 class AdminRequestJobs(TypedDict):
     """List the jobs. Answered by a document."""
 
@@ -231,6 +269,15 @@ class VolumeRecord(TypedDict):
     """Whether its worker has reported its data; null if that is not known."""
 
 
+class TiedSlot(TypedDict):
+    """A slot with volumes, or a shared volume."""
+
+    service: str
+    slot: int
+    name: str
+    """Name of one of its volumes."""
+
+
 class Disk(TypedDict):
     """The file system of a data folder."""
 
@@ -300,17 +347,6 @@ class AdminRequestObservedFields(TypedDict):
 class AdminRequestRenewLocksFields(TypedDict):
     items: list[HeldLock]
     """The locks."""
-
-
-class VolumesQuery(TypedDict):
-    """Which volumes to tell of."""
-
-    service: NotRequired[str | None]
-    """Only those of the service with this qualified name, and also their records."""
-    move_slot: NotRequired[int | None]
-    """Find a node that this slot of the service could move to."""
-    move_to: NotRequired[int | None]
-    """The only node to consider for that."""
 
 
 class ServiceWatchQuery(TypedDict):
@@ -383,6 +419,17 @@ Subject: TypeAlias = Literal["server", "node", "service", "job"]
 """What a finding is about."""
 
 
+class Announced(TypedDict):
+    """A service or job that is about to be applied."""
+
+    name: str
+    """Its qualified name."""
+    replicas: int
+    """Its number of replicas; 0 for a job."""
+    spec: Spec
+    """Its declaration."""
+
+
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "reserve", "replicate"]
 """What is asked about an artifact."""
 
@@ -395,7 +442,10 @@ class DisksView(TypedDict):
     found: list[FoundCopy]
     """Copies that no record names."""
     missing: list[str]
-    """Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`."""
+    """
+    Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared
+    one's service is `_NAME`.
+    """
     records: list[VolumeRecord]
     """The records of the service that was asked for."""
     is_per_node: bool
@@ -403,7 +453,12 @@ class DisksView(TypedDict):
     target: int | None
     """The node that the slot could move to; null if there is none, or the service was removed."""
     obstacle: str
-    """Why there is none; otherwise empty."""
+    """
+    Why there is none, or why the announced declarations can't be applied together; otherwise
+    empty.
+    """
+    tied: list[TiedSlot]
+    """The other slots that have to move with it, because of shared volumes."""
 
 
 class WallClock(TypedDict):
@@ -484,12 +539,6 @@ class AdminRequestRenewLocks(TypedDict):
     """
 
     renew_locks: AdminRequestRenewLocksFields
-
-
-class AdminRequestVolumes(TypedDict):
-    """Tell which volumes are on the workers' disks. Answered by a document."""
-
-    volumes: VolumesQuery
 
 
 class AdminRequestServiceWatch(TypedDict):
@@ -601,6 +650,22 @@ class Finding(TypedDict):
     """Health of the server, node, service or job."""
 
 
+class VolumesQuery(TypedDict):
+    """Which volumes to tell of."""
+
+    service: NotRequired[str | None]
+    """Only those of the service with this qualified name, and also their records."""
+    move_slot: NotRequired[int | None]
+    """Find a node that this slot of the service could move to."""
+    move_to: NotRequired[int | None]
+    """The only node to consider for that."""
+    announced: NotRequired[list[Announced]]
+    """
+    Declarations of one project that are about to be applied: check that they can share their
+    volumes.
+    """
+
+
 class ArtifactRequest(TypedDict):
     """
     A request about one artifact. The server that gets it carries it out, and answers with the
@@ -667,6 +732,12 @@ class ClusterHealth(TypedDict):
     """Whether the leader runs a release before 0.2.0, which gives no verdicts."""
 
 
+class AdminRequestVolumes(TypedDict):
+    """Tell which volumes are on the workers' disks. Answered by a document."""
+
+    volumes: VolumesQuery
+
+
 class AdminRequestArtifact(TypedDict):
     """Find, fetch, admit or replicate an artifact. Answered by a document."""
 
@@ -688,6 +759,10 @@ AdminRequest: TypeAlias = (
     | AdminRequestChangeService
     | AdminRequestServices
     | AdminRequestService
+    | AdminRequestChangeApplication
+    | AdminRequestApplications
+    | AdminRequestApplication
+    | AdminRequestSources
     | AdminRequestJobs
     | AdminRequestQueue
     | AdminRequestUsage

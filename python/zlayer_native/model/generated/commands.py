@@ -465,6 +465,23 @@ class SecretWritten(TypedDict):
     """
 
 
+class SecretsWritten(TypedDict):
+    """Outcome of `PutSecrets`."""
+
+    type: Literal["secrets_written"]
+    versions: dict[str, int]
+    """Number of values that each secret has had, by name."""
+    changed: list[str]
+    """Names of the secrets that had another value, or none."""
+    restarted: list[str]
+    """Names of the services that got a new version."""
+    outdated: list[str]
+    """
+    Names of those that keep the old values, because their project no longer allows them as
+    they are.
+    """
+
+
 class Locked(TypedDict):
     """Outcome of `AcquireLock`."""
 
@@ -574,6 +591,19 @@ class SealedSecret(TypedDict):
     """
 
 
+class SlotCopies(TypedDict):
+    """New copies of one slot's volumes."""
+
+    service: str
+    """Qualified name of their service, or the key of a shared volume."""
+    slot: int
+    """Their slot."""
+    token: int
+    """Random number of the operation that holds the slot."""
+    ids: dict[str, int]
+    """Their ids, by the names of the volumes."""
+
+
 CaStage: TypeAlias = Literal["trust", "sign"]
 """Where a rotation of the CA is."""
 
@@ -631,6 +661,7 @@ Outcome: TypeAlias = (
     | Transitioned
     | Written
     | SecretWritten
+    | SecretsWritten
     | Locked
     | Queued
     | Released
@@ -801,6 +832,30 @@ class PutSecret(TypedDict):
     """Its value, encrypted."""
 
 
+class PutSecrets(TypedDict):
+    """
+    Sets several secrets of one project, or none of them. Each service that uses other values
+    gets one new version. Answers `SecretsWritten`. Of feature level 6.
+    """
+
+    type: Literal["put_secrets"]
+    values: dict[str, SealedSecret]
+    """Their values, encrypted, by name."""
+
+
+class SwitchVolumes(TypedDict):
+    """
+    Switches the volumes of several held slots to copies on one node, or none of them. Answers
+    `Done`, also to a repeat. Of feature level 6.
+    """
+
+    type: Literal["switch_volumes"]
+    node_id: int
+    """The node that has the copies."""
+    slots: list[SlotCopies]
+    """The copies of each slot."""
+
+
 class AdvanceCaRotation(TypedDict):
     """
     Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Answers
@@ -844,6 +899,8 @@ class TransitionItem(TypedDict):
     Changes since the last one of this node that were not proposed, because they came too
     fast.
     """
+    closed_by_peer: NotRequired[bool]
+    """The node's own end has closed or reset its connection. Of feature level 6."""
 
 
 class ProjectRecord(TypedDict):
@@ -964,6 +1021,8 @@ Command: TypeAlias = Union[
     RotateApiToken,
     RevokeApiToken,
     PutSecret,
+    PutSecrets,
+    SwitchVolumes,
     RemoveVolume,
     ChangeVolumes,
     RemoveSecret,

@@ -165,6 +165,11 @@ class RunSummary(TypedDict):
     """What those attempts used; null if no worker has reported it."""
     outputs: NotRequired[int]
     """Number of tasks whose outputs are stored."""
+    awaited: NotRequired[dict[str, int]]
+    """
+    While it waits for its needs, or after one has failed: by name, the run of each needed job
+    that has not ended as needed, and the version of each needed service (0 for any).
+    """
     checkpoints: NotRequired[int]
     """Number of tasks that have a stored checkpoint; absent if none has."""
     kept_until_ms: NotRequired[int]

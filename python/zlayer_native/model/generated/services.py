@@ -97,6 +97,11 @@ class VersionView(TypedDict):
     version: int
     at_ms: int
     by: str
+    proven: NotRequired[bool]
+    """
+    Whether it is known to have been rolled out in full, and has not been undone. Absent while
+    the leader runs a release before 0.3.0.
+    """
     note: NotRequired[VersionNote]
 
 
@@ -130,6 +135,11 @@ class WaitingView(TypedDict):
     """Whether a need has failed."""
     text: str
     """What it waits for, or what has failed."""
+    awaited: NotRequired[dict[str, int]]
+    """
+    By name, the run of each needed job that has not succeeded, and the version of each needed
+    service (0 for any).
+    """
 
 
 class Superseded(TypedDict):
@@ -211,6 +221,7 @@ AdviceVerb: TypeAlias = Literal[
     "service_inspect",
     "service_stop",
     "apply",
+    "app_status",
     "job_ls",
     "job_ls_all",
     "job_ps",
@@ -224,6 +235,7 @@ AdviceVerb: TypeAlias = Literal[
     "volume_adopt_all",
     "volume_discard_found",
     "volume_import",
+    "volume_move",
     "node_move_volumes",
     "secret_put",
     "project_allow_path",
@@ -346,6 +358,8 @@ class LogsPart(TypedDict):
     ended: bool
     error: str
     records: list[LogLine]
+    error_code: NotRequired[str]
+    """The kind of error, if the worker names it: `unknown` or `deleted`."""
 
 
 class VerbApply(TypedDict):
@@ -491,8 +505,8 @@ class ServiceDetails(TypedDict):
     paused: bool
     rollback_to: int | None
     """
-    Version that a rollback would restore; null if there is none, or if the service is already
-    returning to it.
+    Version that a rollback would restore; null if there is none, or if the last rollout was a
+    rollback.
     """
     revision: int
     message: str | None
@@ -542,8 +556,8 @@ class ServiceView(TypedDict):
     paused: bool
     rollback_to: int | None
     """
-    Version that a rollback would restore; null if there is none, or if the service is already
-    returning to it.
+    Version that a rollback would restore; null if there is none, or if the last rollout was a
+    rollback.
     """
     revision: int
     message: str | None
@@ -602,8 +616,8 @@ class ServiceSummary(TypedDict):
     paused: bool
     rollback_to: int | None
     """
-    Version that a rollback would restore; null if there is none, or if the service is already
-    returning to it.
+    Version that a rollback would restore; null if there is none, or if the last rollout was a
+    rollback.
     """
     revision: int
     message: str | None

@@ -24,6 +24,8 @@ class LogsAnswer(TypedDict):
     """Nothing will follow."""
     error: str
     """Why there is no output; empty if there is."""
+    error_code: NotRequired[str]
+    """`unknown` if the worker knows of no such log, `deleted` if it had one; otherwise empty."""
     records: list[tuple[int, str, int]]
     """Time in Unix milliseconds, stream and length of each record."""
     tasks: NotRequired[list[int | None]]
@@ -238,7 +240,7 @@ class ReplicaCausePortTaken(TypedDict):
 
 
 PlainReplicaCause: TypeAlias = Literal[
-    "version", "node", "unsupported", "outputs_wait", "needs_gone", "checkpoint_gone"
+    "version", "node", "unsupported", "outputs_wait", "needs_gone", "checkpoint_gone", "no_program"
 ]
 
 

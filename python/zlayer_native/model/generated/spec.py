@@ -83,6 +83,16 @@ class VersionNote(TypedDict):
     """One line for people; may be empty."""
     commit: NotRequired[str]
     """The git commit of its file, with `-dirty` if there were changes beside it; may be empty."""
+    application: NotRequired[str]
+    """
+    Only in a request: the application for whose release the declaration is checked. Of
+    feature level 6.
+    """
+    source: NotRequired[str]
+    """
+    Only in a request: `FOLDER/FILE`, which stands for the file that declares the service. Of
+    feature level 6.
+    """
 
 
 class Route(TypedDict):
@@ -97,6 +107,8 @@ class Route(TypedDict):
     """`/`, or a path without a final slash. All below it is included."""
     port: str
     """Name of the port that gets the requests."""
+    middlewares: NotRequired[list[str]]
+    """Middlewares of the proxy that requests pass, in this order: `NAME` or `NAME@PROVIDER`."""
 
 
 class Volume(TypedDict):
@@ -111,6 +123,13 @@ class Volume(TypedDict):
     """
     read_only: NotRequired[bool]
     """A container may not write to it."""
+    seed: NotRequired[bool]
+    """When it is made, it gets the files that the image has at that path."""
+    shared: NotRequired[bool]
+    """
+    It is one folder of the project, for all services and jobs that name it. Of feature level
+    6.
+    """
 
 
 class RunExec(TypedDict):
@@ -520,6 +539,11 @@ class Spec(TypedDict):
     """The file that holds the program; none if the program is installed on the workers."""
     build: NotRequired[list[str]]
     """A command that each worker runs once in a copy of the artifact; replicas get the result."""
+    certificates: NotRequired[dict[str, str]]
+    """
+    Those `files` that are certificates, each with the file of its private key. A worker
+    checks that the two fit.
+    """
     env_from_secret: NotRequired[dict[str, str]]
     """Variables whose values are secrets: the name of the secret for each."""
     exact_requirements: NotRequired[bool]
@@ -529,8 +553,12 @@ class Spec(TypedDict):
     """
     files: NotRequired[dict[str, ReplicaFile]]
     """Files that each replica gets, by name."""
+    files_at: NotRequired[dict[str, str]]
+    """The paths at which a container sees some of those files too, by their names."""
     image: NotRequired[Image | None]
     """The image that a replica runs in."""
+    init: NotRequired[bool]
+    """Process 1 of an image's container is the worker's own. If false, it is the program."""
     job: NotRequired[JobSpec | None]
     """
     Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the
@@ -547,6 +575,12 @@ class Spec(TypedDict):
     """
     project: NotRequired[str]
     """Name of its project; empty in `default`. The leader sets it."""
+    reachable_route: NotRequired[bool]
+    """
+    A replica is unhealthy while the route's port listens on loopback alone and its node has
+    another address. The leader sets it in new versions, once all nodes are new enough;
+    without it, that is only a warning.
+    """
     requirements: NotRequired[Requirements | None]
     """Python packages that the worker installs for the program."""
     route: NotRequired[Route | None]

@@ -195,6 +195,8 @@ class SecretView(TypedDict):
     """Identifies the key that its value is encrypted with."""
     services: list[str]
     """Names of the services that use it."""
+    jobs: list[str]
+    """Those of them that are jobs."""
     for_job: NotRequired[bool]
     """It belongs to one job, and is removed with that; absent otherwise."""
 
@@ -208,6 +210,8 @@ class RouteView(TypedDict):
     path: str
     port: str
     """Name of the port."""
+    middlewares: list[str]
+    """Middlewares of the proxy that its requests pass."""
     versions: list[int]
     """The versions whose replicas serve it."""
 
@@ -354,6 +358,7 @@ EventKind: TypeAlias = Literal[
     "project_changed",
     "run_preempted",
     "files_deleted",
+    "application_changed",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 
@@ -657,7 +662,10 @@ class VolumeView(TypedDict):
     """A named volume."""
 
     service: str
-    """Qualified name of its service, which may have been removed."""
+    """
+    Qualified name of its service, which may have been removed; for a shared volume, of
+    `_NAME`.
+    """
     slot: int
     name: str
     node_id: int
@@ -665,6 +673,8 @@ class VolumeView(TypedDict):
     """Null if the node was removed."""
     created_ms: int
     state: VolumeUse
+    users: list[str]
+    """Qualified names of the services and jobs that declare it."""
 
 
 class LockView(TypedDict):

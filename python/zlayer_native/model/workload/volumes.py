@@ -47,6 +47,8 @@ class Volume(Block):
     Attributes:
         host: an existing path on the node; without it, each slot gets a folder of its own, and
             stays on that folder's node.
+        shared: one folder of the project, for all services and jobs that name it. They all run on
+            its node.
         read_only: the replica can't write to it; enforced only with `image` or `sandbox`.
         at: where the replica sees it; only with `image` or `sandbox`.
         seed: a new named volume gets the files that the image has at `at`, as in Docker, without
@@ -54,6 +56,7 @@ class Volume(Block):
     """
 
     host: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
+    shared: Switch = False
     read_only: Switch = False
     at: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
     seed: Switch = False

@@ -83,7 +83,8 @@ class Workload(Block):
             `{base64: …}`. With `at: /etc/app.conf` beside that, an image or a sandbox also has the
             file there, read-only.
         volumes: folders that outlive replicas, each in `$VOLUME_<NAME>`:
-            `{data: {}, models: {host: /data/models}}`. A job can only have those of the host.
+            `{data: {}, models: {host: /data/models}}`. A job can only have shared ones, and
+            those of the host.
         allow: grants of each replica's own identity: `[services:read, "kv:rw:api/"]`.
         select: selector of node labels, as in `zlayerd node ls --selector`.
         os: operating system of the node, such as `linux`.
@@ -160,9 +161,15 @@ class Workload(Block):
             told = "a build runs in the artifact, and there is none"
             yield ("build",), field_error(told, "artifact beside it")
         for name, volume in self.volumes.items():
-            if self.kind == "job" and volume.host is None:
-                told = "a job can't have a named volume"
-                yield ("volumes", name), field_error(told, "host: PATH, or outputs")
+            if self.kind == "job" and volume.host is None and not volume.shared:
+                told = "a job can't have a named volume of its own"
+                yield ("volumes", name), field_error(told, "shared: true, host: PATH, or outputs")
+            if volume.shared and volume.host is not None:
+                why = "a path of the host is no shared volume"
+                yield ("volumes", name, "shared"), field_error(why, "either shared or host")
+            elif volume.shared and self.kind == "per_node":
+                why = "a shared volume is on one node, so a per_node service can't have it"
+                yield ("volumes", name, "shared"), field_error(why, "host: PATH, or kind: service")
             if volume.at is not None and not (self.image or self.sandbox):
                 told = "only a container can have a volume at another path"
                 yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")

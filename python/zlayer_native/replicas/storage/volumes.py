@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import stat
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -13,11 +14,11 @@ from zlayer_native.model.workload.image_volumes import uncovered_warning
 from zlayer_native.model.workload.variables import volume_variable
 from zlayer_native.replicas.account import Account, Ids
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import slot_of
+from zlayer_native.replicas.assigned import volume_slot
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume, changing, scan
-from zlayer_native.replicas.workdir import give_tree, volumes_folder
+from zlayer_native.replicas.workdir import give_tree
 
 
 class Mount(NamedTuple):
@@ -37,7 +38,7 @@ def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
     return [
         Mount(
             volume_variable(name),
-            Path(one.get("host") or volumes_folder(folder) / slot_of(replica) / name),
+            Path(one.get("host") or _stored(replica, folder, name).path),
             one.get("at"),
             one.get("read_only", False),
             not one.get("host"),
@@ -100,7 +101,8 @@ def fill_from_image(
 
 
 def _stored(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
-    return StoredVolume(folder, f"{slot_of(replica)}.{name}")
+    service, slot = volume_slot(replica, name)
+    return StoredVolume(folder, f"{service}.{slot}.{name}")
 
 
 def _from_image(
@@ -126,6 +128,9 @@ def _claim_named(
         if not declared.get("host"):
             volume = _stored(replica, folder, name)
             assigned = replica.get("volumes", {}).get(name)
+            if (is_shared := declared.get("shared", False)) and assigned is None:
+                # In mode `static`, a node may learn of the replica first.
+                raise CannotStart(f"waiting for the record of volume {name}", is_early=True)
             if assigned and not assigned["made"] and replica["spec"].get("kind") == "per_node":
                 _check_no_former_slot(replica, folder, volume)
             fill = functools.partial(
@@ -133,18 +138,30 @@ def _claim_named(
             )
             with changing:
                 _claim(volume, assigned, fill if image else None)
-                (volume.note_image if image else volume.open_parent)()
+                if image:
+                    volume.note_image()
+                elif not is_shared or (ids is not None and ids.uid != 0):
+                    volume.open_parent()  # That would close a shared one to the users of images.
             is_new |= assigned is not None and not assigned["made"]
             # A program that starts as root chooses the owners itself.
             if ids is not None and image is not None:
                 from zlayer_native.replicas.storage import image_volumes
 
-                image_volumes.give(volume, declared, image, ids)
+                if not is_shared or _takes_shared(replica, declared, volume):
+                    image_volumes.give(volume, declared, image, ids)
             elif ids is not None and ids.uid != 0:
                 give_tree(volume.path, ids)
     if is_new:
         # Until then, a disk that is lost would be taken for one that never had the volume.
         raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
+
+
+def _takes_shared(replica: NewReplica, declared: Mapping[str, Any], volume: StoredVolume) -> bool:
+    """Return whether an image's user may be given a shared volume. It takes none from another."""
+    if replica["spec"].get("project") and replica["spec"]["user"]:
+        return True  # All its users have this account.
+    status = volume.path.stat()
+    return status.st_uid == 0 and not (declared.get("read_only") and status.st_mode & stat.S_IROTH)
 
 
 def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolume) -> None:

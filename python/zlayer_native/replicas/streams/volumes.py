@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from zlayer_native.errors import Refused
+from zlayer_native.model.scalars.projects import project_of
+from zlayer_native.model.scalars.volume_names import is_shared
 from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.account import account_of
@@ -57,11 +59,15 @@ async def _measure(stream: Stream, call: Call, request: Head) -> None:
 
 
 def _check_idle(call: Call, path: Path) -> None:
+    """A replica that is not assigned may have any volume of its slot, or any shared one."""
+    slot, shared = path.parent.name, is_shared(path.parent.name)
     for fence, name in call.driver.live_names().items():
-        if name.rpartition(".")[0] == path.parent.name:
+        if project_of(name) == project_of(slot) if shared else name.rpartition(".")[0] == slot:
             replica = call.assignment(fence)
-            own = {} if replica is None else replica["spec"].get("volumes", {}).get(path.name)
-            if own is not None and not own.get("host"):
+            own = replica and replica["spec"].get("volumes", {}).get(path.name)
+            if replica is None or (
+                own is not None and not own.get("host") and own.get("shared", False) == shared
+            ):
                 raise Refused("a replica with this volume is still running", code="volume_in_use")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import getpass
 import sys
+from collections.abc import Collection
 from errno import ENOENT
 from pathlib import Path
 from typing import Annotated, Any
@@ -14,14 +15,21 @@ import typer
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
+from zlayer_native.cli.verbs.service.lookup import Wait, path_of, wait_until_done
+from zlayer_native.client.admin.secrets import awaited_version, put_together, users_of
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paths import SECRETS, secret_path
-from zlayer_native.errors import ConfigError
+from zlayer_native.errors import ApiError, ConfigError
 from zlayer_native.model.scalars.projects import local_name, shown
 from zlayer_native.model.text import text
 from zlayer_native.system.files.limited_input import read_limited
+from zlayer_native.system.processes import exits
 
 app = options.new_app("Store, list and remove the secrets of services.", group=True)
+
+#: Seconds that --wait waits for each service, unless --timeout is given.
+_WAIT_SECS = 300.0
 
 _Name = Annotated[
     str,
@@ -32,7 +40,12 @@ _Name = Annotated[
 @app.command()
 def put(
     remote: Remote,
-    name: _Name,
+    name: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="NAME", autocompletion=suggestions.secrets, help="Name of the secret."
+        ),
+    ] = None,
     file: Annotated[
         str,
         typer.Argument(
@@ -42,23 +55,84 @@ def put(
         ),
     ] = "-",
     form: options.Output = Format.TABLE,
+    folder: Annotated[
+        Path | None,
+        typer.Option(
+            "--from-folder",
+            metavar="DIR",
+            help="Change several secrets in one step: each file is the secret of its name. At most"
+            " 64 files, and 256 KiB in all.",
+        ),
+    ] = None,
+    wait: Wait = False,
 ) -> None:
     """Create or change a secret. On a terminal, it prompts for the value without echoing it.
 
     If the value changes, each service that uses the secret gets a new version, and replaces its
     replicas as in an update. A job gets the value in its next run. A value can't be read back.
+    --wait waits up to five minutes for each service, or for --timeout. Its exit code is 3 if a
+    service stays on the old value.
 
     Examples:
         zlayerd secret put db
         zlayerd secret put api-key tls.key
+        zlayerd secret put --from-folder renewed --wait
     """
-    body = {"value": base64.b64encode(_read_value(name, file)).decode()}
+    from zlayer_native.cli.verbs.access import secret_folder
+
+    if (name is None) == (folder is None):
+        raise typer.BadParameter("expected either the name of a secret, or --from-folder")
+    if folder is not None:
+        values, notes = secret_folder.read_folder(folder)
+    elif name is not None:
+        if file == "-" and _is_terminal():
+            with remote.connect() as api:
+                if services := users_of(api.get(SECRETS)["items"], [name])[0]:
+                    output.note(f"a new value restarts {', '.join(services)}")
+        values = {name: _read_value(name, file)}
+        notes = secret_folder.warnings(name, values[name])
+    for note in notes:
+        output.note(note)
     with remote.connect() as api:
-        done = api.put(secret_path(name), body)
-    told = f"{name}: {'stored as' if done['changed'] else 'unchanged at'} version {done['version']}"
-    if done["restarted"]:
-        told += f"; new version of {', '.join(done['restarted'])}"
-    output.outcome(form, done, name, told)
+        if name is None:
+            done = put_together(api, values)
+        else:
+            done = api.put(secret_path(name), {"value": base64.b64encode(values[name]).decode()})
+        services, jobs = _users(api, done, values, wait=wait)
+        _show(form, done, jobs)
+        if wait:
+            _wait(api, services, remote.timeout if "timeout" in remote.typed else _WAIT_SECS)
+    if wait and done.get("outdated"):
+        raise typer.Exit(exits.DEGRADED)
+
+
+def _users(
+    api: Api, done: dict[str, Any], names: Collection[str], *, wait: bool
+) -> tuple[list[str], list[str]]:
+    """Return the services and jobs that use the secrets, as far as they are needed."""
+    try:
+        return users_of(api.get(SECRETS)["items"], names) if wait or done["restarted"] else ([], [])
+    except ApiError as error:
+        if not wait:
+            return [], []
+        error.add_note("the new value is stored: put it again with --wait to wait for it")
+        raise
+
+
+def _show(form: Format, done: dict[str, Any], jobs: Collection[str]) -> None:
+    stored = done.get("secrets", [done])
+    words = {True: "stored as", False: "unchanged at"}
+    lines = [f"{one['name']}: {words[one['changed']]} version {one['version']}" for one in stored]
+    if services := [one for one in done["restarted"] if one not in jobs]:
+        lines.append(f"restarting {', '.join(services)}")
+    if later := [one for one in done["restarted"] if one in jobs]:
+        lines.append(f"in effect from the next run of {', '.join(later)}")
+
+    def draw(_: bool) -> None:
+        for line in lines:
+            output.plain_line(line)
+
+    output.show(form, done, (one["name"] for one in stored), draw)
     for user in done.get("outdated", ()):
         output.note(
             f"warning: {user} keeps the old value: its project's settings have changed since it was"
@@ -66,11 +140,33 @@ def put(
         )
 
 
+def _wait(api: Api, services: list[str], timeout: float) -> None:
+    """Wait for all users, also if this command has changed nothing: it may be a repeat."""
+    has_failed = False
+    for name in services:
+        try:
+            found = api.get(path_of(name))
+            if found["intent"] == "run":
+                wait_until_done(api, {**found, "version": awaited_version(found)}, timeout, "put")
+        except typer.Exit:
+            output.note(f"{name} has not taken the new value; putting it again tries once more")
+            has_failed = True
+        except ApiError as error:
+            if error.code != "service_not_found":
+                raise
+    if has_failed:
+        raise typer.Exit(exits.DEGRADED)
+
+
+def _is_terminal() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
 def _read_value(name: str, file: str) -> bytes:
     from zlayer_native.model.limits import VALUE_BYTES_MAX
 
     try:
-        if file == "-" and sys.stdin is not None and sys.stdin.isatty():
+        if file == "-" and _is_terminal():
             return getpass.getpass(f"Value of {name}: ").encode(errors="surrogateescape")
         return read_limited(Path(file), VALUE_BYTES_MAX)
     except EOFError:

@@ -297,7 +297,7 @@ def run(
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
         run_keys.look_up(api, job, node, like)
         if volume:
-            job["volumes"] = run_keys.volumes_of(volume, job)
+            job["volumes"] = job.get("volumes", {}) | run_keys.volumes_of(volume, job)
         if artifact is not None:
             job["artifact"] = uploaded(api, chosen, artifact, dry_run=dry_run)
         if dry_run:

@@ -53,7 +53,10 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
             }
         # Its variables may name them.
         job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
-        if volumes := ", ".join(service.get("volumes", ())):
+        declared = service.get("volumes", {})
+        if shared := {name: one for name, one in declared.items() if one.get("shared")}:
+            job["volumes"] = shared | job.get("volumes", {})
+        if volumes := ", ".join(name for name in declared if name not in shared):
             output.note(
                 f"the task lacks the volumes of {like} ({volumes}):"
                 f" `zlayerd exec {like} -- COMMAND` has them"

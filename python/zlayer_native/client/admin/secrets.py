@@ -1,0 +1,54 @@
+"""Changing several secrets in one step, and finding out whom a change concerns."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.client.http.paths import SECRETS
+from zlayer_native.errors import ApiError, InvalidRequest
+
+if TYPE_CHECKING:
+    from zlayer_native.client.http.client import Api
+
+#: Most secrets of one step, and most bytes of their values. The core has the same limits.
+AT_ONCE_MAX, AT_ONCE_BYTES_MAX = 64, 256 * 1024
+
+
+def check_amount(values: Mapping[str, bytes]) -> None:
+    """Raise `InvalidRequest` for no secrets, or more than one step takes."""
+    size = sum(map(len, values.values()))
+    if not 1 <= len(values) <= AT_ONCE_MAX or size > AT_ONCE_BYTES_MAX:
+        raise InvalidRequest(
+            f"one step changes 1 to {AT_ONCE_MAX} secrets of at most {AT_ONCE_BYTES_MAX:,} bytes in"
+            f" all, got {len(values)} with {size:,}",
+            code="invalid",
+        )
+
+
+def put_together(api: Api, values: Mapping[str, bytes]) -> dict[str, Any]:
+    """Store all of these secrets or none, and return the server's answer."""
+    check_amount(values)
+    encoded = {name: base64.b64encode(value).decode() for name, value in values.items()}
+    try:
+        return dict(api.post(SECRETS, {"values": encoded}))
+    except ApiError as error:
+        if error.status != 405:
+            raise
+        why = "the server is older than 0.3.0, and can't change several secrets at once: upgrade it"
+        raise ApiError(why, code="older_server") from None
+
+
+def users_of(
+    listed: Iterable[Mapping[str, Any]], names: Collection[str]
+) -> tuple[list[str], list[str]]:
+    """Return the services, and the jobs, that use any of these secrets."""
+    own = [one for one in listed if one["name"] in names]
+    jobs = {job for one in own for job in one.get("jobs", ())}
+    return sorted({user for one in own for user in one["services"]} - jobs), sorted(jobs)
+
+
+def awaited_version(service: Mapping[str, Any]) -> int | None:
+    """Return the version of a service that has its new secrets; None if the rollout gave it up."""
+    return service["version"] if service["phase"] in ("rolling", "done") else None

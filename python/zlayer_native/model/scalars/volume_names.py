@@ -1,0 +1,20 @@
+"""The names of volumes. A shared one is kept as the volume of slot 0 of a service `_NAME`."""
+
+from __future__ import annotations
+
+from zlayer_native.model.scalars.projects import local_name, project_of, qualify
+
+
+def shared_key(service: str, name: str) -> str:
+    """Return what stands for the service of a shared volume, in the project of `service`."""
+    return qualify(project_of(service), f"_{name}")
+
+
+def is_shared(service: str) -> bool:
+    """Return whether the service of a volume stands for a shared one."""
+    return local_name(service).startswith("_")
+
+
+def volume_name(service: str, slot: int, name: str) -> str:
+    """Return what people call a volume within its project."""
+    return name if is_shared(service) else f"{local_name(service)}.{slot}.{name}"

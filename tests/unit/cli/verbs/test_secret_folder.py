@@ -1,0 +1,59 @@
+"""`secret put --from-folder` reads files as people save them."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from zlayer_native.cli.verbs.access.secret_folder import read_folder
+from zlayer_native.client.admin.secrets import check_amount
+from zlayer_native.errors import ConfigError, InvalidRequest
+
+
+def test_links_are_followed_and_what_tools_leave_behind_is_named(tmp_path: Path) -> None:
+    (tmp_path / "..data").mkdir()
+    (tmp_path / "..data/tls.key").write_bytes(b"\0key\r\n")
+    (tmp_path / "tls.key").symlink_to("..data/tls.key")
+    (tmp_path / "password").write_bytes(b"\xef\xbb\xbfword")
+    for name in (".DS_Store", "password~", "#password#", "Thumbs.db"):
+        (tmp_path / name).touch()
+    values, (mark, left_out) = read_folder(tmp_path)
+    assert values == {"password": b"\xef\xbb\xbfword", "tls.key": b"\0key\r\n"}
+    assert "password begins with a byte order mark" in mark
+    assert left_out.endswith(": #password#, ..data, .DS_Store, Thumbs.db, password~")
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "why"),
+    [
+        ("key", b"", "key is empty"),
+        ("key (1)", b"x", "rename it"),
+        ("key", b"x" * 65_537, "larger than the limit"),
+        ("key", "link", "No such file"),
+        ("key", "pipe", "not a regular file"),
+        (".env", b"A=b", "has no secrets.*\\.env"),
+    ],
+    ids=["empty", "name", "large", "link", "pipe", "none"],
+)
+def test_a_file_that_is_no_secret_is_refused(
+    tmp_path: Path, name: str, content: bytes | str, why: str
+) -> None:
+    if isinstance(content, bytes):
+        (tmp_path / name).write_bytes(content)
+    elif content == "link":
+        (tmp_path / name).symlink_to("nowhere")
+    else:
+        os.mkfifo(tmp_path / name)
+    with pytest.raises(ConfigError, match=why):
+        read_folder(tmp_path)
+
+
+def test_one_step_has_limits(tmp_path: Path) -> None:
+    for number in range(65):
+        (tmp_path / f"key-{number}").write_text("x")
+    with pytest.raises(ConfigError, match="more than the 64 secrets"):
+        read_folder(tmp_path)
+    with pytest.raises(InvalidRequest, match="262,144 bytes"):
+        check_amount({str(number): bytes(60_000) for number in range(5)})
