@@ -27,6 +27,7 @@ OF_CONNECT = {
     "ClusterClients": ("remote/clients", "clients"),
     "ClusterRaft": ("remote/raft", "raft"),
     "ClusterCa": ("remote/ca", "ca"),
+    "ClusterRoutes": ("remote/routes", "routes"),
 }
 #: The classes that have the others as attributes: their modules, and those others.
 HOLDERS = {

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
     from zlayer_native.client.remote.raft import ClusterRaft as ClusterRaft
     from zlayer_native.client.remote.raft import FeatureLevel as FeatureLevel
     from zlayer_native.client.remote.raft import ServerInfo as ServerInfo
+    from zlayer_native.client.remote.routes import ClusterRoutes as ClusterRoutes
+    from zlayer_native.client.remote.routes import RouteInfo as RouteInfo
     from zlayer_native.client.remote.tokens import ClusterTokens as ClusterTokens
     from zlayer_native.client.remote.tokens import JoinToken as JoinToken
     from zlayer_native.client.remote.tokens import NewJoinToken as NewJoinToken

@@ -140,6 +140,9 @@ class IdentityInUse(EnrollmentError):
 class Refused(ZLayerError):
     """The control state refused a command; nothing was changed. `code` is stable."""
 
+    #: The key or field that was refused, such as `route.host`; empty if none is named.
+    field: str = ""
+
     def __init__(self, message: str, *, code: str = "refused") -> None:
         super().__init__(message)
         self.code = code
@@ -458,6 +461,9 @@ class ApiError(ZLayerError):
     `status` is the HTTP status, `code` a stable name, `hint` says what to do. With the code
     `revision_mismatch`, `revision` may be the current one.
     """
+
+    #: The key or field that was refused, such as `route.host`; empty if none is named.
+    field: str = ""
 
     def __init__(
         self,

@@ -16,10 +16,12 @@ from pydantic import BaseModel
 from tests.builds import RECORDED, RELEASES, ROOT
 from tests.compat.record import SURFACE
 from tests.compat.surface import facts
-from zlayer_native.model.services import declaration_of
+from zlayer_native.model.services import declaration_of, to_spec
 from zlayer_native.model.services.declaration import Service
 
 LEVELS = ROOT / "rust/zlayer-core/src/feature_level"
+#: Keys that the server which takes the request acts on. They reach no spec, so they have no level.
+OF_THE_REQUEST = {".pull"}
 
 
 def keys(annotation: Any, above: str = "") -> Iterator[str]:
@@ -55,11 +57,16 @@ def without_a_level(model: type[BaseModel]) -> list[str]:
     later = {key for key, _ in shown("specs-level-*.jsonl") - shown("specs-level-2.jsonl")}
     # The parts of a new key have its level.
     new = {key for key in keys(model) if f"service-file {key}" not in released}
-    return sorted(key for key in new - later if key.rpartition(".")[0] not in new)
+    return sorted(key for key in new - later - OF_THE_REQUEST if key.rpartition(".")[0] not in new)
 
 
 def test_every_key_has_a_feature_level() -> None:
     assert without_a_level(Service) == [], "see rust/zlayer-core/src/feature_level/spec_levels.rs"
+
+
+def test_pull_reaches_no_spec() -> None:
+    keys: Any = {"name": "db", "image": "postgres:17"}
+    assert to_spec(Service(**keys, pull="once")) == to_spec(Service(**keys))
 
 
 def test_a_planted_key_is_reported() -> None:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
+import re
+import socket
 import ssl
 import subprocess
+import sys
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
@@ -79,3 +85,61 @@ def test_paths_are_served_with_a_certificate_from_secrets(tmp_path: Path) -> Non
         assert get("/api/v1/discovery/traefik") == "api 1"
         moved = client.get(f"http://127.0.0.1:{http}/a")
         assert moved.headers["location"] == f"https://shop.test:{https}/a"
+
+
+#: Answers with what a proxy says of its client.
+_ECHO = """
+import http.server, os
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write("{X-Forwarded-Proto} {X-Forwarded-For}".format_map(self.headers).encode())
+port = int(os.environ["PORT_HTTP"])
+http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()
+"""
+
+
+def test_the_manuals_middlewares_and_a_trusted_balancer(tmp_path: Path) -> None:
+    page = (Path(__file__).parents[2] / "docs/routes.md").read_text()
+    (text,) = re.findall(r"```yaml\n(# middlewares\.yaml\n.*?)```", page, re.DOTALL)
+    (tmp_path / "middlewares.yaml").write_text(text)
+    hashed = base64.b64encode(hashlib.sha1(b"sesame").digest()).decode()
+    with Operator(workers=1) as operator, httpx.Client(trust_env=False, timeout=PATIENCE) as client:
+
+        def get(host: str, path: str = "/", **options: Any) -> httpx.Response:
+            headers = {"Host": host, **options.pop("headers", {})}
+            return client.get(f"http://127.0.0.1:{port}{path}", headers=headers, **options)
+
+        def route(name: str, host: str, path: str, *middlewares: str, **more: Any) -> None:
+            keys = site(host, path) | more
+            keys["route"]["middlewares"] = [*middlewares]
+            operator.deploy(name, **keys)
+
+        operator.zlayerd("secret", "put", "staff-users", input=f"ada:{{SHA}}{hashed}\n")
+        route("web", "shop.test", "/")
+        route("admin", "shop.test", "/admin", "staff")
+        route("typo", "shop.test", "/typo", "staf")
+        route("www", "www.shop.test", "/", "no-www@file")
+        route("echo", "echo.test", "/", exec=[sys.executable, "-c", _ECHO])
+        port = start_ingress(
+            operator, f"--middlewares={tmp_path}/middlewares.yaml", "--trust=127.0.0.0/8"
+        )
+        eventually(lambda: get("echo.test").is_success, within=PATIENCE, what="the last route")
+        assert get("shop.test").text == "web 1"
+        assert get("shop.test", "/admin").status_code == 401
+        assert get("shop.test", "/admin", auth=("ada", "other")).status_code == 401
+        assert get("shop.test", "/admin", auth=("ada", "sesame")).text == "admin 1"
+        assert get("www.shop.test", "/a?b").headers["location"] == "http://shop.test/a?b"
+        assert get("shop.test", "/typo").status_code == 503
+        eventually(
+            lambda: re.findall(r"(\S+) \(missing\)", operator.zlayerd("route", "ls")) == ["staf"],
+            within=PATIENCE,
+            what="the missing middleware",
+        )
+        forwarded = {"X-Forwarded-Proto": "https", "X-Forwarded-For": "203.0.113.9"}
+        assert get("echo.test", headers=forwarded).text.startswith("https 203.0.113.9")
+        with socket.create_connection(("127.0.0.1", port), PATIENCE) as balancer:
+            balancer.sendall(b"PROXY TCP4 203.0.113.7 127.0.0.1 1 80\r\n")
+            balancer.sendall(b"GET / HTTP/1.0\r\nHost: echo.test\r\n\r\n")
+            assert balancer.makefile("rb").read().endswith(b"http 203.0.113.7")

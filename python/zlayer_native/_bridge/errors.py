@@ -31,6 +31,8 @@ class ErrorDocument(TypedDict, total=False):
     leader_id: int | None
     #: Of `revision_mismatch`: the revision that the key has.
     revision: NotRequired[int]
+    #: Of `invalid`: the key or field.
+    field: NotRequired[str]
     #: Of `lock_held`: its holder, and the fence that it was granted under.
     owner: NotRequired[str]
     fence: NotRequired[int]
@@ -41,6 +43,8 @@ def error_of(document: ErrorDocument) -> Exception:
     code, message = str(document.get("code", "")), str(document.get("message", "unknown error"))
     if code in REFUSALS:
         refusal = REFUSALS[code](message, code=code, **_refusal_fields(code, document))
+        if field := document.get("field"):
+            refusal.field = field
         if "`" in message and (advice := advice_in(message)):
             refusal.advice = advice_of(advice)
         return refusal

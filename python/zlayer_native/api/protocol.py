@@ -11,9 +11,10 @@ from typing import Protocol
 from cryptography import x509
 
 from zlayer_native.api.operations.secret_key import SecretKey
+from zlayer_native.api.proxy_middlewares import ProxyMiddlewares
 from zlayer_native.api.stale_proxies import StaleProxies
 from zlayer_native.model.certificates import ShownCertificate
-from zlayer_native.model.generated.admin import MembersView
+from zlayer_native.model.generated.admin import ClusterHealth, MembersView
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -115,5 +116,11 @@ class ApiOptions:
     is_tls: bool = False
     #: Proxies that get no routes from this server.
     stale_proxies: StaleProxies = field(default_factory=StaleProxies)
+    #: The middlewares of the proxies that poll this server.
+    proxy_middlewares: ProxyMiddlewares = field(default_factory=ProxyMiddlewares)
     #: Set when the server stops: open event streams end.
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def with_proxy_alarms(self, health: ClusterHealth, project: str | None = None) -> ClusterHealth:
+        """Return the health of the cluster or of a project, with what proxies' polls have shown."""
+        return self.proxy_middlewares.added_to(self.stale_proxies.added_to(health), project)

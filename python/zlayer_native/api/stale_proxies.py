@@ -39,13 +39,20 @@ class StaleProxies:
         """Return the cluster's health, with an alarm if there are such proxies."""
         now = time.monotonic()
         if hosts := ", ".join(sorted(one for one, end in self._until.items() if now < end)):
-            health["alarms"].append(
+            return with_alarm(
+                health,
                 f"the ingress at {hosts} has stale routes: its API token has expired; rotate that"
-                " and update the ingress's secret"
+                " and update the ingress's secret",
             )
-            health["verdict"] = {
-                "health": "down" if health["verdict"]["health"] == "down" else "degraded",
-                "reason": ", ".join(health["alarms"]),
-                "alarm": True,
-            }
         return health
+
+
+def with_alarm(health: ClusterHealth, alarm: str) -> ClusterHealth:
+    """Add an alarm that only this server knows of to the cluster's health."""
+    health["alarms"].append(alarm)
+    health["verdict"] = {
+        "health": "down" if health["verdict"]["health"] == "down" else "degraded",
+        "reason": ", ".join(health["alarms"]),
+        "alarm": True,
+    }
+    return health

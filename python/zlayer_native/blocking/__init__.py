@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.generated.jobs import ClusterJobs as ClusterJobs
     from zlayer_native.blocking.generated.projects import ClusterProjects as ClusterProjects
     from zlayer_native.blocking.generated.raft import ClusterRaft as ClusterRaft
+    from zlayer_native.blocking.generated.routes import ClusterRoutes as ClusterRoutes
     from zlayer_native.blocking.generated.secrets import ClusterSecrets as ClusterSecrets
     from zlayer_native.blocking.generated.services import ClusterServices as ClusterServices
     from zlayer_native.blocking.generated.tokens import ClusterTokens as ClusterTokens

@@ -90,6 +90,11 @@ def labels(values: Sequence[str] | None, option: str) -> dict[str, str]:
     return found
 
 
+Pull = Annotated[
+    bool, typer.Option("--pull", help="Look up the tags of images, also those with `pull: once`.")
+]
+
+
 def seconds(value: str, option: str) -> int:
     """Parse a duration such as `90`, `90s` or `1h30m`; return seconds.
 

@@ -45,6 +45,7 @@ VERBS = (
     ("top", "inside.top", "Show the CPU and memory that replicas and tasks use."),
     ("secret", "access.secret", "Store, list and remove the secrets of services."),
     ("volume", "volume", "List, copy, move and remove the named volumes of services."),
+    ("route", "route", "List the hosts and paths that lead to services."),
     ("ingress", "ingress", "Print the service file that runs Traefik for all routes."),
     ("kv", "values.kv", "Read, write and watch keys and values."),
     ("lock", "values.lock", "Run a command while holding a lock."),

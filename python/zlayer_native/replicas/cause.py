@@ -22,5 +22,9 @@ def cause_of(end: Mapping[str, Any]) -> ReplicaCause:
             return "node"
         case "port_taken":
             return {"port_taken": end["port"]}
+        case "spawn":
+            return "no_program"
+        case "code" if end["code"] in (126, 127):  # A shell could not start it.
+            return "no_program"
         case _:
             return "version"

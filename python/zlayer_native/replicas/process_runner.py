@@ -75,7 +75,14 @@ def process_runner(
     )
     paths = HostPaths(folder, session)
     preparer = Preparer(
-        driver, folder, programs, providers, user=user, roots=roots, host_paths=paths
+        driver,
+        folder,
+        programs,
+        providers,
+        user=user,
+        roots=roots,
+        host_paths=paths,
+        check_successor=secrets.check_successor,
     )
     return ServiceRunner(
         session, driver, preparer, services.refuse if services else (), driver.disk

@@ -96,7 +96,9 @@ def detail_of(state: Mapping[str, Any]) -> str:
 
 
 def _on_loopback(state: Mapping[str, Any], start: str = "") -> str:
-    if not (ports := ", ".join(state.get("on_loopback", ()))):
+    # A port named `internal`, like that of the ingress, is meant for its own machine.
+    names = (name for name in state.get("on_loopback", ()) if not (start and name == "internal"))
+    if not (ports := ", ".join(names)):
         return ""
     return (
         f"{start}port {ports} is open on loopback alone, where other machines can't reach it:"
@@ -126,7 +128,7 @@ def exit_text(end: Mapping[str, Any]) -> str:
             return "stopped: the worker's lease has ended"
         case "stopped":
             return "stopped"
-        case "spawn":  # The leader recognises a missing program by these first words.
+        case "spawn":  # A leader of 0.2.0 recognises a missing program by these first words.
             return f"could not start: {end['detail']}"
         case "machine":
             return f"{NODE_FAULT}{end['detail']}"

@@ -8,9 +8,11 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
+import yaml
 
 from tests.cluster.containers.registry import ARCH, LOGIN, Registry, busybox, with_libraries
 from tests.cluster.containers.rig import MARKS, Rig
@@ -140,6 +142,33 @@ def test_a_version_keeps_its_digest_when_the_tag_moves(rig: Rig) -> None:
     rig.shown("service", "scale", "app=1", "--wait")
     assert rig.sh("app", "cat /v") == "2"
     rig.end("app")
+
+
+def test_pull_once_keeps_the_digest_until_it_is_pulled(rig: Rig, tmp_path: Path) -> None:
+    image = rig.registry.push("once:1", busybox(), {"/v": b"1"})
+    keys = {"image": image, "exec": ["true"], **rig.on("root")}
+    service = {"name": "once", "replicas": 0, **keys}
+    job = {"name": "nightly", "kind": "job", "schedule": {"cron": "0 0 29 2 *"}, **keys}
+
+    def apply(*options: str, **more: Any) -> list[str]:
+        (tmp_path / "app.yaml").write_text(yaml.safe_dump_all([service | more, job | more]))
+        shown = rig.shown("apply", "-f", str(tmp_path), "-o", "json", *options)
+        return [one["action"] for one in json.loads(shown)["items"]]
+
+    def digests() -> Any:
+        return rig.server.get("/api/v1/services/once")["spec"]["image_digests"]
+
+    assert apply() == ["created"] * 2
+    first = digests()
+    rig.registry.push("once:1", busybox(), {"/v": b"2"})
+    assert apply(pull="once") == ["unchanged"] * 2
+    assert (apply(pull="once", env={"A": "b"}), digests()) == (["updated"] * 2, first)
+    assert apply("--pull", pull="once", env={"A": "b"}) == ["updated"] * 2
+    assert (second := digests()) != first
+    rig.api.services.apply(service | {"pull": "once", "image": rig.image})
+    assert [*digests().values()] != [*second.values()]
+    rig.end("once")
+    rig.shown("job", "rm", "nightly", "--yes")
 
 
 def test_run_with_an_image(rig: Rig) -> None:

@@ -130,7 +130,7 @@ def test_no_route_shows_or_changes_what_others_have(site):
 
 
 def test_the_same_routes_do_show_red_its_own_by_local_names(site):
-    lists = "services jobs secrets artifacts locks queue volumes usage cluster/events"
+    lists = "services jobs secrets artifacts locks queue volumes routes usage cluster/events"
     lists += " cluster/health dashboard/services dashboard/jobs dashboard/events accounting"
     for path in [*lists.split(), "discovery/prometheus?port=http", "discovery/traefik"]:
         shown = json.dumps(site.red.ask("GET", path))

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+from typing import Any
+
 import pytest
 import yaml
 
 from tests.cluster.support.operating import Operator
-from tests.cluster.support.routed import site
+from tests.cluster.support.routed import make_certificate, site
 from tests.harness import eventually
 from tests.patience import PATIENCE
+from zlayer_native import blocking
 from zlayer_native.errors import ApiError
 from zlayer_native.model.services import Service
 from zlayer_native.model.services.advice import advise
@@ -52,6 +56,7 @@ def test_a_host_has_one_project_and_a_path_one_service(operator: Operator) -> No
     other = {"name": "web", **site("one.test", "/login"), "replicas": 0}
     refused = operator.call("PUT", "services/web", token, json=other)
     assert "one.test belongs to project default" in refused.text
+    assert refused.json()["field"] == "route.host"
     assert routes(operator, token) == {}
     operator.deploy("first", **site("two.test"), replicas=0)
     assert operator.call("PUT", "services/web", token, json=other).is_success
@@ -68,7 +73,7 @@ def test_an_application_with_one_route_twice_changes_nothing(operator: Operator)
 def test_the_ingress_file_has_no_warnings(operator: Operator) -> None:
     printed = operator.zlayerd("ingress", "print", "--acme", "ops@shop.test", "--traefik", "/a:#b")
     service = Service(**yaml.safe_load(printed))
-    assert (service.exec, advise(service)) == (("/a:#b",), [])
+    assert (service.exec and service.exec[-1], advise(service)) == ("/a:#b", [])
     assert operator.env["ZLAYER_ADDR"] in printed
     assert "needs one --key-secret" in operator.refused("ingress", "print", "--cert-secret", "a")
 
@@ -87,3 +92,67 @@ def test_a_proxy_with_an_expired_token_is_an_alarm(operator: Operator) -> None:
     eventually(lambda: poll(token) == 401, within=PATIENCE, what="the token's end")
     assert is_alarm()
     assert (poll(new), is_alarm()) == (200, False)
+
+
+def test_routes_are_listed_with_the_middlewares_that_an_ingress_lacks(operator: Operator) -> None:
+    def poll(names: str) -> None:
+        operator.call("GET", "discovery/traefik", headers={"Zlayer-Middlewares": names})
+
+    def is_alarm(project: str) -> bool:
+        health = operator.call("GET", f"cluster/health?project={project}").json()
+        return any("middleware" in alarm for alarm in health["alarms"])
+
+    token = operator.new_project("guarded")
+    keys = site("guarded.test", "/admin") | {"replicas": 0}
+    keys["route"]["middlewares"] = ["staff", "other@docker"]
+    notes = operator.call("PUT", "services/admin", token, json=keys).json()["notes"]
+    assert any("no ingress has said" in note for note in notes)
+
+    def lacks_staff() -> bool:
+        poll("cluster")  # A poll counts only for a while.
+        (item,) = operator.call("GET", "routes", token).json()["items"]
+        notes = operator.call("PUT", "services/admin", token, json=keys).json()["notes"]
+        is_noted = any("does not define staff," in note for note in notes)
+        return item["missing_middlewares"] == ["staff"] and is_noted and is_alarm("guarded")
+
+    eventually(lacks_staff, within=PATIENCE, what="the missing middleware")
+    assert not is_alarm("default")
+    poll("cluster,staff")
+    assert not is_alarm("guarded")
+    assert "guarded/admin" in operator.zlayerd("route", "ls", "-A")
+    with blocking.connect(operator.env["ZLAYER_ADDR"], token=token) as cluster:
+        (route,) = cluster.routes.list()
+    assert (route.service, route.project, route.endpoints) == ("admin", "guarded", 0)
+    assert (route.middlewares, route.missing_middlewares) == (("staff", "other@docker"), ())
+    items = operator.call("GET", "routes").json()["items"]
+    assert {one["project"] for one in items} <= {"default"}
+
+
+def test_half_a_certificate_stops_no_replica(operator: Operator, tmp_path: Path) -> None:
+    def put(name: str, number: int) -> None:
+        operator.zlayerd("secret", "put", name, str(tmp_path / f"{number}.{name}"))
+
+    def once(phase: str, version: int) -> dict[str, Any]:
+        def shown() -> Any:
+            found = operator.call("GET", "services/tls").json()
+            is_there = found["phase"] == phase and len(found["versions"]) >= version
+            return is_there and found["ready"] == len(found["replicas"]) == 1 and found
+
+        return eventually(shown, within=PATIENCE, what=f"{phase} of version {version}")
+
+    for number in (1, 2, 3):
+        make_certificate(tmp_path, number)
+    put("crt", 1)
+    put("key", 1)
+    files = {"tls.crt": {"secret": "crt"}, "tls.key": {"secret": "key"}}
+    keys = {"exec": ["sleep", "600"], "files": files, "certificates": {"tls.crt": "tls.key"}}
+    operator.deploy("tls", **keys, update={"order": "stop_first", "healthy_for": "0s"})
+    for number, first, second in ((2, "crt", "key"), (3, "key", "crt")):
+        (before,) = once("done", 2 * number - 3)["replicas"]
+        put(first, number)
+        failed = once("rolled_back", 2 * number - 2)
+        assert failed["replicas"][0]["fence"] == before["fence"]
+        assert "does not fit the key in secret key" in failed["verdict"]["reason"]
+        assert "secret put --from-folder" in failed["verdict"]["reason"]
+        put(second, number)
+    assert once("done", 5)["replicas"][0]["version"] == 5

@@ -38,7 +38,8 @@ class Operator(TemporaryCluster):
     def call(self, method: str, path: str, token: str = "", **options: Any) -> httpx.Response:
         env = self.env
         token = token or Path(env["ZLAYER_TOKEN_FILE"]).read_text()
-        options |= {"headers": {"Authorization": f"Bearer {token.strip()}"}, "trust_env": False}
+        headers = {"Authorization": f"Bearer {token.strip()}", **options.get("headers", {})}
+        options |= {"headers": headers, "trust_env": False}
         url = f"{env['ZLAYER_ADDR']}/api/v1/{path}"
         return httpx.request(method, url, timeout=LONG_PATIENCE, **options)
 

@@ -124,6 +124,7 @@ TEAM_ROUTES = [
     ("POST", "/api/v1/volumes/adopt", Scope.ADMIN),
     ("POST", "/api/v1/volumes/check", Scope.OPERATE),
     ("POST", "/api/v1/secrets", Scope.OPERATE),
+    ("GET", "/api/v1/routes", Scope.READ),
     ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
     ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
 ]

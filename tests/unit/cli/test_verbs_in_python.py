@@ -23,6 +23,7 @@ GROUPS = {
     "kv": "values",
     "project": "projects",
     "raft": "raft",
+    "route": "routes",
     "secret": "secrets",
     "service": "services",
     "token": "tokens",

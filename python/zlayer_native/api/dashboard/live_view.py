@@ -128,7 +128,7 @@ class LiveView:
         while True:
             try:
                 health = await self.core.admin_request({"health": {}})
-                self._health = self._options.stale_proxies.added_to(health)
+                self._health = self._options.with_proxy_alarms(health, self.core.scope)
             except ZLayerError:  # The core stops, or has too many requests.
                 self._health = None
             self._was_judged.set()

@@ -34,6 +34,8 @@ class ProblemDocument(OldProblemFields):
     hint: str
     #: With the code `revision_mismatch`, the current revision, if it is known.
     revision: NotRequired[int]
+    #: The key that the core has refused, such as `route.host`; left out if it names none.
+    field: NotRequired[str]
     #: The commands that the core suggests in `detail`; left out if there are none.
     advice: NotRequired[list[Advice]]
 
@@ -54,6 +56,7 @@ class Problem(Exception):
         self.detail = shown(detail, _DETAIL_CHARACTERS_MAX)
         self.hint = hint
         self.revision: int | None = None
+        self.field = ""
 
     def advise_in(self, project: str) -> None:
         """Let the commands that it suggests act in the project of its request."""
@@ -73,6 +76,8 @@ class Problem(Exception):
         }
         if self.revision is not None:
             document["revision"] = self.revision
+        if self.field:
+            document["field"] = shown(self.field, _DETAIL_CHARACTERS_MAX)
         if advice := advice_in(self.detail):
             document["advice"] = advice
         return ProblemResponse(document, status_code=self.status, headers=headers)
@@ -164,6 +169,7 @@ def problem_of(error: errors.ZLayerError) -> Problem:
                 hint = _HINTS.get(code, hint)
             problem = Problem(status, code, str(error), hint)
             problem.revision = getattr(error, "revision", None)
+            problem.field = getattr(error, "field", "")
             return problem
     return unexpected_problem()
 

@@ -14,10 +14,26 @@ from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
+    from zlayer_native.model.workload.workload import Workload
 
 #: Nodes that are asked in turn.
 _NODES_MAX = 3
-_WAY_OUT = "nothing was changed. A reference with @sha256:DIGEST needs no look-up"
+_WAY_OUT = (
+    "nothing was changed. With `pull: once` and without --pull, an image that was applied before"
+    " needs no look-up; neither does a reference with @sha256:DIGEST"
+)
+
+
+async def keep_digests(core: Server, declared: Workload, spec: Any) -> None:
+    """With `pull: once`, give a spec the digests that its service or job has for that reference."""
+    image = spec.get("image")
+    if declared.pull != "once" or not image or image["digests"]:
+        return
+    await core.read_barrier()
+    current = core.service_spec(declared.name, 0)
+    known = parse(current).get("image") if current is not None else None
+    if known and known["reference"] == image["reference"]:
+        image["digests"] = known["digests"]
 
 
 async def pin_image(core: Server, spec: Any, actor: str) -> None:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NotRequired, TypedDict
+from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.account_notes import account_notes
+from zlayer_native.api.operations.images import keep_digests
 from zlayer_native.api.operations.services import NO_MEMBER, Member, ServiceOperations, noted
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
@@ -17,6 +18,9 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.only import only_to_spec
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.services.advice import advise
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.server import Server
 
 _PAGE = 1000
 
@@ -65,12 +69,15 @@ class JobOperations:
         `only`, as from `only_text`, limits its run to some tasks.
         """
         spec = noted(job_to_spec(job), note)
+        await keep_digests(cast("Server", self.core), job, spec)
         if only is not None and (own := spec.get("job")):
             own["only"] = only_to_spec(only)
         try:
             done = await self._change({"apply": {"spec": spec}})
         except InvalidRequest as error:  # In the file, the keys of the spec's `job` are at the top.
-            raise InvalidRequest(str(error).removeprefix("job."), code=error.code) from None
+            renamed = InvalidRequest(str(error).removeprefix("job."), code=error.code)
+            renamed.field = error.field.removeprefix("job.")
+            raise renamed from None
         notes = [*advise(job), *account_notes(self.core, job, self.member.user)]
         return {**done, "notes": [*done["notes"], *notes]}
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.account_notes import account_notes
-from zlayer_native.api.operations.images import pin_image
+from zlayer_native.api.operations.images import keep_digests, pin_image
 from zlayer_native.model.generated.services import Change, ServiceChanged, Verb
 from zlayer_native.model.generated.spec import Spec, VersionNote
 from zlayer_native.model.services import Service, to_spec
@@ -53,9 +53,9 @@ class ServiceOperations:
 
     async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
-        done = await self.change(
-            {"apply": {"replicas": service.replicas, "spec": noted(to_spec(service), note)}}
-        )
+        spec = noted(to_spec(service), note)
+        await keep_digests(cast("Server", self.core), service, spec)
+        done = await self.change({"apply": {"replicas": service.replicas, "spec": spec}})
         notes = [*advise(service), *account_notes(self.core, service, self.member.user)]
         return {**done, "notes": [*done["notes"], *notes]}
 

@@ -201,6 +201,7 @@ def create_app(
         _in_project("PUT", artifact, Scope.OPERATE, artifacts.upload),
         _in_project("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
         _in_project("GET", ROUTES_PATH, Scope.MONITOR, traefik.show, grant=read_services),
+        _in_project("GET", "/api/v1/routes", Scope.READ, traefik.index, grant=read_services),
         _in_project("GET", "/api/v1/discovery/servers", Scope.MONITOR, traefik.servers),
         _in_project("GET", "/api/v1/volumes", Scope.READ, volumes.index),
         _in_project("GET", "/api/v1/volumes/{volume}", Scope.READ, volumes.show),
@@ -238,6 +239,7 @@ def create_app(
     app.router.redirect_slashes = False  # One path for one thing.
     app.state.dashboard, app.state.history = dashboard, dashboard.history
     app.state.core = core
+    app.state.proxy_middlewares = options.proxy_middlewares
     return app
 
 

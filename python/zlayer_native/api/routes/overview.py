@@ -101,7 +101,7 @@ class Overview(Handlers):
             for finding in health["findings"]:
                 if finding["kind"] in ("service", "job"):
                     finding["verdict"]["reason"] = ""  # It may quote the declaration.
-        return Json(self._options.stale_proxies.added_to(health))
+        return Json(self._options.with_proxy_alarms(health, access.named(request)))
 
     async def metrics(self, request: Request) -> Metrics:
         """Get metrics in the Prometheus text format.
@@ -141,7 +141,7 @@ class Overview(Handlers):
     async def _health(self) -> ClusterHealth | None:
         with contextlib.suppress(ZLayerError):  # The core stops.
             health = await self._core.admin_request({"health": {}})
-            return self._options.stale_proxies.added_to(health)
+            return self._options.with_proxy_alarms(health)
         return None
 
 

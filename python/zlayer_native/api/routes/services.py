@@ -23,6 +23,7 @@ from zlayer_native.api.messages.workloads import Forcing, NoteParameters, read_w
 from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.services import ServiceOperations
+from zlayer_native.api.proxy_middlewares import ProxyMiddlewares
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.api.security.auth import Scope
@@ -249,6 +250,9 @@ class Services:
             member=accounts.member(request),
         )
         done = await change.apply(service, query.note())
+        if service.route is not None:
+            known: ProxyMiddlewares = request.app.state.proxy_middlewares
+            done["notes"] += known.warnings(access.project(request), service.route.middlewares)
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)
 
     async def scale(self, request: Request, body: NewScale) -> Json[ServiceChanged]:

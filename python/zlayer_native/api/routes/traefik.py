@@ -1,12 +1,11 @@
-"""The handler that gives routes and their endpoints to Traefik's HTTP provider."""
+"""The handlers that list routes, and give them with their endpoints to Traefik's HTTP provider."""
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import time
-from collections.abc import AsyncIterator, Iterable, Mapping
-from typing import Any, TypedDict
+from collections.abc import AsyncIterator
+from typing import TypedDict
 
 from starlette.requests import Request
 
@@ -18,18 +17,23 @@ from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.security import access
 from zlayer_native.api.server_origins import ServerOrigins
-from zlayer_native.client.library.endpoints import endpoints_of
+from zlayer_native.api.traefik_configuration import (
+    ServedRoute,
+    TraefikConfiguration,
+    configuration,
+    served,
+)
 from zlayer_native.client.library.service_watch import ServiceState, follow_services
 from zlayer_native.errors import CoreStopped, NoLeader
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.model.generated.views import RouteView
+from zlayer_native.model.scalars.projects import local_name, project_of
+from zlayer_native.model.services.route import MIDDLEWARES_HEADER
 from zlayer_native.system.supervision import spawn
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for which services are followed after the last poll, and that a poll waits for them.
 _FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0
-#: Name of the middleware and of the transport that all routes share.
-_SHARED = "zlayer"
 
 
 class TraefikParameters(parsing.Parameters):
@@ -39,11 +43,31 @@ class TraefikParameters(parsing.Parameters):
     ping: fields.NameOrEmpty = ""
 
 
-class TraefikConfiguration(TypedDict):
-    """A dynamic configuration of Traefik 3."""
+class RouteSummary(TypedDict):
+    """A host and path whose requests the ingress sends to a service."""
 
-    #: Routers, services, middlewares and transports, each by name.
-    http: dict[str, dict[str, Any]]
+    #: Name of the service, without its project.
+    service: str
+    project: str
+    host: str
+    #: This path and all below it.
+    path: str
+    #: Name of the port that gets the requests.
+    port: str
+    #: Those that the requests pass, in order.
+    middlewares: list[str]
+    #: Those that an ingress has told this server that it lacks. The route then answers 503.
+    missing_middlewares: list[str]
+    #: The versions of the service that have this route.
+    versions: list[int]
+    #: Number of replicas that get its requests now.
+    endpoints: int
+
+
+class RoutesAnswer(TypedDict):
+    """Routes, sorted by project, host and path."""
+
+    items: list[RouteSummary]
 
 
 class ApiServers(TypedDict):
@@ -53,6 +77,8 @@ class ApiServers(TypedDict):
     urls: list[str]
     #: CAs of their certificates, in PEM; empty if the operator provides the certificates.
     ca_pem: str
+    #: The cluster's active feature level.
+    feature_level: int
 
 
 class Traefik:
@@ -68,14 +94,49 @@ class Traefik:
     async def servers(self, request: Request) -> Json[ApiServers]:
         """Get the URLs and CAs of the servers' APIs, for a proxy that polls them."""
         urls = self._options.remote_urls() or self._origins.all()
-        return Json({"urls": sorted(urls), "ca_pem": self._options.https_ca()})
+        ca_pem, level = (
+            self._options.https_ca(),
+            parse(self._core.status())["feature_level"]["level"],
+        )
+        return Json({"urls": sorted(urls), "ca_pem": ca_pem, "feature_level": level})
+
+    async def index(self, request: Request, query: parsing.AcrossProjects) -> Json[RoutesAnswer]:
+        """List the routes, with the number of their endpoints."""
+        core = access.core(request)
+        core = core if access.lists_all(request, query) else core.within(core.project)
+        items = [*map(self._summary, served(await self._routes(core), self._services))]
+        items.sort(key=lambda one: (one["project"], one["host"], one["path"]))
+        return Json({"items": items})
 
     async def show(self, request: Request, query: TraefikParameters) -> Json[TraefikConfiguration]:
         """Get routes and their endpoints, for Traefik's HTTP provider.
 
         Without a project, it has all that the token may see. A server that can't reach a leader
-        answers with an error, so that Traefik keeps the routes that it has.
+        answers with an error, so that Traefik keeps the routes that it has. A proxy may list the
+        middlewares of its file provider in the header `Zlayer-Middlewares`, separated by commas.
         """
+        routes = await self._routes(access.core(request))
+        if (names := request.headers.get(MIDDLEWARES_HEADER)) is not None:
+            address = request.client.host if request.client else "-"
+            self._options.proxy_middlewares.note(address, access.named(request), names, routes)
+        return Json(configuration(served(routes, self._services), query.ping))
+
+    def _summary(self, route: ServedRoute) -> RouteSummary:
+        project, known = project_of(route.service), self._options.proxy_middlewares
+        return {
+            "service": local_name(route.service),
+            "project": project,
+            "host": route.host,
+            "path": route.path,
+            "port": route.port,
+            "middlewares": route.middlewares,
+            "missing_middlewares": known.missing(project, route.middlewares),
+            "versions": route.versions,
+            "endpoints": len(route.urls),
+        }
+
+    async def _routes(self, core: Server) -> list[RouteView]:
+        """Return the routes in the scope of `core`, once the services are known too."""
         self._polled = time.monotonic()
         if self._task is None or self._task.done():
             self._task = spawn(self._follow(), "zlayer-routes")
@@ -85,8 +146,7 @@ class Traefik:
                 await self._is_listed.wait()
         except TimeoutError:
             raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None
-        routes = parse(access.core(request).routes())["items"]
-        return Json(configuration(routes, self._services, query.ping))
+        return parse(core.routes())["items"]
 
     async def _follow(self) -> None:
         try:
@@ -107,41 +167,3 @@ class Traefik:
             yield part
             if not part["more"]:
                 self._is_listed.set()
-
-
-def configuration(
-    routes: Iterable[RouteView], services: Mapping[str, ServiceState], ping: str
-) -> TraefikConfiguration:
-    """Describe routes to Traefik. The core has checked that their texts are safe in a rule."""
-    routers: dict[str, Any] = {}
-    urls: dict[str, set[str]] = {}
-    for route in routes:
-        host, path, service = route["host"], route["path"], services.get(route["service"])
-        mark = hashlib.sha256(f"{route['service']} {host}{path}".encode()).hexdigest()[:16]
-        name = f"{route['service'].replace('.', '-')}-{mark}"
-        # A prefix alone would give /apiary to /api.
-        below = "" if path == "/" else f" && (Path(`{path}`) || PathPrefix(`{path}/`))"
-        routers[name] = {"rule": f"Host(`{host}`){below}", "service": name}
-        routers[name]["middlewares"] = [_SHARED]
-        endpoints = endpoints_of(service, route["port"]) if service else ()
-        own = (f"http://{one}" for one in endpoints if one.version in route["versions"])
-        urls.setdefault(name, set()).update(own)
-    if ping:
-        routers["ping"] = {"rule": "Path(`/ping`)", "service": "ping@internal"}
-        routers["ping"]["entryPoints"] = [ping]
-    parts = {
-        "routers": routers,
-        "services": {name: {"loadBalancer": _balancer(own)} for name, own in urls.items()},
-        # Traefik repeats only a request that it has not begun to send.
-        "middlewares": {_SHARED: {"retry": {"attempts": 4}}},
-        # An idle connection is closed before a replica does so under a request: gunicorn waits 2 s.
-        "serversTransports": {
-            _SHARED: {"forwardingTimeouts": {"dialTimeout": "2s", "idleConnTimeout": "1s"}}
-        },
-    }
-    return {"http": {key: part for key, part in parts.items() if part}}  # It refuses empty ones.
-
-
-def _balancer(urls: set[str]) -> dict[str, Any]:
-    servers = {"servers": [{"url": url} for url in sorted(urls)]} if urls else {}
-    return {**servers, "serversTransport": _SHARED}

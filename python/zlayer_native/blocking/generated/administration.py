@@ -12,6 +12,7 @@ from zlayer_native.blocking.generated.clients import ClusterClients
 from zlayer_native.blocking.generated.connection import Connection
 from zlayer_native.blocking.generated.projects import ClusterProjects
 from zlayer_native.blocking.generated.raft import ClusterRaft
+from zlayer_native.blocking.generated.routes import ClusterRoutes
 from zlayer_native.blocking.generated.tokens import ClusterTokens
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.coordination.lock import Duration
@@ -32,6 +33,7 @@ class Administration(Connection):
         self.clients = ClusterClients(cluster, loop)
         self.raft = ClusterRaft(cluster, loop)
         self.ca = ClusterCa(cluster, loop)
+        self.routes = ClusterRoutes(cluster, loop)
 
     def _describe(self) -> str:
         return self._inner._describe()

@@ -49,6 +49,7 @@ class Connection(ProcessBound):
         wait: bool = False,
         timeout: float | None = None,
         force: bool = False,
+        pull: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs."""
         return self._loop.run(
@@ -61,6 +62,7 @@ class Connection(ProcessBound):
                 wait=wait,
                 timeout=timeout,
                 force=force,
+                pull=pull,
             )
         )
 

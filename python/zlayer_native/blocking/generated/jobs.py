@@ -36,10 +36,13 @@ class ClusterJobs(ProcessBound):
         if_revision: int | None = None,
         force: bool = False,
         only: str | Iterable[int] | None = None,
+        pull: bool = False,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule."""
         return self._loop.run(
-            self._inner.apply(job, dry_run=dry_run, if_revision=if_revision, force=force, only=only)
+            self._inner.apply(
+                job, dry_run=dry_run, if_revision=if_revision, force=force, only=only, pull=pull
+            )
         )
 
     def trigger(self, name: str) -> JobChange:

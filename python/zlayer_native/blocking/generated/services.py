@@ -41,9 +41,12 @@ class ClusterServices(ProcessBound):
         *,
         dry_run: bool = False,
         if_revision: int | None = None,
+        pull: bool = False,
     ) -> ServiceChange:
         """Create a service, or roll out changes to it. Use `wait` to wait for the rollout."""
-        return self._loop.run(self._inner.apply(service, dry_run=dry_run, if_revision=if_revision))
+        return self._loop.run(
+            self._inner.apply(service, dry_run=dry_run, if_revision=if_revision, pull=pull)
+        )
 
     def diff(self, service: Service | Mapping[str, Any] | str | os.PathLike[str]) -> str:
         """Return a unified diff of the cluster's service and this one; empty if none."""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -11,8 +13,12 @@ from zlayer_native.cli import options, output
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.target import check_secrecy, parse_addresses
 from zlayer_native.model.services.ingress import Ingress
+from zlayer_native.model.services.ingress_middlewares import read_middlewares
 
 app = options.new_app("Print the service file that runs Traefik for all routes.", group=True)
+
+#: Feature level of the key `certificates`.
+_CERTIFICATES_LEVEL = 6
 
 
 @app.callback()
@@ -46,6 +52,24 @@ def print_command(
     http_port: Annotated[int, typer.Option(metavar="PORT", help="Port for HTTP.")] = 80,
     https_port: Annotated[
         int | None, typer.Option(metavar="PORT", help="Port for HTTPS; by default 443.")
+    ] = None,
+    trust: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="CIDR",
+            help="Network of a balancer whose X-Forwarded headers and PROXY protocol are believed;"
+            " repeatable.",
+        ),
+    ] = None,
+    read_timeout: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION", help="Time for a client to send a request; 0 for no limit."
+        ),
+    ] = "1h",
+    middlewares: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="YAML file with the middlewares that routes may name."),
     ] = None,
     traefik: Annotated[
         str, typer.Option(metavar="PATH", help="Traefik 3 on those nodes.")
@@ -81,7 +105,9 @@ def print_command(
         raise typer.BadParameter("--acme-server: expected an https URL, and --acme with it")
     if https_port is not None and not (acme or certs):
         raise typer.BadParameter("--https-port needs --acme or --cert-secret")
-    servers, ca_pem = _servers(remote, server)
+    trusted, read_secs = _networks(trust or []), options.seconds(read_timeout, "--read-timeout")
+    defined = {} if middlewares is None else read_middlewares(middlewares)
+    servers, ca_pem, level = _servers(remote, server)
     ingress = Ingress(
         name=name,
         program=traefik,
@@ -94,8 +120,17 @@ def print_command(
         certificates=[*zip(certs, keys, strict=True)],
         acme=acme,
         acme_server=acme_server,
+        checks_certificates=level >= _CERTIFICATES_LEVEL,
+        trusted=trusted,
+        read_secs=read_secs,
+        middlewares=defined,
     )
     Service(**ingress.declaration())  # Checks the names, the ports and the selector.
+    if certs and not ingress.checks_certificates:
+        output.note(
+            "warning: this cluster can't check that a certificate fits its key yet; print the file"
+            " again once it is upgraded"
+        )
     if acme:
         output.note("run it on one node: Traefik can't share ACME challenges between nodes")
     output.plain_line("# Traefik for all routes, from `zlayerd ingress print`. It needs a token:")
@@ -105,8 +140,17 @@ def print_command(
         output.plain_line(line)
 
 
-def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str]:
-    """Return the URLs that Traefik polls, and their CAs."""
+def _networks(given: list[str]) -> list[str]:
+    try:
+        if not any("%" in one for one in given):  # Traefik takes no zone of IPv6.
+            return [str(ipaddress.ip_network(one)) for one in given]
+    except ValueError:
+        pass
+    raise typer.BadParameter("--trust: expected an address, or a network such as 10.0.0.0/24")
+
+
+def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str, int]:
+    """Return the URLs that Traefik polls, their CAs, and the feature level; 0 if unknown."""
     with remote.connect() as api:
         found = api.get("/api/v1/discovery/servers")
         addresses = parse_addresses(",".join(given or found["urls"] or [api.url]))
@@ -116,4 +160,4 @@ def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str]:
             "warning: the API is on loopback, so Traefik gets routes only on a server's machine;"
             " set http.bind, or pass --server"
         )
-    return [one.url for one in addresses], found["ca_pem"]
+    return [one.url for one in addresses], found["ca_pem"], found.get("feature_level", 0)

@@ -77,7 +77,7 @@ async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
     await _upload(backend, [part], how)
     answer = await _send(backend, part, how)
     notes = [*_packing_warnings(part), *answer["notes"], *checks.volume_warnings(part)]
-    return {**answer, "notes": notes}
+    return {**answer, "notes": [*notes, *part.warnings]}
 
 
 def not_applied(left: Sequence[Part]) -> str:

@@ -8,7 +8,7 @@ from typing import Any
 
 from zlayer_native.client.apply.backend import ApplyBackend, find
 from zlayer_native.client.apply.parts import How, Part, error_of
-from zlayer_native.client.following.backend import code_of
+from zlayer_native.client.following.backend import code_of, key_of
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.documents.file_vars import suggestions
@@ -104,7 +104,7 @@ async def plan(
         try:
             await dry_run(backend, part, how, postponed)
         except ZLayerError as error:
-            key, _, text = str(error).partition(": ")
+            key, text = key_of(error)
             if code_of(error) not in ("invalid", "invalid_request") or " " in key:
                 error.add_note(f"{part.origin}: {part.name} was not accepted; nothing has changed")
                 raise

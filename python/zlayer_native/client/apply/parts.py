@@ -168,4 +168,6 @@ def of_one(
 
 
 def _part(declared: Declared[Any]) -> Part:
-    return Part(Shipment(declared.service), declared.places, declared.files)
+    return Part(
+        Shipment(declared.service), declared.places, declared.files, warnings=[*declared.warnings]
+    )

@@ -66,6 +66,15 @@ def code_of(error: ZLayerError) -> str:
     return str(getattr(error, "code", ""))
 
 
+def key_of(error: ZLayerError) -> tuple[str, str]:
+    """Return the key that was refused, and the rest of the message.
+
+    Servers of 0.2.0, and checks before the core's, name the key only at the start of the message.
+    """
+    key = getattr(error, "field", "") or str(error).partition(": ")[0]
+    return key, str(error).removeprefix(key).removeprefix(": ")
+
+
 class Trouble:
     """Why there is no answer at present. Its beginning and its end are told once."""
 

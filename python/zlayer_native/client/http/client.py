@@ -405,6 +405,8 @@ class Api:
         error = ApiError(
             detail, status=status, code=code, hint=hint, revision=problem.get("revision")
         )
+        if "field" in problem:
+            error.field = text.plain(problem["field"])
         if "advice" in problem:
             from zlayer_native.advice import advice_of
 

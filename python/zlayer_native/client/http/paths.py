@@ -18,6 +18,7 @@ PROJECTS = "/api/v1/projects"
 VALUES = "/api/v1/values"
 VOLUMES = "/api/v1/volumes"
 LOCKS = "/api/v1/locks"
+ROUTES = "/api/v1/routes"
 SECRETS = "/api/v1/secrets"
 
 

@@ -11,6 +11,7 @@ from typing import Any
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
 from zlayer_native.client.apply.parts import How, of_application
+from zlayer_native.client.apply.pulling import pull_again
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.following.volumes import logged, move_off
 from zlayer_native.client.following.waits import Late, busy_nodes, first
@@ -87,6 +88,7 @@ class Connection(ProcessBound):
         wait: bool = False,
         timeout: float | None = None,
         force: bool = False,
+        pull: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs.
 
@@ -100,6 +102,7 @@ class Connection(ProcessBound):
                 `services.wait` and `jobs.wait` do.
             timeout: seconds for each of those waits; None waits indefinitely.
             force: let a changed job cancel queued runs of other owners.
+            pull: look up the tags of images, also those with `pull: once`.
 
         Raises:
             ConfigError: with a line for each problem; nothing was changed.
@@ -111,6 +114,8 @@ class Connection(ProcessBound):
         for warning in sources.warnings:
             get_logger("zlayer_native.cluster.services").warning(warning)
         parts = await in_thread(lambda: of_application(sources, message))
+        if pull:
+            pull_again(parts)
         how = How(dry_run=dry_run, force=force, converges=True)
         with self._backend.advising():
             done = [one.applied async for one in apply_all(self._backend, parts, how)]

@@ -52,6 +52,7 @@ class ClusterJobs(ProcessBound):
         if_revision: int | None = None,
         force: bool = False,
         only: str | Iterable[int] | None = None,
+        pull: bool = False,
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule.
 
@@ -67,6 +68,7 @@ class ClusterJobs(ProcessBound):
             force: let a changed job cancel queued runs of other owners.
             only: start a run of just these tasks: `"failed"`, some indexes, or a text such as
                 `"166,180-186"`. The results of the others carry over from the newest run.
+            pull: look up the image's tag, also with `pull: once`.
 
         Raises:
             ConfigError: the declaration is invalid; the message has a line for each problem.
@@ -77,7 +79,9 @@ class ClusterJobs(ProcessBound):
         """
         tasks = None if only is None else only_text(only)
         change = JobChange.of(
-            await applied(self._backend, Job, job, dry_run, if_revision, force=force, only=tasks)
+            await applied(
+                self._backend, Job, job, dry_run, if_revision, force=force, only=tasks, pull=pull
+            )
         )
         if change.cancelled and not dry_run:
             _log.warning(

@@ -53,6 +53,7 @@ class ClusterServices(ProcessBound):
         *,
         dry_run: bool = False,
         if_revision: int | None = None,
+        pull: bool = False,
     ) -> ServiceChange:
         """Create a service, or roll out changes to it. Use `wait` to wait for the rollout.
 
@@ -65,6 +66,7 @@ class ClusterServices(ProcessBound):
             dry_run: change nothing; the result shows what would happen, and why replicas can't be
                 placed.
             if_revision: required current revision; 0 means that the service must not exist yet.
+            pull: look up the image's tag, also with `pull: once`.
 
         Raises:
             ConfigError: the declaration is invalid; the message has a line for each problem.
@@ -72,7 +74,7 @@ class ClusterServices(ProcessBound):
             ArtifactError: its artifact could not be stored on a majority of the servers.
         """
         return ServiceChange.of(
-            await applied(self._backend, Service, service, dry_run, if_revision)
+            await applied(self._backend, Service, service, dry_run, if_revision, pull=pull)
         )
 
     async def diff(self, service: Service | Mapping[str, Any] | str | os.PathLike[str]) -> str:

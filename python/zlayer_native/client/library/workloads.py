@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.client.apply import parts
 from zlayer_native.client.apply.applying import apply_one
+from zlayer_native.client.apply.pulling import pull_again
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.model.workload.workload import W
@@ -41,6 +42,7 @@ async def applied(
     *,
     force: bool = False,
     only: str | None = None,
+    pull: bool = False,
 ) -> Document:
     """Read a service or job, and apply it. Warnings about its files are logged."""
 
@@ -49,6 +51,8 @@ async def applied(
             _log.warning(warning, **{model.noun: name})
 
     part = await in_thread(lambda: parts.of_one(given, model))
+    if pull:
+        pull_again([part])
     how = parts.How(
         dry_run=dry_run, force=force, if_revision=if_revision, only=only, on_packed=warn
     )

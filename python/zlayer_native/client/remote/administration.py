@@ -24,6 +24,7 @@ from zlayer_native.client.remote.clients import ClusterClients
 from zlayer_native.client.remote.group import Group, made_of, whole_seconds
 from zlayer_native.client.remote.projects import ClusterProjects
 from zlayer_native.client.remote.raft import ClusterRaft
+from zlayer_native.client.remote.routes import ClusterRoutes
 from zlayer_native.client.remote.tokens import ClusterTokens
 from zlayer_native.client.remote.values import RemoteValues
 from zlayer_native.errors import NodeNotFound
@@ -61,6 +62,7 @@ class Administration(Connection):
         self.projects, self.api_tokens = ClusterProjects(remote), ClusterApiTokens(remote)
         self.tokens, self.clients = ClusterTokens(remote), ClusterClients(remote)
         self.raft, self.ca = ClusterRaft(remote), ClusterCa(remote)
+        self.routes = ClusterRoutes(remote)
 
     async def remove_node(self, node_id: int | str, *, force: bool = False) -> None:
         """Remove a node permanently. Its machine can join again only as a new node.

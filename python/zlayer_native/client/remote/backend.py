@@ -56,6 +56,8 @@ def _translated(error: errors.ApiError) -> errors.ZLayerError:
         return errors.MembershipChangeRefused(str(error), code=code)
     if code in errors.REFUSALS or error.status == 409:
         refusal = errors.REFUSALS.get(code, errors.Refused)(str(error), code=code)
+        if error.field:
+            refusal.field = error.field
         if error.advice:
             refusal.advice = error.advice
         return refusal

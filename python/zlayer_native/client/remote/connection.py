@@ -24,6 +24,7 @@ class RemoteConnection(Administration):
         clients: the programs that have enrolled as clients.
         raft: the servers, and backups.
         ca: the CA, and certificates.
+        routes: the routes of services.
     """
 
     def _describe(self) -> str:

@@ -9,6 +9,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.http.paging import read_list
@@ -110,7 +111,7 @@ class Submission:
         except UnicodeEncodeError:
             raise ConfigError("the path of the job's folder must be valid UTF-8") from None
         except ApiError as error:
-            key, _, why = str(error).partition(": ")
+            key, why = key_of(error)
             if error.code == "outcome_unknown":
                 error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
             elif key == "sandbox" and key not in self._job:  # The project requires one.

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.documents.env_differences import EnvLine
 from zlayer_native.model.documents.env_files import merge_env_files
 from zlayer_native.model.documents.file_vars import FileVars
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
@@ -50,12 +51,15 @@ class Document(NamedTuple):
     unread: set[KeyPath]
     #: Filled by `expand`.
     env_files: list[Path]
+    #: Filled by `expand`: where the variables from those files were written.
+    env_lines: dict[str, EnvLine]
 
     def expand(self, variables: FileVars) -> list[ConfigProblem]:
         """Replace `vars` and `env_file` by what they stand for; return the problems."""
         try:
             if not (problems := variables.fill(self.data)):
-                self.env_files.extend(merge_env_files(self.data, Path(self.path).parent))
+                folder = Path(self.path).parent
+                self.env_files.extend(merge_env_files(self.data, folder, self.env_lines))
         except ValueError as error:
             problems = [ConfigProblem(("env_file",), str(error))]
         place = Layer(self.data, self.places).origin_of
@@ -117,7 +121,7 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
             if isinstance(data := builder.value, dict):
                 data = {key: one for key, one in data.items() if not key.startswith(_EXTENSION_KEY)}
                 unread = {problem.path for problem in builder.problems if problem.unread}
-                yield Document(data, builder.origins, path, unread, [])
+                yield Document(data, builder.origins, path, unread, [], {})
             elif not is_null(data):  # Which is nothing, or comments alone.
                 told = f"got {shown(data)}"
                 yield ConfigProblem((), told, "a block of keys", origin=builder.origins[()])

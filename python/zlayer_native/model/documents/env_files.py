@@ -7,9 +7,11 @@ import re
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.model.documents.env_differences import EnvLine, env_line
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.model.readers.text_files import read_text
 from zlayer_native.model.reporting.problems import is_null, shown
+from zlayer_native.model.reporting.redaction import shown_path
 from zlayer_native.model.workload.variables import fill
 
 #: Bytes of all variables; the core's limit.
@@ -19,8 +21,10 @@ _FILES_MAX = 16
 _DEFAULT = re.compile(r"(\$?)\$\{(\w+):-((?:[^{}]|\$\{\w+\})*)\}", re.ASCII)
 
 
-def merge_env_files(data: dict[str, Any], folder: Path) -> list[Path]:
+def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine]) -> list[Path]:
     """Replace a document's `env_file`. A later file wins, and `env` and `env_from_secret` over all.
+
+    `lines` gets the line of each variable that comes from a file.
 
     Returns:
         The files that were read.
@@ -37,16 +41,18 @@ def merge_env_files(data: dict[str, Any], folder: Path) -> list[Path]:
         raise ValueError(f"got {shown(given)} (expected a path, or a list of up to {_FILES_MAX})")
     found: dict[str, str] = {}
     for name in names:
-        _read(folder / name, found)
+        _read(folder / name, found, lines)
     env, secret = (
         {} if is_null(data.get(key)) else data[key] for key in ("env", "env_from_secret")
     )
     if isinstance(env, dict) and isinstance(secret, dict):  # Else the model reports them.
         data["env"] = {name: value for name, value in found.items() if name not in secret} | env
+        for name in (*env, *secret):
+            lines.pop(name, None)
     return [folder / name for name in names]
 
 
-def _read(path: Path, found: dict[str, str]) -> None:
+def _read(path: Path, found: dict[str, str], lines: dict[str, EnvLine]) -> None:
     # Not `dotenv_values`: it skips bad lines, and fills in the caller's own variables.
     from dotenv.parser import parse_stream
 
@@ -59,7 +65,9 @@ def _read(path: Path, found: dict[str, str]) -> None:
             raise ValueError(f"{path}:{line} is not NAME=VALUE, or has an unmatched quote")
         if name is None or value is None:
             continue
-        if len(value) <= _BYTES_MAX and not written.partition("=")[2].lstrip().startswith("'"):
+        right = written.partition("=")[2].lstrip()
+        lines[name] = env_line(f"{shown_path(str(path))}:{line}", right, value, found)
+        if len(value) <= _BYTES_MAX and not right.startswith("'"):
             value = fill(_with_defaults(value, found), found)
         size += len(value) + (-len(found[name]) if name in found else len(name))
         found[name] = value

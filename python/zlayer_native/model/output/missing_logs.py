@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 #: The default of `logs.keep_stopped`. For a job it means: as long as the run is listed.
 KEEP_DEFAULT_MS = 86_400_000
 
@@ -13,9 +16,16 @@ OF_REPLICA = (
 )
 
 
-def is_unknown(error: str) -> bool:
-    """Whether a worker's answer says that it knows of no such log."""
-    return "no log of " in error
+def code_of(answer: Mapping[str, Any]) -> str:
+    """Return the kind of a worker's error: `unknown`, `deleted`, or nothing for any other."""
+    return answer.get("error_code") or _of_released_text(answer["error"])
+
+
+def _of_released_text(error: str) -> str:
+    """Recognise the error of a worker of 0.2.0, or one that a server of 0.2.0 has passed on."""
+    if "no log of " in error:
+        return "unknown"
+    return "deleted" if error == "the log was deleted" else ""
 
 
 def of_lane(age_ms: float, keep_ms: int) -> str:

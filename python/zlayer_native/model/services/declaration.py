@@ -6,7 +6,7 @@ import functools
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
-from pydantic import model_validator
+from pydantic import Field, model_validator
 
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
@@ -15,6 +15,7 @@ from zlayer_native.model.services.route import UNREADY_FIRST, Route
 from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
+from zlayer_native.model.workload.files import FileName
 from zlayer_native.model.workload.workload import Errors, Workload
 
 if TYPE_CHECKING:
@@ -59,6 +60,8 @@ class Service(Workload):
             replica is healthy as long as it runs.
         route: the requests that the ingress sends to the replicas. With it, `stop.unready_first` is
             5s by default, and probes send its first host.
+        certificates: those `files` that are certificates in PEM, each with the file of its key:
+            `{tls.crt: tls.key}`. If a pair does not fit, the update fails, and no replica stops.
     """
 
     noun: ClassVar[str] = "service"
@@ -69,6 +72,7 @@ class Service(Workload):
     attached: Switch = False
     health: Health | None = None
     route: Route | None = None
+    certificates: dict[FileName, FileName] = Field(default_factory=dict)
     restart: Restart = Restart()
     update: Update = Update()
 
@@ -126,6 +130,13 @@ class Service(Workload):
             told = f"there is no port {self.route.port}" if self.route.port else "missing"
             expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"
             yield ("route", "port"), field_error(told, expected)
+        for certificate, key in self.certificates.items():
+            for name in sorted({certificate, key} - self.files.keys()):
+                expected = f"one of its files ({', '.join(self.files) or 'it has none'})"
+                yield (
+                    ("certificates", certificate),
+                    field_error(f"there is no file {name}", expected),
+                )
         if self.kind == "per_node" and self.replicas is not None:
             told = "a service of kind per_node has one replica on each node"
             yield ("replicas",), field_error(told, "no number")

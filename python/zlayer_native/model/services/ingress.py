@@ -6,13 +6,28 @@ Traefik's own on loopback, which balances over the APIs of all servers.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any
+
+from zlayer_native.model.services.route import MIDDLEWARES_HEADER
+
+#: The middlewares through which the ingress polls the servers.
+OWN_MIDDLEWARES = ("cluster", "cluster-header")
 
 _DISCOVERY = "/api/v1/discovery/traefik"
 #: `$REPLICA_FILES` in a file of Traefik's, which is a Go template.
 _FILES = '{{ env "REPLICA_FILES" }}'
+#: Starts Traefik, which is `$0`. If it finds one of these files, it ignores all its variables.
+_START = """\
+for file in /etc/traefik/traefik.toml /etc/traefik/traefik.yaml /etc/traefik/traefik.yml; do
+  if [ -e "$file" ]; then
+    echo "Traefik would read $file in place of this service's settings: move that file away" >&2
+    exit 78
+  fi
+done
+exec "$0"
+"""
 
 
 @dataclass(frozen=True)
@@ -24,6 +39,10 @@ class Ingress:
         ca_pem: their CAs; empty for those of the system.
         certificates: pairs of secrets, with a certificate and its key.
         acme: e-mail address of the ACME account.
+        checks_certificates: the cluster knows the key `certificates`.
+        trusted: networks of the balancers in front of it.
+        read_secs: time for a client to send a request with its body; 0 for no limit.
+        middlewares: Traefik's definitions by name; `{secret: NAME}` stands for a secret's file.
     """
 
     name: str
@@ -37,6 +56,10 @@ class Ingress:
     certificates: Sequence[tuple[str, str]]
     acme: str | None
     acme_server: str | None
+    checks_certificates: bool = True
+    trusted: Sequence[str] = ()
+    read_secs: int = 3600
+    middlewares: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def _has_tls(self) -> bool:
@@ -50,18 +73,22 @@ class Ingress:
         """Return the service, as plain data."""
         https = {"https": self.https_port} if self._has_tls else {}
         settings = self._settings().items()
+        # Traefik ignores variables if it has arguments, where everyone could see the token.
+        env = {f"TRAEFIK_{key.upper().replace('.', '_')}": value for key, value in settings}
+        numbers = range(1, len(self.certificates) + 1) if self.checks_certificates else ()
         declared: dict[str, Any] = {
             "name": self.name,
             "kind": "per_node",
             "select": self.select,
-            "exec": [self.program],
+            "exec": ["sh", "-c", _START, self.program],
             "ports": {"http": self.http_port, **https, "internal": "auto"},
             "health": {"http": "/ping", "port": "internal", "every": "1s", "failures": 10},
             "volumes": {"acme": {}} if self.acme else None,
             "env_from_secret": {"INGRESS_TOKEN": self.token_secret},
-            # Traefik ignores variables if it has arguments, where everyone could see the token.
-            "env": {f"TRAEFIK_{key.upper().replace('.', '_')}": value for key, value in settings},
+            # It also looks for a file of settings in these two folders.
+            "env": env | dict.fromkeys(("HOME", "XDG_CONFIG_HOME"), "${REPLICA_FILES}"),
             "files": self._files(),
+            "certificates": {f"{number}.crt": f"{number}.key" for number in numbers} or None,
         }
         return {key: value for key, value in declared.items() if value is not None}
 
@@ -85,6 +112,11 @@ class Ingress:
             "entryPoints.http.address": ":${PORT_HTTP}",
             f"entryPoints.{'https' if self._has_tls else 'http'}.asDefault": "true",
         }
+        for name in ("http", "https") if self._has_tls else ("http",):
+            point = f"entryPoints.{name}"
+            settings[f"{point}.transport.respondingTimeouts.readTimeout"] = f"{self.read_secs}s"
+            for way in ("forwardedHeaders", "proxyProtocol") if self.trusted else ():
+                settings[f"{point}.{way}.trustedIPs"] = ",".join(self.trusted)
         if self._has_tls:
             settings["entryPoints.https.address"] = ":${PORT_HTTPS}"
             settings["entryPoints.https.http.tls"] = "true"
@@ -108,13 +140,19 @@ class Ingress:
         }
         router = {"rule": f"Path(`{_DISCOVERY}`)", "entryPoints": ["internal"]}
         parts = {
-            "routers": {**router, "service": "cluster", "middlewares": ["cluster"]},
+            "routers": {**router, "service": "cluster", "middlewares": [*OWN_MIDDLEWARES]},
             "middlewares": {"retry": {"attempts": len(self.servers) + 1}},
             "services": {"loadBalancer": balancer},
             "serversTransports": transport,
         }
         dynamic: dict[str, Any] = {"http": {key: {"cluster": one} for key, one in parts.items()}}
         files: dict[str, Any] = {}
+        # The servers learn the names, so that they can say which route lacks its middleware.
+        names = {MIDDLEWARES_HEADER: ",".join(["cluster", *self.middlewares])}
+        dynamic["http"]["middlewares"] |= {
+            "cluster-header": {"headers": {"customRequestHeaders": names}},
+            **{name: _with_paths(one, files) for name, one in self.middlewares.items()},
+        }
         if self.ca_pem:
             transport["rootCAs"] = [f"{_FILES}/ca.pem"]
             files["ca.pem"] = {"text": self.ca_pem}
@@ -123,6 +161,18 @@ class Ingress:
             pair = {"certFile": f"{_FILES}/{number}.crt", "keyFile": f"{_FILES}/{number}.key"}
             dynamic.setdefault("tls", {"certificates": []})["certificates"].append(pair)
         return {"cluster.yaml": {"text": _yaml(dynamic)}, **files}
+
+
+def _with_paths(value: Any, files: dict[str, Any]) -> Any:
+    """Replace each `{secret: NAME}` by the path of a file, which is added to `files`."""
+    if isinstance(value, list):
+        return [_with_paths(one, files) for one in value]
+    if not isinstance(value, dict):
+        return value
+    if [*value] != ["secret"]:
+        return {key: _with_paths(one, files) for key, one in value.items()}
+    files[name := f"{value['secret']}.secret"] = {"secret": value["secret"]}
+    return f"{_FILES}/{name}"
 
 
 def _yaml(document: dict[str, Any]) -> str:

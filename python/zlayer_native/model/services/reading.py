@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.documents import Document, files_of, is_special, name_of, read
+from zlayer_native.model.documents.env_differences import env_warnings
 from zlayer_native.model.documents.file_vars import FileVars
 from zlayer_native.model.documents.local_files import anchored
 from zlayer_native.model.reporting.origins import Layer, Origin
@@ -24,6 +25,7 @@ from zlayer_native.model.reporting.problems import (
 )
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.workload.messages import problems_of
+from zlayer_native.model.workload.variables import given_variables
 from zlayer_native.model.workload.workload import W
 
 
@@ -33,6 +35,8 @@ class Declared(NamedTuple, Generic[W]):
     service: W
     places: Mapping[KeyPath, Origin]
     files: Sequence[str]
+    #: About its `env_file`s.
+    warnings: Sequence[str] = ()
 
     @property
     def origin(self) -> Origin:
@@ -108,7 +112,7 @@ def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
 
 def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
     """Yield the service of an expanded document, or its problems."""
-    data, places, path, unread, env_files = document
+    data, places, path, unread, env_files, env_lines = document
     if model.noun == "job" and is_null(data.get("kind")):
         expected = "kind: job; use `zlayerd service apply` for a service"
         yield ConfigProblem(("kind",), "missing", expected, origin=places[()])
@@ -122,4 +126,8 @@ def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | Config
     else:
         whole = anchored(service, Path(path).parent, places)
         files = (path, *map(str, env_files))
-        yield whole if isinstance(whole, ConfigProblem) else Declared(whole, places, files)
+        if isinstance(whole, ConfigProblem):
+            yield whole
+        else:
+            warnings = env_warnings(env_lines, given_variables(whole)) if env_lines else ()
+            yield Declared(whole, places, files, warnings)

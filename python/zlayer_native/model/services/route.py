@@ -16,6 +16,15 @@ from zlayer_native.model.workload.blocks import Block
 #: change of the leader or a silent server may cost it three polls.
 UNREADY_FIRST = "5s"
 
+#: The provider of a middleware that names none.
+FILE_PROVIDER = "file"
+#: The name of a middleware or of its provider.
+MIDDLEWARE_WORD = r"[A-Za-z0-9._-]{1,126}"
+#: The header in which a proxy that polls for routes lists the middlewares of its file provider.
+MIDDLEWARES_HEADER = "Zlayer-Middlewares"
+
+_MIDDLEWARES_MAX = 16
+_MIDDLEWARE = re.compile(f"{MIDDLEWARE_WORD}(@{MIDDLEWARE_WORD})?")
 _HOST = re.compile(r"[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})*\.?")
 _PATH = re.compile(r"(?=/)(/[A-Za-z0-9._~-]+)*/?")
 
@@ -36,6 +45,27 @@ def _path(value: object) -> str:
     return str(value).removesuffix("/") or "/"
 
 
+def _middlewares(value: object) -> tuple[str, ...]:
+    names = value if isinstance(value, list | tuple) else [value]
+    if len(names) > _MIDDLEWARES_MAX:
+        raise field_error(f"got {len(names)}", f"at most {_MIDDLEWARES_MAX}")
+    for name in names:
+        if not isinstance(name, str) or not _MIDDLEWARE.fullmatch(name):
+            expected = (
+                "NAME or NAME@PROVIDER of a middleware that the ingress's operator has defined"
+            )
+            raise field_error(f"got {shown(name)}", expected)
+        if name.lower().endswith("@internal"):
+            expected = "one that the ingress's operator has defined"
+            raise field_error(f"{name} is one of Traefik's own", expected)
+    return tuple(dict.fromkeys(names))
+
+
+def with_provider(middleware: str) -> str:
+    """Return a middleware as `NAME@PROVIDER`."""
+    return middleware if "@" in middleware else f"{middleware}@{FILE_PROVIDER}"
+
+
 class Route(Block):
     """The requests that the ingress sends to a service.
 
@@ -43,6 +73,8 @@ class Route(Block):
         host: a host name, or a list of them.
         path: this path and all below it; the longest matching path of a host wins.
         port: name of the port; can be omitted if the service has only one, or one named `http`.
+        middlewares: those that requests pass, in order, such as a password or a redirect: `NAME` or
+            `NAME@PROVIDER`, as the ingress's operator has defined them in Traefik.
     """
 
     host: Annotated[
@@ -50,3 +82,6 @@ class Route(Block):
     ]
     path: Annotated[str, BeforeValidator(_path)] = "/"
     port: Name | None = None
+    middlewares: Annotated[
+        tuple[str, ...], BeforeValidator(_middlewares, json_schema_input_type=str | list[str])
+    ] = ()

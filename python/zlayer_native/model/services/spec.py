@@ -130,6 +130,10 @@ def to_spec(service: Service) -> Spec:
             spec["health"]["headers"] = dict(service.health.headers)
     if (route := service.route) is not None:
         spec["route"] = {"hosts": list(route.host), "path": route.path, "port": service.route_port}
+        if route.middlewares:
+            spec["route"]["middlewares"] = list(route.middlewares)
+    if service.certificates:
+        spec["certificates"] = dict(service.certificates)
     return cast("Spec", spec)
 
 
@@ -213,6 +217,8 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
             if route := spec.get("route"):
                 host = route["hosts"] if route["hosts"][1:] else route["hosts"][0]
                 declared["route"] = {"host": host, "path": route["path"], "port": route["port"]}
+                if middlewares := route.get("middlewares"):
+                    declared["route"]["middlewares"] = list(middlewares)
         if _has(spec, field):
             _put(declared, key, codec.from_spec(look_up(spec, _path(field))))
     if "route" in declared:  # Left out, it would be the default of a route.
@@ -225,6 +231,7 @@ def _private_material(spec: Spec) -> dict[str, Any]:
     keys = {
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
         "files": files_from_spec(spec),
+        "certificates": dict(sorted(spec.get("certificates", {}).items())),
         "volumes": dict(sorted(spec.get("volumes", {}).items())),
         "needs": list(spec.get("needs", ())),
         "allow": list(spec.get("allow", ())),

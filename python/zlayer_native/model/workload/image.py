@@ -37,6 +37,8 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
             yield ("init",), field_error(why, "image beside it")
         for key in filter(keys.get, ("args", "image_secret", "image_digests")):
             yield (key,), field_error("there is no image", "image beside it")
+        if keys["pull"] != "always":
+            yield ("pull",), field_error("there is no image", "image beside it")
         if ":" in (keys["user"] or ""):
             yield ("user",), field_error("a group can be set only in an image", "an account's name")
         return

@@ -24,6 +24,7 @@ class ServiceKeywords(TypedDict, total=False):
     image_secret: str | None
     image_digests: Mapping[str, Any] | None
     init: bool | None
+    pull: Literal["always", "once"] | None
     sandbox: bool | None
     user: str | None
     workdir: str | None
@@ -48,6 +49,7 @@ class ServiceKeywords(TypedDict, total=False):
     attached: bool | None
     health: Mapping[str, Any] | BaseModel | None
     route: Mapping[str, Any] | BaseModel | None
+    certificates: Mapping[str, Any] | None
     restart: Mapping[str, Any] | BaseModel | str | None
     update: Mapping[str, Any] | BaseModel | None
 
@@ -67,6 +69,7 @@ class JobKeywords(TypedDict, total=False):
     image_secret: str | None
     image_digests: Mapping[str, Any] | None
     init: bool | None
+    pull: Literal["always", "once"] | None
     sandbox: bool | None
     user: str | None
     workdir: str | None

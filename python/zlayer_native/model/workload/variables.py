@@ -72,8 +72,8 @@ def fill(text: str, known: Mapping[str, str]) -> str:
     return _REFERENCE.sub(replaced, text)
 
 
-def variable_warnings(service: Workload) -> Iterator[str]:
-    """Yield a warning for each text that has variables which are not put in."""
+def given_variables(service: Workload) -> set[str]:
+    """Return the variables that the cluster puts into the values of `env`."""
     given = {
         *_OF_EVERY_REPLICA,
         ADDRESS,
@@ -88,6 +88,12 @@ def variable_warnings(service: Workload) -> Iterator[str]:
         *([GPU_INDICES] if "gpu" in service.resources.devices else []),
     }
     given.update(*(addresses_used(service, need) for need in service.needs))
+    return given
+
+
+def variable_warnings(service: Workload) -> Iterator[str]:
+    """Yield a warning for each text that has variables which are not put in."""
+    given = given_variables(service)
     for name, value in service.env.items():
         if left := _left(value, {*given, name}.__contains__):
             yield (

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, ClassVar, TypeAlias, TypeVar
+from typing import Annotated, ClassVar, Literal, TypeAlias, TypeVar
 
 from pydantic import BeforeValidator, Field
 from pydantic_core import PydanticCustomError
 
 from zlayer_native.model.reporting.field_errors import field_error
 from zlayer_native.model.reporting.origins import Path
-from zlayer_native.model.validation.fields import Name, Switch
+from zlayer_native.model.validation.fields import Name, Switch, choice
 from zlayer_native.model.workload.allow import Grants
 from zlayer_native.model.workload.artifact import Artifact, from_text
 from zlayer_native.model.workload.blocks import Block, Disconnect, Logs, Place, Resources, Stop
@@ -71,6 +71,8 @@ class Workload(Block):
         image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
         init: with `false`, the image's program is process 1, as s6-overlay requires. It then
             ignores a stop signal that it does not handle, and its end kills all other processes.
+        pull: `always` looks the image's tag up at each `apply`. `once` keeps the digests while
+            `image` is unchanged, until `apply --pull`.
         sandbox: replicas see only the host's system folders, read-only, and their own.
         user: the account that replicas run as, with its groups and home folder; by default the
             worker's own. In an image also `USER:GROUP`.
@@ -110,6 +112,7 @@ class Workload(Block):
     image_secret: SecretName | None = None
     image_digests: dict[Arch, Reference] = Field(default_factory=dict)
     init: Switch = True
+    pull: Annotated[Literal["always", "once"], choice("always", "once")] = "always"
     sandbox: Switch = False
     user: Account | None = None
     workdir: AbsolutePath | None = None

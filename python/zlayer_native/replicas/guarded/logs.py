@@ -39,14 +39,14 @@ async def read_logs(
     answer = no_logs(asked, "")
     slot = f"{asked['service']}.{asked['slot']}"
     if guard is None:
-        why = DELETED if had_log else f"no log of {local_name(slot)} is here"
-        return {**answer, "error": why}, b""
+        return _missing(answer, f"no log of {local_name(slot)} is here", had_log), b""
     try:
         chunk = await _read(guard, f"{slot}.{asked['fence']}", asked, options)
     except GuardRefused as error:
-        is_deleted = had_log and error.code == "not_found"
         why = str(error).replace(slot, local_name(slot), 1)  # The guard knows no projects.
-        return {**answer, "error": DELETED if is_deleted else why}, b""
+        if error.code == "not_found":
+            return _missing(answer, why, had_log), b""
+        return {**answer, "error": why}, b""
     except ZLayerError as error:  # The guard is away, and the next read may succeed.
         return {**answer, "error": str(error), "ended": False}, b""
     found: LogsAnswer = {
@@ -60,6 +60,12 @@ async def read_logs(
     if any(one.task is not None for one in chunk.records):
         found["tasks"] = [one.task for one in chunk.records]
     return found, b"".join(one.data for one in chunk.records)
+
+
+def _missing(answer: LogsAnswer, why: str, had_log: bool) -> LogsAnswer:
+    if had_log:
+        return {**answer, "error": DELETED, "error_code": "deleted"}
+    return {**answer, "error": why, "error_code": "unknown"}
 
 
 async def _read(

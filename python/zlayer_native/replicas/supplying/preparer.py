@@ -94,6 +94,7 @@ class Preparer:
         user: account of the replicas whose service names none; None for this process's own.
         roots: prepares images and sandboxes.
         host_paths: resolves the links of an administrator.
+        check_successor: raises `CannotStart` for a version that must not replace a replica.
     """
 
     def __init__(
@@ -106,11 +107,12 @@ class Preparer:
         user: str | None = None,
         roots: Roots | None = None,
         host_paths: HostPaths | None = None,
+        check_successor: Callable[[NewReplica], Awaitable[None]] | None = None,
     ) -> None:
         self._driver = driver
         self._programs = functools.cache(programs)
         self._has_cache = cache_folder(folder).is_dir()
-        self._providers = providers
+        self._providers, self._check_successor = providers, check_successor
         self._user, self._roots, self._host_paths = user, roots, host_paths
         self._jobs: dict[int, _Job] = {}
         #: About the installation of running replicas, by their fences.
@@ -224,6 +226,8 @@ class Preparer:
         return await asyncio.to_thread(account_of, replica["spec"]["user"] or self._user)
 
     async def _prepare_ahead(self, replica: NewReplica, progress: Progress) -> Additions:
+        if self._check_successor is not None:
+            await self._check_successor(replica)
         account = await self._account(replica, progress, is_successor=True)
         if _has_program(replica):
             await self._programs().ahead(replica, account, progress)

@@ -60,6 +60,7 @@ class SecretsProvider:
             name: values[file["secret"]] if "secret" in file else base64.b64decode(file["content"])
             for name, file in files.items()
         }
+        await _check(spec, contents)
         folders = self._folders = self._folders or self._open_folders()
         try:
             if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
@@ -77,6 +78,26 @@ class SecretsProvider:
                 hint="mount one at /dev/shm",
             )
         return {**variables, "REPLICA_FILES": str(path)}
+
+    async def check_successor(self, successor: NewReplica) -> None:
+        """Check the certificates of the version that will replace a running replica.
+
+        Raises:
+            CannotStart: one does not fit its key; with `is_early`, a secret can't be fetched yet.
+        """
+        spec, contents = successor["spec"], dict[str, bytes]()
+        for name in {name for pair in spec.get("certificates", {}).items() for name in pair}:
+            file: Any = spec["files"][name]
+            if "content" in file:
+                contents[name] = base64.b64decode(file["content"])
+                continue
+            try:
+                contents[name] = await self._fetch(
+                    successor["fence"], file["secret"], of_successor=True
+                )
+            except CannotStart as error:  # An election must not roll the version back.
+                raise CannotStart(str(error), is_early=True, cause="node") from None
+        await _check(spec, contents)
 
     async def text(self, fence: int, of_successor: bool, name: str) -> str:
         """Return a secret of a replica, or of the version that will replace it, as a variable."""
@@ -102,6 +123,14 @@ class SecretsProvider:
         except ZLayerError as error:
             told = f"waits for secret {name}: {str(error).removeprefix('request: ')}"
             raise CannotStart(told, is_early=True) from None
+
+
+async def _check(spec: Mapping[str, Any], contents: Mapping[str, bytes]) -> None:
+    if spec.get("certificates"):
+        # Most workers do without what this module imports.
+        from zlayer_native.replicas.supplying.certificates import check_certificates
+
+        await asyncio.to_thread(check_certificates, spec, contents)
 
 
 def _text(name: str, value: bytes) -> str:

@@ -131,6 +131,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"env_from_secret": {"A": "db"}, "files": {"a": {"secret": "db"}}}
     later |= {"build": ["make"], "volumes": {"data": {}}}
     later |= {"ports": {"http": "auto"}, "route": {"host": "shop.example.com"}}
+    later |= {"certificates": {"a": "a"}}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
     for contained in ({"image": "docker.io/library/nginx:1"}, {"sandbox": True}):
         spec = to_spec(parse_service({"name": "web", "exec": ["web"], **contained})) | spec

@@ -133,15 +133,14 @@ class ReplicaOutput:
         elif not part["ended"]:
             self.error = part["error"]
         else:
-            self._take_refusal(part["error"])
+            self._take_refusal(part["error"], missing_logs.code_of(part))
 
-    def _take_refusal(self, error: str) -> None:
+    def _take_refusal(self, error: str, code: str) -> None:
         """Take an answer that another read would not change."""
-        is_unknown = missing_logs.is_unknown(error)
-        if is_unknown and not self.cursor.position and self._may_lack_log:
+        if code == "unknown" and not self.cursor.position and self._may_lack_log:
             self._end = 0  # It has no log yet.
         else:
-            self.error = self._why_gone if is_unknown or error == missing_logs.DELETED else error
+            self.error = self._why_gone if code in ("unknown", "deleted") else error
             self._has_gap = True
 
     def _take_new(self, part: LogsPart, room: int | None) -> None:

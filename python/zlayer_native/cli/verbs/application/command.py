@@ -66,6 +66,7 @@ def command(
     force: Annotated[
         bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
     ] = False,
+    pull: options.Pull = False,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Create or update the services and jobs of an application, in the order of their needs.
@@ -83,6 +84,7 @@ def command(
     """
     from zlayer_native.cli.verbs.service.applying import outcomes
     from zlayer_native.client.apply.parts import How, of_application
+    from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.applications.sources import Sources
 
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
@@ -94,6 +96,8 @@ def command(
     if sources.skipped:
         output.note(f"skipped, with no service or job: {', '.join(sources.skipped)}")
     parts, done = of_application(sources, message), list[dict[str, Any]]()
+    if pull:
+        pull_again(parts)
     with remote.connect() as api:
         try:
             for outcome in outcomes(api, parts, How(dry_run=dry_run, force=force, converges=True)):

@@ -60,6 +60,7 @@ def apply(
             " carry over from the newest run.",
         ),
     ] = None,
+    pull: options.Pull = False,
     wait: Wait = False,
     timeout: WaitTimeout = None,
     form: options.Output = Format.TABLE,
@@ -79,6 +80,7 @@ def apply(
     """
     from zlayer_native.cli.verbs.service.applying import one_after_another
     from zlayer_native.client.apply.parts import How, of_files
+    from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.jobs.declaration import Job
     from zlayer_native.model.jobs.only import only_text
 
@@ -87,6 +89,8 @@ def apply(
         raise typer.BadParameter("--dry-run can't be combined with --wait")
     how = How(dry_run=dry_run, force=force, only=None if only is None else only_text(only))
     parts = of_files(file, Job)
+    if pull:
+        pull_again(parts)
 
     def follow_up(outcome: Outcome) -> None:
         job, answer = cast("Job", outcome.part.workload), outcome.answer

@@ -9,6 +9,7 @@ import typer
 
 from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.service.display import draw_notes
+from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import suggested
@@ -99,7 +100,7 @@ def _put(
 
 def _as_usage_error(error: ApiError, job: dict[str, Any]) -> typer.BadParameter:
     """Word the refusal for this command: where it begins with a key, that becomes its option."""
-    key, _, problem = str(error).partition(": ")
+    key, problem = key_of(error)
     if (top := key.partition(".")[0]) not in job:
         return typer.BadParameter(suggested.completed(str(error)))
     option = _OPTIONS.get(key) or _OPTIONS.get(top, f"--{top}")

@@ -53,6 +53,7 @@ def apply(
             "--dry-run", help="Show what would change and why, without changing anything."
         ),
     ] = False,
+    pull: options.Pull = False,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
     form: options.Output = Format.TABLE,
@@ -73,12 +74,15 @@ def apply(
     """
     from zlayer_native.cli.verbs.service.applying import one_after_another
     from zlayer_native.client.apply.parts import How, of_files
+    from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.services.declaration import Service
 
     seconds = options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
     parts = of_files(file, Service)
+    if pull:
+        pull_again(parts)
 
     def follow_up(outcome: Outcome) -> None:
         if not output.is_document(form):

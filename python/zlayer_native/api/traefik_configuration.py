@@ -1,0 +1,110 @@
+"""Routes and their endpoints, joined for people and for Traefik."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from zlayer_native.client.library.endpoints import endpoints_of
+from zlayer_native.client.library.service_watch import ServiceState
+from zlayer_native.model.generated.views import RouteView
+from zlayer_native.model.services.route import with_provider
+
+#: Name of the middleware and of the transport that all routes share.
+_SHARED = "zlayer"
+#: Name of a service without servers, which answers 503.
+_UNAVAILABLE = "zlayer-unavailable"
+
+
+class TraefikConfiguration(TypedDict):
+    """A dynamic configuration of Traefik 3."""
+
+    #: Routers, services, middlewares and transports, each by name.
+    http: dict[str, dict[str, Any]]
+
+
+@dataclass(frozen=True)
+class ServedRoute:
+    """A host and path of a service, whose name is qualified, with all versions that serve it."""
+
+    service: str
+    host: str
+    path: str
+    port: str
+    middlewares: list[str]
+    versions: list[int]
+    urls: list[str]
+
+
+def served(routes: Iterable[RouteView], services: Mapping[str, ServiceState]) -> list[ServedRoute]:
+    """Join the core's routes, which has one for each variant during an update, with endpoints."""
+    variants: dict[tuple[str, str, str], list[RouteView]] = {}
+    for route in routes:
+        variants.setdefault((route["service"], route["host"], route["path"]), []).append(route)
+    return [_joined(own, services.get(name)) for (name, _, _), own in variants.items()]
+
+
+def _joined(variants: list[RouteView], service: ServiceState | None) -> ServedRoute:
+    urls: set[str] = set()
+    serving = []
+    for route in variants:
+        endpoints = endpoints_of(service, route["port"]) if service else ()
+        if own := {f"http://{one}" for one in endpoints if one.version in route["versions"]}:
+            urls |= own
+            serving.append(route)
+    # Any of these replicas may get a request, so it has to pass the middlewares of all of them.
+    serving = serving or variants[:1]
+    names = {with_provider(name): name for route in serving for name in route["middlewares"]}
+    versions = {version for route in variants for version in route["versions"]}
+    first = serving[0]
+    return ServedRoute(
+        service=first["service"],
+        host=first["host"],
+        path=first["path"],
+        port=first["port"],
+        middlewares=[*names.values()],
+        versions=sorted(versions),
+        urls=sorted(urls),
+    )
+
+
+def configuration(routes: Iterable[ServedRoute], ping: str) -> TraefikConfiguration:
+    """Describe routes to Traefik. The core has checked that their texts are safe in a rule."""
+    routers: dict[str, Any] = {}
+    services: dict[str, Any] = {}
+    for route in routes:
+        host, path = route.host, route.path
+        mark = hashlib.sha256(f"{route.service} {host}{path}".encode()).hexdigest()[:16]
+        name = f"{route.service.replace('.', '-')}-{mark}"
+        # A prefix alone would give /apiary to /api.
+        below = "" if path == "/" else f" && (Path(`{path}`) || PathPrefix(`{path}/`))"
+        rule = f"Host(`{host}`){below}"
+        middlewares = [*map(with_provider, route.middlewares), _SHARED]
+        routers[name] = {"rule": rule, "service": name, "middlewares": middlewares}
+        services[name] = _service(route.urls)
+        if route.middlewares:
+            # Traefik drops a router whose middleware it lacks. Its requests must not then go to the
+            # service of a shorter path. By default, a rule's length is its priority.
+            fallback = {"rule": rule, "service": _UNAVAILABLE, "priority": len(rule) - 1}
+            routers[f"{name}-fallback"], services[_UNAVAILABLE] = fallback, _service([])
+    if ping:
+        routers["ping"] = {"rule": "Path(`/ping`)", "service": "ping@internal"}
+        routers["ping"]["entryPoints"] = [ping]
+    parts = {
+        "routers": routers,
+        "services": services,
+        # Traefik repeats only a request that it has not begun to send.
+        "middlewares": {_SHARED: {"retry": {"attempts": 4}}},
+        # An idle connection is closed before a replica does so under a request: gunicorn waits 2 s.
+        "serversTransports": {
+            _SHARED: {"forwardingTimeouts": {"dialTimeout": "2s", "idleConnTimeout": "1s"}}
+        },
+    }
+    return {"http": {key: part for key, part in parts.items() if part}}  # It refuses empty ones.
+
+
+def _service(urls: list[str]) -> dict[str, Any]:
+    servers = {"servers": [{"url": url} for url in urls]} if urls else {}
+    return {"loadBalancer": {**servers, "serversTransport": _SHARED}}

@@ -1,0 +1,79 @@
+"""What an `env_file` has that Docker Compose would read in another way.
+
+A warning names the line and its variable. It has no part of the value, which may be a password.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+
+#: Warnings for one service or job.
+_WARNINGS_MAX = 10
+#: From left to right, so that the second half of `$$` begins nothing.
+_DOLLAR = re.compile(r"\$(?:\$(?:\{(?P<escaped>\w+)(?P<end>\}|:-))?|(?P<bare>[A-Za-z_]))", re.ASCII)
+_REFERENCE = re.compile(r"\$\{(\w+)\}", re.ASCII)
+_ESCAPE = re.compile(r"\\(?:0[0-7]{3}|.)", re.DOTALL)
+
+
+class EnvLine(NamedTuple):
+    """A variable of an `env_file`."""
+
+    #: Such as `web.env:3`.
+    place: str
+    #: What follows its `=`, with any quotes and comment.
+    written: str
+    #: Its value before references are replaced.
+    value: str
+    #: The names in its `$${NAME}` that earlier lines have set.
+    earlier: frozenset[str]
+
+
+def env_line(place: str, written: str, value: str, found: Collection[str]) -> EnvLine:
+    """Describe a line; `found` are the variables before it."""
+    escaped = (one["escaped"] for one in _DOLLAR.finditer(value))
+    return EnvLine(place, written, value, frozenset(name for name in escaped if name in found))
+
+
+def env_warnings(lines: Mapping[str, EnvLine], given: Collection[str]) -> list[str]:
+    """Return the warnings for these variables. `given` are those that the cluster puts in."""
+    found = [
+        f"env_file: {line.place}: {name} has {what}"
+        for name, line in lines.items()
+        for what in dict.fromkeys(_differences(line, {*given, name}))
+    ]
+    if (more := len(found) - _WARNINGS_MAX) > 0:
+        found[_WARNINGS_MAX:] = [f"env_file: and {more} more that Compose would read otherwise"]
+    return found
+
+
+def _differences(line: EnvLine, given: Collection[str]) -> Iterator[str]:
+    quote = line.written[:1]
+    if quote == "'":
+        if any(name in given for name in _REFERENCE.findall(line.value)):
+            yield (
+                "a ${NAME} in single quotes, which the cluster replaces and Compose would keep:"
+                " write $${NAME} to keep it"
+            )
+        if "\\\\" in line.written:
+            yield "\\\\ in single quotes, which is one backslash here, and two in Compose"
+        return
+    text = line.value
+    if quote == '"':
+        escapes = _ESCAPE.findall(line.written)
+        if "\\$" in escapes:
+            yield "\\$, which keeps its backslash here: for a plain $, use single quotes"
+            text = text.replace("\\$", "")
+        if any(one == "\\'" or one[2:] for one in escapes):
+            yield "\\' or an octal escape, which Compose reads otherwise: write the character"
+    elif re.match(r"[^#]*\t#", line.written):
+        yield "a # after a tab, which begins a comment here, but not in Compose: quote the value"
+    for one in _DOLLAR.finditer(text):
+        if one["bare"]:
+            yield (
+                "a $NAME without braces, which stays as written, but which Compose would replace:"
+                " write ${NAME}, or use single quotes to keep it"
+            )
+        elif one["end"] != ":-" and not (one["escaped"] in given or one["escaped"] in line.earlier):
+            yield "$$, which stays $$ here, and is one $ in Compose: write $, in single quotes"

@@ -1,0 +1,50 @@
+"""The file in which an operator defines middlewares for the ingress."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.readers.text_files import read_text
+from zlayer_native.model.reporting.problems import shown
+from zlayer_native.model.services.ingress import OWN_MIDDLEWARES
+from zlayer_native.model.services.route import MIDDLEWARE_WORD
+
+#: Most bytes of the file. It becomes a part of `files`, which may have 48 KiB in all.
+_BYTES_MAX = 32 << 10
+_EXAMPLE = "such as staff: {basicAuth: {usersFile: {secret: staff-users}}}"
+
+
+def read_middlewares(path: Path) -> dict[str, Any]:
+    """Return Traefik's definitions by name. They may also stand below `http.middlewares`.
+
+    Raises:
+        ConfigError: the file can't be read, or has another form.
+    """
+    import yaml
+
+    try:
+        text = read_text(path, _BYTES_MAX)
+        if any(isinstance(one, yaml.AliasToken) for one in yaml.scan(text)):
+            raise ConfigError(f"{path}: aliases are not supported here: repeat the keys")
+        found = yaml.safe_load(text)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    except (yaml.YAMLError, RecursionError) as error:  # Its text would quote the line.
+        mark = getattr(error, "problem_mark", None)
+        raise ConfigError(f"{path}{f':{mark.line + 1}' if mark else ''}: not valid YAML") from None
+    match found:
+        case {"http": {"middlewares": inner, **others}, **more} if not (others or more):
+            found = inner
+    if not isinstance(found, dict) or not found:
+        raise ConfigError(f"{path}: expected middlewares by name, {_EXAMPLE}")
+    for name, definition in found.items():
+        if not (isinstance(name, str) and re.fullmatch(MIDDLEWARE_WORD, name)):
+            raise ConfigError(f"{path}: {shown(name)} is not a name of letters, digits and -._")
+        if name in OWN_MIDDLEWARES:
+            raise ConfigError(f"{path}: the ingress itself uses the name {name}: choose another")
+        if not isinstance(definition, dict) or len(definition) != 1:
+            raise ConfigError(f"{path}: {name}: expected one type with its settings, {_EXAMPLE}")
+    return found
