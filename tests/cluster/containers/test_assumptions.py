@@ -84,7 +84,7 @@ def image(rig: Rig) -> str:
         f"{site}/link": "/etc/passwd",
         "/var/site": site,
         "/var/log/error.log": "/dev/stdout",
-        "/home/app/sticky/.wh.none": b"",
+        "/home/app/sticky/x": b"",
     }
     layers = ({**busybox(), **lower}, {**with_libraries("setpriv"), **upper})
     run = {"Entrypoint": ["/start"], "StopSignal": "SIGQUIT"}
@@ -136,7 +136,8 @@ def test_podman_gives_it_the_same(image: str, tmp_path: Path) -> None:
     script = f'{hybrid}; mount -t tmpfs none /run; CONTAINERS_CONF=$PWD/containers.conf exec "$@"'
     command = ["unshare", "--mount", "sh", "-c", script, "-", "podman", f"--root={tmp_path}/store"]
     command += ["--cgroup-manager=cgroupfs", "run", "--rm", "--quiet", "--tls-verify=false"]
-    command += ["--network=host", "--cgroups=disabled", "--ulimit=host", "--add-host=db:127.0.0.1"]
+    command += ["--network=host", "--cgroups=disabled", "--add-host=db:127.0.0.1"]
+    command += ["--ulimit=nofile=1024", "--ulimit=nproc=1024"]  # Its defaults may be too high here.
     command += [
         f"-v={tmp_path}/word:/run/secrets/word:ro",
         f"-v={tmp_path}/own:/etc/app/own.conf:ro",
