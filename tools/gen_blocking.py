@@ -16,6 +16,7 @@ CLASSES = {
     "KV": ("coordination/kv", "values"),
     "ClusterServices": ("library/services", "services"),
     "ClusterJobs": ("library/jobs", "jobs"),
+    "ClusterApps": ("library/applications", "apps"),
     "ClusterSecrets": ("library/secrets", "secrets"),
     "ClusterVolumes": ("library/volumes", "volumes"),
 }

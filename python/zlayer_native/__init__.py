@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from zlayer_native.client.remote.tokens import JoinToken as JoinToken
     from zlayer_native.client.remote.tokens import NewJoinToken as NewJoinToken
     from zlayer_native.errors import ApiError as ApiError
+    from zlayer_native.errors import ApplicationNotFound as ApplicationNotFound
     from zlayer_native.errors import ArtifactError as ArtifactError
     from zlayer_native.errors import BindingEnded as BindingEnded
     from zlayer_native.errors import Closed as Closed
@@ -119,9 +120,13 @@ if TYPE_CHECKING:
     from zlayer_native.model.services import read_services as read_services
     from zlayer_native.model.version import VERSION as __version__  # noqa: F401, N811
     from zlayer_native.node.cluster import KV as KV
+    from zlayer_native.node.cluster import ApplicationMember as ApplicationMember
+    from zlayer_native.node.cluster import ApplicationSummary as ApplicationSummary
+    from zlayer_native.node.cluster import ApplicationView as ApplicationView
     from zlayer_native.node.cluster import Applied as Applied
     from zlayer_native.node.cluster import Cluster as Cluster
     from zlayer_native.node.cluster import ClusterAccess as ClusterAccess
+    from zlayer_native.node.cluster import ClusterApps as ClusterApps
     from zlayer_native.node.cluster import ClusterHealth as ClusterHealth
     from zlayer_native.node.cluster import ClusterJobs as ClusterJobs
     from zlayer_native.node.cluster import ClusterSecrets as ClusterSecrets
@@ -154,6 +159,7 @@ if TYPE_CHECKING:
     from zlayer_native.node.cluster import OwnerUsage as OwnerUsage
     from zlayer_native.node.cluster import PlacementReason as PlacementReason
     from zlayer_native.node.cluster import QueueEntry as QueueEntry
+    from zlayer_native.node.cluster import Release as Release
     from zlayer_native.node.cluster import Replica as Replica
     from zlayer_native.node.cluster import Secret as Secret
     from zlayer_native.node.cluster import SecretChange as SecretChange

@@ -34,6 +34,7 @@
     │   ├── VersionNotFound
     │   ├── ServiceBusy
     │   ├── JobNotFound
+    │   ├── ApplicationNotFound
     │   ├── SecretNotFound
     │   ├── SecretInUse
     │   ├── VolumeNotFound
@@ -268,6 +269,10 @@ class NotOwner(Refused):
 
 class JobNotFound(Refused):
     """There is no such job."""
+
+
+class ApplicationNotFound(Refused):
+    """There is no such application."""
 
 
 class SecretNotFound(Refused):
@@ -520,6 +525,7 @@ REFUSALS: dict[str, type[Refused]] = {
     "project_in_use": ProjectInUse,
     "not_owner": NotOwner,
     "service_not_found": ServiceNotFound,
+    "application_not_found": ApplicationNotFound,
     "job_not_found": JobNotFound,
     "version_not_found": VersionNotFound,
     "service_busy": ServiceBusy,

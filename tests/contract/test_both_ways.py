@@ -153,6 +153,37 @@ async def test_services_from_apply_to_remove(cluster: zl.Connection, name: str) 
         await first(states, lambda state: state.phase == "removed")
 
 
+async def test_applications_from_release_to_removal(
+    cluster: zl.Connection, name: str, tmp_path: Path
+) -> None:
+    async def release(*tags: str, dry_run: bool = False) -> list[str]:
+        idle = {"replicas": 0, "exec": ["true"]}
+        for file in tmp_path.iterdir():  # noqa: ASYNC240 - two small files
+            file.unlink()
+        for at, tag in enumerate(tags):
+            declared = {"name": f"{name}-{at}", "env": {"TAG": tag}, **idle}
+            (tmp_path / f"{at}.json").write_text(json.dumps(declared))
+        how = {"dry_run": dry_run, "wait": not dry_run, "timeout": PATIENCE}
+        return [one.action for one in await cluster.apply(tmp_path, app=name, prune=True, **how)]
+
+    async def tags() -> list[str]:
+        members = (await cluster.apps.status(name)).members
+        return [(await cluster.services.get(one.name)).declared.env["TAG"] for one in members]
+
+    assert await release("a", "a", dry_run=True) == await release("a", "a") == ["created"] * 2
+    assert (await release("b"), await tags()) == (["updated"], ["b"])
+    assert await cluster.apps.rollback(name, wait=True, timeout=PATIENCE) == 3
+    assert await tags() == ["a", "a"]
+    (found,) = await cluster.apps.list()
+    assert (found.name, found.current, found.release.rollback_of) == (name, 3, 1)
+    assert found.verdict.health == "ok"
+    with pytest.raises(errors.InvalidRequest, match="no earlier release"):
+        await cluster.apps.rollback(name)
+    removed = await cluster.apps.remove(name, wait=True, timeout=PATIENCE)
+    assert removed == [f"{name}-0", f"{name}-1"]
+    assert {*removed}.isdisjoint(one.name for one in await cluster.services.list())
+
+
 async def test_jobs_with_their_lines_and_outputs(
     cluster: zl.Connection, name: str, tmp_path: Path
 ) -> None:
@@ -365,6 +396,8 @@ REFUSED: dict[str, tuple[type[Exception], Call]] = {
         errors.InvalidRequest,
         lambda c: c.jobs.apply({"name": "none", "schedule": "61 * * * *", **TRUE}),
     ),
+    "application": (errors.ApplicationNotFound, lambda c: c.apps.status("none")),
+    "application's name": (errors.ApplicationNotFound, lambda c: c.apps.remove("no/such name")),
     "trigger": (errors.JobNotFound, lambda c: c.jobs.trigger("none")),
     "job bad name": (errors.JobNotFound, lambda c: c.jobs.get("no/such name")),
     "job logs": (errors.JobNotFound, lambda c: listed(c.jobs.logs("none", follow=True))),

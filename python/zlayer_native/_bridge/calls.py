@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from typing import Protocol, overload
 
-from zlayer_native.model.generated import admin, commands, jobs, queue, services, views
+from zlayer_native.model.generated import (
+    admin,
+    applications,
+    commands,
+    jobs,
+    queue,
+    services,
+    views,
+)
 
 
 class Proposes(Protocol):
@@ -95,6 +103,22 @@ class Administers(Protocol):
     async def admin_request(self, request: admin.AdminRequestUsage) -> queue.UsageReport: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestVolumes) -> admin.DisksView: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestChangeApplication
+    ) -> applications.ApplicationChanged: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestApplications
+    ) -> applications.ApplicationsPage: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestApplication
+    ) -> applications.ApplicationView: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestSources
+    ) -> applications.SourcesPage: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestJob) -> jobs.JobView: ...
     @overload

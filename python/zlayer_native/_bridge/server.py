@@ -16,7 +16,15 @@ from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
-from zlayer_native.model.generated import admin, commands, jobs, queue, services, views
+from zlayer_native.model.generated import (
+    admin,
+    applications,
+    commands,
+    jobs,
+    queue,
+    services,
+    views,
+)
 from zlayer_native.model.generated.coordination import (
     Claim,
     LockTurn,
@@ -192,6 +200,22 @@ class Server(Requests):
     async def admin_request(self, request: admin.AdminRequestUsage) -> queue.UsageReport: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestVolumes) -> admin.DisksView: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestChangeApplication
+    ) -> applications.ApplicationChanged: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestApplications
+    ) -> applications.ApplicationsPage: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestApplication
+    ) -> applications.ApplicationView: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestSources
+    ) -> applications.SourcesPage: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestJob) -> jobs.JobView: ...
     @overload

@@ -48,6 +48,7 @@ _LARGER_BODIES = {
     "/api/v1/volumes/check": SOURCE_BYTES_MAX,
     "/api/v1/services/": SOURCE_BYTES_MAX,
     "/api/v1/jobs/": SOURCE_BYTES_MAX,
+    "/api/v1/applications/": SOURCE_BYTES_MAX,
 }
 
 #: An upload is streamed to disk, and its handler applies `artifacts.max_size`; this is its ceiling.

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.cluster import Cluster as Cluster
     from zlayer_native.blocking.compat import Values as Values
     from zlayer_native.blocking.generated.api_tokens import ClusterApiTokens as ClusterApiTokens
+    from zlayer_native.blocking.generated.apps import ClusterApps as ClusterApps
     from zlayer_native.blocking.generated.ca import ClusterCa as ClusterCa
     from zlayer_native.blocking.generated.clients import ClusterClients as ClusterClients
     from zlayer_native.blocking.generated.connection import Connection as Connection

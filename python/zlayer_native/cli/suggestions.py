@@ -14,6 +14,7 @@ import typer
 from zlayer_native.cli.projects import in_project
 from zlayer_native.client.http.paths import (
     API_TOKENS,
+    APPLICATIONS,
     JOBS,
     PROJECTS,
     SECRETS,
@@ -96,6 +97,12 @@ def jobs(ctx: typer.Context, incomplete: str) -> list[_Word]:
 def secrets(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of secrets."""
     return [(item["name"], f"version {item['version']}") for item in _items(ctx, SECRETS, {})]
+
+
+@in_project
+def applications(ctx: typer.Context, incomplete: str) -> list[_Word]:
+    """Suggest the names of applications."""
+    return [(item["name"], item["verdict"]["health"]) for item in _items(ctx, APPLICATIONS, {})]
 
 
 @in_project

@@ -33,6 +33,7 @@ VERBS = (
         "List and remove clients: programs that use the cluster but are not nodes.",
     ),
     ("apply", "application", "Deploy the services and jobs of an application together."),
+    ("app", "application.apps", "List, inspect, roll back and remove applications."),
     ("service", "service", "Deploy services and manage their replicas."),
     ("run", "job.run", "Run a command on the cluster, as if it were local."),
     ("sbatch", "job.sbatch", "Submit a script for Slurm as a job."),

@@ -8,11 +8,12 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 import zlayer_native as zl
-from tests.harness import eventually
+from tests.harness import ZLAYERD, eventually
 from tests.patience import LONG_PATIENCE
 from zlayer_native.errors import ApiError
 from zlayer_native.pytest_plugin import TemporaryCluster
@@ -332,3 +333,72 @@ def test_service_apply_hands_a_route_over(cluster: TemporaryCluster):
     route = "route: {host: shop.example.com}\n"
     for files in (plain("giver") + route, plain("giver") + plain("taker") + route):
         cluster.zlayerd("service", "apply", "-f", "-", "--wait", input=files)
+
+
+UNIT = """
+name: unit-api
+vars: {script: exec sleep 600}
+exec: [sh, -c, "${var.script}"]
+restart: {delay: 100ms}
+update: {healthy_for: HEALTHY_FOR}
+---
+name: unit-worker
+artifact: .
+volumes: {data: {}}
+exec: [sh, -c, 'cat code >>"$VOLUME_DATA/seen"; exec sleep 600']
+update: {healthy_for: 0s}
+"""
+
+
+def test_a_failed_release_is_undone_as_a_whole_and_said(
+    cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
+):
+    unit = written(tmp_path, UNIT.replace("HEALTHY_FOR", "0s"))
+    (unit / "code").write_text("one\n")
+    (unit / "old.yaml").write_text("name: unit-old\nreplicas: 0\nexec: ['true']")
+    commit = committed(unit)
+    remote.apply(unit, app="unit", message="First", wait=True, timeout=LONG_PATIENCE)
+    (unit / "old.yaml").unlink()
+    (unit / "code").write_text("two\n")
+    written(tmp_path, UNIT.replace("HEALTHY_FOR", "4m"))
+    words = ["apply", "-f", str(unit), "--app", "unit", "--prune", "--var", "script=exit 7"]
+    done = subprocess.run([*ZLAYERD, *words, "--wait"], capture_output=True, text=True, check=False)
+    assert done.returncode == 3, done.stderr
+    assert "unit: release 2 began" in done.stdout
+    assert re.search(r"release 2 failed, back to release 1: unit-api was .*code 7", done.stderr)
+    found = remote.apps.status("unit")
+    assert found.verdict.health != "ok"
+    assert {one.name: one.version for one in found.members} == found.releases[1].versions
+    assert [(one.state, one.commit, one.message) for one in found.releases] == [
+        ("failed", f"{commit}-dirty", ""),
+        ("succeeded", commit, "First"),
+    ]
+    assert re.search(rf"1 +succeeded .* {commit[:8]} ", cluster.zlayerd("app", "status", "unit"))
+    with pytest.raises(zl.ConfigError, match=r"app.yaml:2.* unit-api belongs to application unit"):
+        remote.apply(unit, app="other")
+    cluster.zlayerd("app", "rm", "unit", "--yes", "--wait")
+    assert not [one.name for one in remote.services.list() if one.name.startswith("unit-")]
+    assert "unit-worker.0.data" in [one.name for one in remote.volumes.list()]
+
+
+def test_apply_names_what_has_left_the_same_files(remote: zl.blocking.Connection, tmp_path: Path):
+    def warnings(*paths: Path) -> list[str]:
+        with mock.patch("zlayer_native.client.library.connection.get_logger") as logger:
+            remote.apply(*paths)
+        return [call.args[0].split()[0] for call in logger().warning.call_args_list]
+
+    def declare(file: Path, *names: str) -> Path:
+        file.parent.mkdir(exist_ok=True)
+        file.write_text("---\n".join(f"name: {x}\nreplicas: 0\nexec: ['true']\n" for x in names))
+        return file
+
+    first = declare(tmp_path / "site/a.yaml", "stays", "cut")
+    second = declare(tmp_path / "site/b.yaml", "deleted")
+    assert warnings(first.parent) == []
+    assert warnings(declare(tmp_path / "other/a.yaml", "elsewhere")) == []
+    second.unlink()
+    assert warnings(declare(first, "stays")) == ["cut"]
+    assert warnings(first.parent) == ["cut", "deleted"]
+    assert warnings(declare(tmp_path / "other/b.yaml", "deleted")) == []
+    remote.services.remove("cut")
+    assert warnings(first.parent) == []

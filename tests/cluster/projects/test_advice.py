@@ -34,6 +34,7 @@ SUBJECTS = {
     "service": "web",
     "service stop": "spare",
     "service start": "spare",
+    "app": "shop",
     "exec": "web",
     "cp": "web",
     "job": "train",
@@ -188,6 +189,8 @@ def furnish(person: Person) -> None:
     services = [{"name": "web"}, {"name": "spare"}, {"name": "db", "volumes": {"data": {}}}]
     changes = [person.api.services.apply(quick | one) for one in services]
     person.api.secrets.put("key", "first")
+    idle = {"name": "idle", "exec": ["true"], "replicas": 0}
+    person.ask("POST", "applications/shop/releases", {"declarations": [idle]})
     person.api.jobs.apply({"name": "queued", "exec": ["true"], "resources": {"cpu": 999}})
     for keys in (
         {"name": "train", "exec": ["touch", "model"], "outputs": ["model"]},

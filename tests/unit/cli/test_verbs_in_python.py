@@ -17,6 +17,7 @@ from zlayer_native.cli.verb_table import VERBS
 #: The attribute that has the commands of a verb.
 GROUPS = {
     "api-token": "api_tokens",
+    "app": "apps",
     "ca": "ca",
     "client": "clients",
     "job": "jobs",

@@ -111,6 +111,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
     (errors.ProjectNotFound, 404, "project_not_found", "list them with `zlayerd project ls`"),
     (errors.NotOwner, 409, "not_owner", "nothing was changed; --force does it all the same"),
     (errors.VolumeNotFound, 404, "volume_not_found", "list the volumes with `zlayerd volume ls`"),
+    (errors.ApplicationNotFound, 404, "application_not_found", "list them with `zlayerd app ls`"),
     (errors.JobNotFound, 404, "job_not_found", "list the jobs with `zlayerd job ls`"),
     (errors.SecretNotFound, 404, "secret_not_found", "list the secrets with `zlayerd secret ls`"),
     (errors.InvalidRequest, 400, "invalid_request", ""),

@@ -20,10 +20,22 @@ class NoteParameters(parsing.Parameters):
     message: str = ""
     #: The git commit that it comes from.
     commit: str = ""
+    #: `FOLDER/FILE`, at most 200 characters that stand for its file: see `/api/v1/sources`.
+    source: str = ""
+    #: With `dry_run`: check it as a part of a release of this application.
+    application: fields.NameOrEmpty = ""
 
     def note(self) -> VersionNote:
-        """Return both."""
-        return {"message": self.message, "commit": self.commit}
+        """Return the note; what earlier leaders do not know is left out unless it is set."""
+        note: VersionNote = {"message": self.message, "commit": self.commit}
+        if self.source:
+            note["source"] = self.source
+        if self.application:
+            if not getattr(self, "dry_run", False):
+                why = "only in a dry run; POST /api/v1/applications/NAME/releases makes a release"
+                raise parsing.invalid_field("application", why)
+            note["application"] = self.application
+        return note
 
 
 def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:

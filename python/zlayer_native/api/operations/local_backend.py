@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, M
 from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
 from zlayer_native._bridge.server import Server
+from zlayer_native.api.operations.applications import ApplicationOperations
 from zlayer_native.api.operations.artifacts import ArtifactOperations
 from zlayer_native.api.operations.feeds import events_of_core, services_of_core
 from zlayer_native.api.operations.jobs import JobOperations, read_job
@@ -55,6 +56,10 @@ class LocalBackend:
     @property
     def volumes(self) -> VolumeOperations:
         return VolumeOperations(self._core, owner())
+
+    @property
+    def applications(self) -> ApplicationOperations:
+        return ApplicationOperations(self._core, owner())
 
     async def now(self) -> float:
         return self._core.cluster_time_s()

@@ -21,6 +21,7 @@ from zlayer_native.api.middleware import SIGN_IN_PATH, SecurityMiddleware
 from zlayer_native.api.protocol import ApiOptions, TokenIssuer
 from zlayer_native.api.routes import dashboard_jobs, dashboard_nodes, dashboard_services
 from zlayer_native.api.routes.api_tokens import ApiTokenHandlers
+from zlayer_native.api.routes.applications import Applications
 from zlayer_native.api.routes.artifacts import Artifacts
 from zlayer_native.api.routes.ca import Ca
 from zlayer_native.api.routes.certificates import Certificates
@@ -94,6 +95,7 @@ def create_app(
     services = Services(events)
     logs = ServiceLogs()
     jobs, job = Jobs(), "/api/v1/jobs/{name}"
+    applications, application = Applications(), "/api/v1/applications/{name}"
     secrets = Secrets(core, options)
     discovery, read_services = Discovery(events), needed_grants.read_services
     read_nodes, read_events = needed_grants.read_nodes, needed_grants.read_events
@@ -193,6 +195,12 @@ def create_app(
         _in_project("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
         _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
         _in_project("POST", f"{job}/fetched", Scope.OPERATE, jobs.fetched),
+        _in_project("GET", "/api/v1/applications", Scope.READ, applications.index),
+        _in_project("GET", application, Scope.READ, applications.show),
+        _in_project("DELETE", application, Scope.OPERATE, applications.remove),
+        _in_project("POST", f"{application}/releases", Scope.OPERATE, applications.release),
+        _in_project("POST", f"{application}/rollback", Scope.OPERATE, applications.roll_back),
+        _in_project("GET", "/api/v1/sources/{name}", Scope.READ, applications.sources),
         _in_project("GET", "/api/v1/queue", Scope.READ, queue),
         _in_project("GET", "/api/v1/accounting", Scope.READ, accounting),
         _in_project("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),

@@ -8,6 +8,7 @@ from typing import Any
 
 import zlayer_native.client.library.connection as original
 from zlayer_native._public import public_blocking, undocumented
+from zlayer_native.blocking.generated.apps import ClusterApps
 from zlayer_native.blocking.generated.jobs import ClusterJobs
 from zlayer_native.blocking.generated.secrets import ClusterSecrets
 from zlayer_native.blocking.generated.services import ClusterServices
@@ -33,6 +34,7 @@ class Connection(ProcessBound):
         self.values = KV(cluster, loop)
         self.services = ClusterServices(cluster, loop)
         self.jobs = ClusterJobs(cluster, loop)
+        self.apps = ClusterApps(cluster, loop)
         self.secrets = ClusterSecrets(cluster, loop)
         self.volumes = ClusterVolumes(cluster, loop)
 
@@ -50,6 +52,8 @@ class Connection(ProcessBound):
         timeout: float | None = None,
         force: bool = False,
         pull: bool = False,
+        app: str | None = None,
+        prune: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs."""
         return self._loop.run(
@@ -63,6 +67,8 @@ class Connection(ProcessBound):
                 timeout=timeout,
                 force=force,
                 pull=pull,
+                app=app,
+                prune=prune,
             )
         )
 

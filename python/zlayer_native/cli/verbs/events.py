@@ -81,6 +81,7 @@ class Kind(enum.StrEnum):
     PROJECT_CHANGED = "project_changed"
     RUN_PREEMPTED = "run_preempted"
     FILES_DELETED = "files_deleted"
+    APPLICATION_CHANGED = "application_changed"
 
 
 class Class(enum.StrEnum):

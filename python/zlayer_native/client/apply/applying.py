@@ -44,8 +44,8 @@ async def apply_all(
     Raises:
         ConfigError: with a line for each problem; nothing was changed.
     """
-    parts = await _checked(backend, given, how)
-    await _upload(backend, parts, how)
+    parts = await checked(backend, given, how)
+    await upload(backend, parts, how)
     started: set[str] = set()
     for at, part in enumerate(parts):
         follows, left = not started.isdisjoint(part.workload.needs), parts[at + 1 :]
@@ -53,7 +53,7 @@ async def apply_all(
             if at and not how.converges:  # An upload that nothing uses may expire during a wait.
                 await _store(backend, [part], how)
             action, answer = await _carry_out(backend, part, how, follows=follows)
-            applied = await _described(backend, part, how, action, answer)
+            applied = await described(backend, part, how, action, answer)
         except ZLayerError as error:
             if parts[1:]:
                 error.add_note(f"stopped at {part.name}{f'; {not_applied(left)}' * bool(left)}")
@@ -74,7 +74,7 @@ async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
     await Shipper(backend).prepare(part)
     if part.if_changed is not None:
         await checks.dry_run(backend, part, how, {})
-    await _upload(backend, [part], how)
+    await upload(backend, [part], how)
     answer = await _send(backend, part, how)
     notes = [*_packing_warnings(part), *answer["notes"], *checks.volume_warnings(part)]
     return {**answer, "notes": [*notes, *part.warnings]}
@@ -86,14 +86,14 @@ def not_applied(left: Sequence[Part]) -> str:
     return f"not applied: {', '.join(part.name for part in left[:_NAMED_MAX])}{more}"
 
 
-async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> list[Part]:
+async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> list[Part]:
     """Return the parts in order, packed, and with the answers to their dry runs."""
     checks.check_routes(given)
     by_name = {part.name: part for part in given}
     # A dry run of one file may come before that of its needs has been applied.
     allows_missing = how.dry_run and not how.converges
     parts = await checks.in_order_of_needs(backend, by_name, allows_missing=allows_missing)
-    shipper, earlier, problems = Shipper(backend), set[str](), []
+    shipper, earlier, problems = Shipper(backend), list[Part](), []
     for part in parts:
         part.current = await find(backend, part.kind, part.name)
     if how.only is not None:
@@ -104,7 +104,7 @@ async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> li
             problems.append(problem)
         if len(problems) > PROBLEMS_MAX:
             break
-        earlier.add(part.name)
+        earlier.append(part)
     if problems:
         raise error_of(problems)
     await checks.check_shared_volumes(backend, parts)
@@ -113,7 +113,8 @@ async def _checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> li
     return parts
 
 
-async def _upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+async def upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+    """Send the local files of checked parts, unless this is a dry run."""
     for part in parts:
         if part.shipment.artifact is not None:
             how.on_packed(part.name, part.shipment.artifact)
@@ -172,9 +173,10 @@ def _action(part: Part, answer: Document, *, retries: bool) -> Action:
     return "retried" if retries and has_failed else "unchanged"
 
 
-async def _described(
+async def described(
     backend: ApplyBackend, part: Part, how: How, action: Action, answer: Document
 ) -> Applied:
+    """Describe what was done to a part, by the cluster's answer."""
     notes, diff = [*_packing_warnings(part), *answer["notes"]], ""
     if how.dry_run:  # It was judged without the changes before it.
         notes = [note for note in notes if not _is_about_needs(note, part.workload.needs)]

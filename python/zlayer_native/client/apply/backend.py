@@ -9,6 +9,7 @@ from zlayer_native.client.following.backend import Backend, Document, Kind, code
 from zlayer_native.errors import ZLayerError
 
 if TYPE_CHECKING:
+    from zlayer_native.client.following.applications import ApplicationBackend
     from zlayer_native.client.following.volumes import VolumeBackend
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
@@ -21,6 +22,10 @@ class ApplyBackend(Backend, Protocol):
     @property
     def volumes(self) -> VolumeBackend:
         """The named volumes."""
+
+    @property
+    def applications(self) -> ApplicationBackend:
+        """The applications."""
 
     async def apply(
         self,

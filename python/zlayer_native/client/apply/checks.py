@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from zlayer_native.client.apply.backend import ApplyBackend, find
@@ -13,6 +12,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.documents.file_vars import suggestions
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
+from zlayer_native.model.services.route import Route
 from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
 from zlayer_native.model.workload.variables import address_warning, addresses_used
 
@@ -89,7 +89,7 @@ async def in_order_of_needs(
 
 
 async def plan(
-    backend: ApplyBackend, part: Part, how: How, earlier: Collection[str]
+    backend: ApplyBackend, part: Part, how: How, earlier: Sequence[Part]
 ) -> ConfigProblem | None:
     """Have the cluster check a part; return its problem, if it has one.
 
@@ -97,7 +97,7 @@ async def plan(
         backend: the cluster.
         part: gets the answer as `planned`.
         how: the options.
-        earlier: names of the parts that are applied before it.
+        earlier: the parts that are applied before it.
     """
     postponed: dict[str, Any] = {}
     while True:
@@ -110,11 +110,12 @@ async def plan(
                 raise
             if key == "only":  # It is no key of the file.
                 raise
-            holder = re.search(r" leads to service (\S+): ", text)
-            if text.startswith("a cycle") and "needs" not in postponed:
+            if key == "needs" and key not in postponed and any(map(_drops_needs, earlier)):
                 # The files reverse an order. That cycle is gone by the time of this part's turn.
                 postponed["needs"] = ()
-            elif holder and holder[1] in earlier and not how.converges and "route" not in postponed:
+            elif (
+                key == "route.host" and not how.converges and _takes_route(part, earlier, postponed)
+            ):
                 # With `service apply --wait`, the holder has given the route up by then.
                 postponed["route"] = None
             else:
@@ -123,6 +124,24 @@ async def plan(
             if postponed:
                 part.planned.pop("up_to_date", None)
             return None
+
+
+def _drops_needs(part: Part) -> bool:
+    """Whether a part gives up a need. Only then has the cluster a cycle that the files lack."""
+    had = part.current["spec"].get("needs", ()) if part.current else ()
+    return not {*had} <= {*part.workload.needs}
+
+
+def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, Any]) -> bool:
+    """Whether a part asks for a host and path that an earlier part has in the cluster."""
+    own = getattr(part.workload, "route", None)
+    if own is None or "route" in postponed:
+        return False
+    routes = (one.current["spec"].get("route") for one in earlier if one.current)
+    held = (
+        Route.model_validate({"host": one["host"], "path": one["path"]}) for one in routes if one
+    )
+    return any(one.path == own.path and not {*one.host}.isdisjoint(own.host) for one in held)
 
 
 async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str, Any]) -> None:

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zlayer_native.client.following.backend import Document, Kind
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.applications.origin import source_of
 from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.documents.documents import STDIN
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.packing.repository import commit_of
 from zlayer_native.model.reporting.origins import Layer, Origin
@@ -124,6 +126,7 @@ def of_application(sources: Sources, message: str) -> list[Part]:
     """
     parts: dict[str, Part] = {}
     problems, commit = [*sources.problems], functools.cache(commit_of)
+    source = functools.cache(source_of)
     for document in sources.documents:
         if len(problems) > PROBLEMS_MAX:
             break
@@ -137,6 +140,8 @@ def of_application(sources: Sources, message: str) -> list[Part]:
                 parts[one.service.name] = part = _part(one)
                 part.left_out = sources.files
                 part.note = {"message": message, "commit": commit(Path(document.path).parent)}
+                if document.path != STDIN:
+                    part.note["source"] = source(Path(document.path))
     if problems:
         raise sources.error(problems)
     return [*parts.values()]

@@ -25,6 +25,7 @@ class OlderServer(ApiError):
             code="older_server",
             hint="upgrade the servers, or use the `zlayerd` that they run",
         )
+        self.lacking = lacking
 
 
 def warn_of_token_argument() -> None:
@@ -57,6 +58,14 @@ def older_server(problem: dict[str, Any]) -> OlderServer | None:
     if unknown := _UNKNOWN.match(text.plain(problem["detail"])):
         return OlderServer(f"the {unknown['kind']} {unknown['name']}")
     return None
+
+
+def lacks_source(error: ApiError) -> bool:
+    """Whether a server before 0.3.0 has refused a declaration for its `source` alone."""
+    if isinstance(error, OlderServer):
+        return error.lacking == "the parameter source"
+    unknown = _UNKNOWN.match(str(error))
+    return unknown is not None and unknown["name"] == "source"
 
 
 def complete(path: str, document: dict[str, Any]) -> None:

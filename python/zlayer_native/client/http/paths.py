@@ -9,6 +9,7 @@ from zlayer_native.errors import ApiError
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.model.scalars.projects import typed
 
+APPLICATIONS = "/api/v1/applications"
 ARTIFACTS = "/api/v1/artifacts"
 NODES = "/api/v1/cluster/nodes"
 SERVICES = "/api/v1/services"
@@ -20,10 +21,11 @@ VOLUMES = "/api/v1/volumes"
 LOCKS = "/api/v1/locks"
 ROUTES = "/api/v1/routes"
 SECRETS = "/api/v1/secrets"
+SOURCES = "/api/v1/sources"
 
 
 def workload_path(kind: str, name: str) -> str:
-    """Return the path of one of the `services` or `jobs`.
+    """Return the path of one of the `services`, `jobs` or `applications`.
 
     Raises:
         ApiError: none can have this name.

@@ -10,14 +10,17 @@ from typing import Any
 
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
+from zlayer_native.client.apply.left_over import left_over
 from zlayer_native.client.apply.parts import How, of_application
 from zlayer_native.client.apply.pulling import pull_again
+from zlayer_native.client.apply.releasing import release
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.following.volumes import logged, move_off
 from zlayer_native.client.following.waits import Late, busy_nodes, first
 from zlayer_native.client.inside import targets
 from zlayer_native.client.inside.commands import Command, exec_request, inputs_of
 from zlayer_native.client.inside.ports import PortForward, forward
+from zlayer_native.client.library.applications import ClusterApps
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
 from zlayer_native.client.library.events import follow as follow_nodes
@@ -33,6 +36,7 @@ from zlayer_native.errors import (
     LimitReached,
     ZLayerError,
 )
+from zlayer_native.model.applications.remarks import remarks
 from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.jobs.queue import joined, page_windows
 from zlayer_native.model.views.applied import Applied
@@ -60,6 +64,7 @@ class Connection(ProcessBound):
         values: the replicated key-value store.
         services: the cluster's services.
         jobs: the cluster's jobs.
+        apps: the applications, which are services and jobs that are released together.
         secrets: the secrets of services and jobs.
         volumes: the named volumes of services.
     """
@@ -67,12 +72,14 @@ class Connection(ProcessBound):
     values: KV
     services: ClusterServices
     jobs: ClusterJobs
+    apps: ClusterApps
     secrets: ClusterSecrets
     volumes: ClusterVolumes
 
     def _use(self, backend: ClusterBackend, values: KV) -> None:
         self._backend, self.values = backend, values
         self.services, self.jobs = ClusterServices(backend), ClusterJobs(backend)
+        self.apps = ClusterApps(backend)
         self.secrets, self.volumes = ClusterSecrets(backend), ClusterVolumes(backend)
 
     def _across(self, all_projects: bool) -> ClusterBackend:
@@ -89,6 +96,8 @@ class Connection(ProcessBound):
         timeout: float | None = None,
         force: bool = False,
         pull: bool = False,
+        app: str | None = None,
+        prune: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs.
 
@@ -103,12 +112,17 @@ class Connection(ProcessBound):
             timeout: seconds for each of those waits; None waits indefinitely.
             force: let a changed job cancel queued runs of other owners.
             pull: look up the tags of images, also those with `pull: once`.
+            app: make them a release of this application: if one service fails, all return. `wait`
+                then raises as `apps.wait` does.
+            prune: with `app`, remove what has left the files once the release has succeeded.
 
         Raises:
             ConfigError: with a line for each problem; nothing was changed.
         """
         if not paths or isinstance(var_files, str) or (dry_run and wait):
             raise TypeError("apply takes paths, a list as var_files, and either dry_run or wait")
+        if prune and app is None:
+            raise TypeError("prune needs app, which says what belongs together")
         files, of_vars = [os.fspath(one) for one in paths], [os.fspath(one) for one in var_files]
         sources = await in_thread(lambda: Sources(files, vars or {}, of_vars))
         for warning in sources.warnings:
@@ -117,8 +131,18 @@ class Connection(ProcessBound):
         if pull:
             pull_again(parts)
         how = How(dry_run=dry_run, force=force, converges=True)
+        begun = None
         with self._backend.advising():
-            done = [one.applied async for one in apply_all(self._backend, parts, how)]
+            if app is None:
+                warnings = await left_over(self._backend, files, parts)
+                done = [one.applied async for one in apply_all(self._backend, parts, how)]
+            else:
+                done, begun = await release(self._backend, app, parts, how, prune=prune)
+                warnings = remarks(begun, dry_run=dry_run)
+        for warning in warnings:
+            get_logger("zlayer_native.cluster.services").warning(warning)
+        if wait and begun:
+            await self.apps.wait(begun["name"], begun["release"], timeout)
         for one in done if wait else ():
             if one.kind == "service":
                 await self.services.wait(one, timeout)

@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Any, Self
 from zlayer_native import errors
 from zlayer_native.client.admin.secrets import put_together
 from zlayer_native.client.following.backend import Document, Kind
-from zlayer_native.client.http import artifacts
+from zlayer_native.client.http import artifacts, compat
+from zlayer_native.client.http.applications import HttpApplications
 from zlayer_native.client.http.backend import HttpBackend, query_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import EVENTS
@@ -168,6 +169,10 @@ class RemoteBackend(HttpBackend):
     def volumes(self) -> HttpVolumes:
         return HttpVolumes(self)
 
+    @property
+    def applications(self) -> HttpApplications:
+        return HttpApplications(self)
+
     async def now(self) -> float:
         return await self.call(self.api.now)
 
@@ -192,9 +197,17 @@ class RemoteBackend(HttpBackend):
                 **(note or {}),
             }
         )
-        return await self.call(
-            self.api.put, workload_path(f"{declared.noun}s", declared.name), body, query
-        )
+        path = workload_path(f"{declared.noun}s", declared.name)
+
+        def put() -> Any:
+            try:
+                return self.api.put(path, body, query)
+            except errors.ApiError as error:
+                if not compat.lacks_source(error):
+                    raise
+            return self.api.put(path, body, {k: one for k, one in query.items() if k != "source"})
+
+        return await self.call(put)
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         with self.errors():

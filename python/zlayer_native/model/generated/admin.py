@@ -11,7 +11,6 @@ from zlayer_native.model.generated.applications import (
     ApplicationsQuery,
     SourcesQuery,
 )
-
 from zlayer_native.model.generated.commands import SealedSecret
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.generated.jobs import JobQuery, JobsQuery

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from zlayer_native.client.coordination.kv import KeyValue as KeyValue
     from zlayer_native.client.coordination.kv import ValueChange as ValueChange
     from zlayer_native.client.coordination.lock import Lock as Lock
+    from zlayer_native.client.library.applications import ClusterApps as ClusterApps
     from zlayer_native.client.library.connection import Connection as Connection
     from zlayer_native.client.library.endpoints import Endpoint as Endpoint
     from zlayer_native.client.library.events import Event as Event
@@ -39,6 +40,10 @@ if TYPE_CHECKING:
     from zlayer_native.client.library.volumes import Volume as Volume
     from zlayer_native.client.library.volumes import VolumeAdoption as VolumeAdoption
     from zlayer_native.client.library.volumes import VolumeCopy as VolumeCopy
+    from zlayer_native.model.views.applications import ApplicationMember as ApplicationMember
+    from zlayer_native.model.views.applications import ApplicationSummary as ApplicationSummary
+    from zlayer_native.model.views.applications import ApplicationView as ApplicationView
+    from zlayer_native.model.views.applications import Release as Release
     from zlayer_native.model.views.applied import Applied as Applied
     from zlayer_native.model.views.health import ClusterHealth as ClusterHealth
     from zlayer_native.model.views.health import Finding as Finding

@@ -1,1 +1,1 @@
-"""`zlayerd apply`."""
+"""`zlayerd apply` and `zlayerd app`."""

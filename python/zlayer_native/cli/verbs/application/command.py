@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import math
 from typing import Annotated, Any
 
 import typer
@@ -11,17 +9,9 @@ import typer
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
-from zlayer_native.client.http.client import Api
-from zlayer_native.errors import ZLayerError
-from zlayer_native.model.text import text
-from zlayer_native.system.processes import exits
+from zlayer_native.model.applications.remarks import remarks
 
 app = options.new_app()
-
-#: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
-_SERVICE_SECS = 300
-#: Lines of a failed task that are shown, and characters of each, as for a replica.
-_LINES_MAX, _LINE_CHARACTERS_MAX = 10, 400
 
 
 @app.command()
@@ -48,6 +38,21 @@ def command(
     message: Annotated[
         str, typer.Option("--message", "-m", metavar="TEXT", help="Record this on new versions.")
     ] = "",
+    application: Annotated[
+        str | None,
+        typer.Option(
+            "--app",
+            metavar="NAME",
+            help="Make this a release of an application: if one service fails, all return.",
+        ),
+    ] = None,
+    prune: Annotated[
+        bool,
+        typer.Option(
+            "--prune",
+            help="With --app: once the release has succeeded, remove what has left the files.",
+        ),
+    ] = False,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Check everything and show a diff; change nothing.")
     ] = False,
@@ -60,7 +65,7 @@ def command(
             "--timeout",
             metavar="DURATION",
             help="Time limit for --wait, per service or job; by default 5m for a service, and none"
-            " for a job.",
+            " for a job. With --app, also for the release as a whole.",
         ),
     ] = None,
     force: Annotated[
@@ -75,14 +80,21 @@ def command(
     --wait. An unchanged job runs again if its last run did not succeed, or if a job that it needs
     has run since. New versions record the git commit of their files.
 
+    With --app, all is one numbered release. If one of its services fails, all return to the release
+    before, with or without --wait. Jobs are not run again, and nothing is undone in a volume.
+
     With --wait, the exit code is 0 when all is done, 3 if a run or an update failed, and 1 on
     timeout.
 
     Examples:
         zlayerd apply -f shop/ --wait -m "Fix the cart"
+        zlayerd apply -f shop/ --app shop --prune --wait
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run
     """
-    from zlayer_native.cli.verbs.service.applying import outcomes
+    from zlayer_native.cli.following import backend_of, complete
+    from zlayer_native.cli.verbs.application.waiting import wait_for_each, wait_for_release
+    from zlayer_native.cli.verbs.service.applying import outcomes, released
+    from zlayer_native.client.apply.left_over import left_over
     from zlayer_native.client.apply.parts import How, of_application
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.applications.sources import Sources
@@ -90,6 +102,8 @@ def command(
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
+    if prune and application is None:
+        raise typer.BadParameter("--prune needs --app, which says what belongs together")
     sources = Sources(file, options.labels(var, "--var"), var_file or [])
     for warning in sources.warnings:
         output.note(f"warning: {warning}")
@@ -98,16 +112,42 @@ def command(
     parts, done = of_application(sources, message), list[dict[str, Any]]()
     if pull:
         pull_again(parts)
+    how = How(dry_run=dry_run, force=force, converges=True)
     with remote.connect() as api:
-        try:
-            for outcome in outcomes(api, parts, How(dry_run=dry_run, force=force, converges=True)):
-                done.append({**vars(outcome.applied), "notes": [*outcome.applied.notes]})
-                _show(form, done[-1], dry_run)
-        finally:
-            if output.is_document(form) and done:
-                output.document(form, {"items": done})
-        if wait:
-            _wait(api, done, limit)
+        if application is not None:
+            applied, begun = released(api, application, parts, how, prune=prune)
+            done += ({**vars(one), "notes": [*one.notes]} for one in applied)
+            _show_release(form, begun, done, dry_run)
+            if wait:
+                wait_for_release(api, begun, limit)
+        else:
+            for warning in complete(left_over(backend_of(api), file, parts)):
+                output.note(f"warning: {warning}")
+            try:
+                for outcome in outcomes(api, parts, how):
+                    done.append({**vars(outcome.applied), "notes": [*outcome.applied.notes]})
+                    _show(form, done[-1], dry_run)
+            finally:
+                if output.is_document(form) and done:
+                    output.document(form, {"items": done})
+        if wait:  # A release waits neither for jobs, nor for services that it has not changed.
+            wait_for_each(api, done, limit)
+
+
+def _show_release(
+    form: Format, begun: dict[str, Any], done: list[dict[str, Any]], dry_run: bool
+) -> None:
+    if output.is_document(form):
+        own = {key: begun[key] for key in ("release", "prune", "left_over", "notes")}
+        output.document(form, {"items": done, "application": begun["name"], **own})
+        return
+    for one in done:
+        _show(form, one, dry_run)
+    if form is not Format.NAME:
+        began = "would begin" if dry_run else "began"
+        output.plain_line(f"{begun['name']}: release {begun['release']} {began}")
+    for remark in remarks(begun, dry_run=dry_run):
+        output.note(remark)
 
 
 def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:
@@ -121,44 +161,3 @@ def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:
     for note in one["notes"]:
         if one["action"] != "unchanged" or not note.startswith("order: "):
             output.note(f"{one['name']}: {note}")
-
-
-def _wait(api: Api, done: list[dict[str, Any]], limit: float | None) -> None:
-    """Wait for each in turn, until one fails."""
-    from zlayer_native.cli.verbs.service.lookup import wait_until_done
-
-    for at, one in enumerate(done, 1):
-        try:
-            if one["kind"] == "service":
-                wait_until_done(api, one, _SERVICE_SECS if limit is None else limit, "apply")
-            elif one["run"] is not None:
-                _wait_for_run(api, one, math.inf if limit is None else limit)
-        except typer.Exit:
-            if left := ", ".join(other["name"] for other in done[at:]):
-                output.note(f"not waited for: {left}; nothing new starts that needs {one['name']}")
-            raise
-
-
-def _wait_for_run(api: Api, applied: dict[str, Any], limit: float) -> None:
-    """Wait until a run has succeeded; otherwise show the last lines of a failed task, and exit."""
-    from zlayer_native.cli.verbs.job.waiting import report, wait_for_end
-
-    name, run = applied["name"], applied["run"]
-    job = wait_for_end(api, name, run, limit, applied["notes"])
-    if job["failures"] and job["run"]["state"] != "succeeded":
-        with contextlib.suppress(ZLayerError):  # The failure is reported without them.
-            _show_last_lines(api, name, run, job["failures"][0]["example"]["task"])
-    if not report(job):
-        raise typer.Exit(exits.DEGRADED)
-
-
-def _show_last_lines(api: Api, name: str, run: int, task: int) -> None:
-    from zlayer_native.cli.verbs.job.logs import parts
-    from zlayer_native.model.output.run_reader import RunOutputReader
-
-    reader = RunOutputReader(follow=False, run=run, task=task, since_ms=0, tail=_LINES_MAX)
-    for part in parts(api, name, reader, follow=False):
-        for block in reader.take(part):
-            if block["stream"] in ("stdout", "stderr"):
-                for line in block["text"].splitlines():
-                    output.note(f"  {name}.{task} | {text.plain(line[:_LINE_CHARACTERS_MAX])}")

@@ -13,11 +13,12 @@ from dataclasses import replace
 import typer
 
 from zlayer_native.cli import output
-from zlayer_native.cli.following import backend_of, each
+from zlayer_native.cli.following import backend_of, complete, each
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.service import uploading
 from zlayer_native.client.apply.applying import Outcome, apply_all, not_applied
 from zlayer_native.client.apply.parts import How, Part
+from zlayer_native.client.apply.releasing import Released, release
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
 
@@ -26,6 +27,12 @@ def outcomes(api: Api, parts: Sequence[Part], how: How) -> Generator[Outcome]:
     """Yield each part once it is applied. Uploads have a progress bar."""
     how = replace(how, store=functools.partial(uploading.upload, api))
     return each(apply_all(backend_of(api), parts, how))
+
+
+def released(api: Api, app: str, parts: Sequence[Part], how: How, *, prune: bool) -> Released:
+    """Make the parts a release. Uploads have a progress bar."""
+    how = replace(how, store=functools.partial(uploading.upload, api))
+    return complete(release(backend_of(api), app, parts, how, prune=prune))
 
 
 def one_after_another(

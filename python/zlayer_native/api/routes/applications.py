@@ -1,0 +1,128 @@
+"""Handlers of `/api/v1/applications`. Any server can be asked; the leader answers."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from starlette.requests import Request
+
+from zlayer_native.api.messages import fields, parsing
+from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.workloads import Forcing, read_workload
+from zlayer_native.api.operations.applications import ApplicationOperations
+from zlayer_native.api.security import access, accounts, actor
+from zlayer_native.model.applications.limits import PARTS_MAX
+from zlayer_native.model.generated.applications import (
+    ApplicationChanged,
+    ApplicationsPage,
+    ApplicationView,
+    SourcesPage,
+)
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.services import Service
+from zlayer_native.model.workload.workload import Workload
+
+
+class NewRelease(parsing.Body):
+    """The services and jobs of a release."""
+
+    #: 1 to 100 documents as in a service file or a job file, each with its `name`, in the order of
+    #: their needs. A job has `"kind": "job"`.
+    declarations: list[dict[str, Any]]
+    #: One line of at most 200 characters, which says why.
+    message: str = ""
+    #: The git commit that it comes from.
+    commit: str = ""
+    #: Remove the application's other services and jobs once the release has succeeded.
+    prune: fields.Switch = False
+    #: Also cancel other owners' runs. The project `default` and the scope admin need none.
+    force: fields.Switch = False
+    #: Change nothing; only report what would happen.
+    dry_run: fields.Switch = False
+
+
+class EarlierRelease(parsing.Body):
+    """The release to roll back to."""
+
+    #: Defaults to the last release that succeeded, and differs from the present one.
+    to: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
+    #: Also cancel other owners' runs. The project `default` and the scope admin need none.
+    force: fields.Switch = False
+
+
+class Applications:
+    """Handlers of applications and their releases."""
+
+    async def index(
+        self, request: Request, query: parsing.AcrossProjects
+    ) -> Json[ApplicationsPage]:
+        """List the applications, each with its health and its newest release."""
+        is_all = access.lists_all(request, query)
+        return Json(await _as_caller(request).listing(all_projects=is_all))
+
+    async def show(self, request: Request) -> Json[ApplicationView]:
+        """Get an application with its kept releases, and its services and jobs."""
+        return Json(await _as_caller(request).show(_name(request)))
+
+    async def release(self, request: Request, body: NewRelease) -> Json[ApplicationChanged]:
+        """Make a release, and the application if it is new. All of it is applied, or nothing.
+
+        If one of its services fails, all return to what they were before. A release that has not
+        ended is superseded. Upload the artifacts first.
+        """
+        if not is_name(name := request.path_params["name"]):
+            raise parsing.invalid_field("name", f"expected {NAME_EXPECTED}")
+        if not 1 <= (count := len(body.declarations)) <= PARTS_MAX:
+            why = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
+            raise parsing.invalid_field("declarations", why)
+        done = await _as_caller(request).release(
+            name,
+            [*map(_declared, body.declarations)],
+            {"message": body.message, "commit": body.commit},
+            prune=body.prune,
+            force=access.may_force(request, body.force),
+            dry_run=body.dry_run,
+        )
+        return Json(done)
+
+    async def roll_back(self, request: Request, body: EarlierRelease) -> Json[ApplicationChanged]:
+        """Make a release with the declarations of an earlier one. No job runs for it."""
+        force = access.may_force(request, body.force)
+        return Json(await _as_caller(request).roll_back(_name(request), body.to, force=force))
+
+    async def remove(self, request: Request, query: Forcing) -> Json[ApplicationChanged]:
+        """Delete an application, and remove its services and jobs. Volumes and secrets stay."""
+        force = access.may_force(request, query.force)
+        return Json(await _as_caller(request).remove(_name(request), force=force))
+
+    async def sources(self, request: Request) -> Json[SourcesPage]:
+        """List the services and jobs that were last applied with a `source` in this folder."""
+        if not is_name(folder := request.path_params["name"]):
+            raise parsing.invalid_field("name", f"expected {NAME_EXPECTED}")
+        return Json(await _as_caller(request).sources(folder))
+
+
+def _as_caller(request: Request) -> ApplicationOperations:
+    caller = actor.name(request)
+    return ApplicationOperations(access.core(request), caller, accounts.member(request))
+
+
+def _name(request: Request) -> str:
+    name: str = request.path_params["name"]
+    if not is_name(name):
+        why = f"there is no such application: a name must be {NAME_EXPECTED}"
+        raise Problem(404, "application_not_found", why)
+    return name
+
+
+def _declared(document: dict[str, Any]) -> Workload:
+    name = document.get("name")
+    if not isinstance(name, str) or not is_name(name):
+        raise parsing.invalid_field("declarations.name", f"expected {NAME_EXPECTED}")
+    model: type[Workload] = Job if document.get("kind") == "job" else Service
+    try:
+        return read_workload(model, name, document)
+    except Problem as problem:
+        raise Problem(problem.status, problem.code, f"{name}: {problem.detail}") from None

@@ -1,0 +1,201 @@
+"""`zlayerd app`: applications, and their releases."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+import typer
+
+from zlayer_native.cli import options, output, projects, suggestions
+from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.cli.output import Cell, Format
+from zlayer_native.cli.output.confirm import check_can_ask, confirm
+from zlayer_native.cli.output.health import advice_cell, health_cell, reason_cell, verdict_cell
+from zlayer_native.cli.output.listing import Listing
+from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paths import APPLICATIONS, workload_path
+from zlayer_native.model.applications.remarks import remarks
+from zlayer_native.model.text import text
+
+app = options.new_app("List, inspect, roll back and remove applications.", group=True)
+
+Name = Annotated[
+    str,
+    typer.Argument(
+        metavar="APP", autocompletion=suggestions.applications, help="Name of the application."
+    ),
+]
+Force = Annotated[bool, typer.Option("--force", help="Also cancel or delete other owners' runs.")]
+
+#: Characters of a commit that a table shows, as git does.
+_COMMIT_CHARACTERS = 8
+_STANDINGS = {
+    "changed": "differs from the release",
+    "left_over": "not in the release",
+}
+
+
+@app.command("ls")
+def list_command(
+    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+) -> None:
+    """List applications, with their health and their newest release.
+
+    `zlayerd apply -f FOLDER --app NAME` creates one.
+
+    Example:
+        zlayerd app ls
+    """
+    with remote.connect(all_projects=all_projects) as api:
+        page = api.get(APPLICATIONS, projects.query(all_projects))
+    projects.across(_APPLICATIONS, api, all_projects).show(form, page)
+
+
+def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
+    release = item["release"]
+    cells = [release["number"], release["state"], item["services"], item["jobs"]]
+    more = [_commit(release), release["owner"] or None] if wide else []
+    own = [*map(Cell, (*cells, text.since(release["at_ms"])))]
+    return [Cell(item["name"]), health_cell(item), *own, reason_cell(item), *map(Cell, more)]
+
+
+_APPLICATIONS = Listing(
+    headers=("NAME", "HEALTH", "RELEASE", "STATE", "SERVICES", "JOBS", "RELEASED", "REASON"),
+    wide_headers=("COMMIT", "OWNER"),
+    row=_row,
+    name="name",
+    empty="no applications in this project",
+    gives_way=("JOBS", "SERVICES", "RELEASED"),
+)
+
+
+def _commit(release: Mapping[str, Any]) -> str | None:
+    commit, dash, dirty = release["commit"].partition("-")
+    return f"{commit[:_COMMIT_CHARACTERS]}{dash}{dirty}" or None
+
+
+@app.command()
+def status(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> None:
+    """Show an application: its health, its services and jobs, and its kept releases.
+
+    Example:
+        zlayerd app status shop
+    """
+    with remote.connect() as api:
+        found = api.get(workload_path("applications", name))
+
+    def draw(wide: bool) -> None:
+        facts = [("name", Cell(name)), ("health", verdict_cell(found))]
+        output.facts([*facts, ("current release", Cell(found["current"]))])
+        output.plain_line()
+        headers = ("NAME", "KIND", "VERSION", "HEALTH", "REASON")
+        output.table(headers, [*map(_member_row, found["members"])])
+        output.plain_line()
+        titles = ("RELEASE", "STATE", "WHEN", "OWNER", "COMMIT", "VERSIONS", "MESSAGE")
+        rows = [_release_row(one, wide) for one in found["releases"]]
+        output.table((*titles, *["REASON"] * wide), rows, gives_way=("OWNER", "WHEN"))
+
+    output.show(form, found, [name], draw)
+
+
+def _member_row(one: dict[str, Any]) -> list[Cell]:
+    reason = "; ".join(filter(None, (_STANDINGS.get(one["standing"]), one["verdict"]["reason"])))
+    cells = map(Cell, (one["name"], one["kind"], one["version"]))
+    return [*cells, health_cell(one), advice_cell(reason)]
+
+
+def _release_row(one: dict[str, Any], wide: bool) -> list[Cell]:
+    versions = " ".join(f"{part['name']}={part['version']}" for part in one["parts"])
+    rollback = f"rollback to {one['rollback_of']}" if one["rollback_of"] else ""
+    message = ": ".join(filter(None, (rollback, one["message"])))
+    cells = [one["number"], one["state"], text.since(one["at_ms"]), one["owner"], _commit(one)]
+    return [Cell(cell or None) for cell in (*cells, versions, message, *[one["reason"]] * wide)]
+
+
+@app.command()
+def rollback(
+    remote: ChangingRemote,
+    name: Name,
+    to: Annotated[
+        int | None,
+        typer.Option(metavar="RELEASE", min=1, help="A release that `app status` lists."),
+    ] = None,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until it has rolled out.")] = False,
+    deadline: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DURATION",
+            help="Time limit for --wait; by default 5m for each service that changes, and 5m more.",
+        ),
+    ] = None,
+    force: Force = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Return all services of an application to an earlier release, with today's secrets.
+
+    By default that is the last release that succeeded, and differs from the present one. The
+    rollback is a release itself. No job runs, and nothing is undone in a volume.
+
+    With --wait, the exit code is 0 when it has succeeded, 3 if it failed, and 1 on timeout.
+
+    Examples:
+        zlayerd app rollback shop --wait
+        zlayerd app rollback shop --to 12
+    """
+    limit = None if deadline is None else options.seconds(deadline, "--deadline")
+    with remote.connect() as api:
+        path = f"{workload_path('applications', name)}/rollback"
+        done = api.post(path, {"to": to, "force": force})
+
+        def draw(_: bool) -> None:
+            for one in done["parts"]:
+                output.plain_line(f"{one['name']}: {one['action']}, version {one['version']}")
+            what = f"release {done['release']} began, as a rollback to {done['rollback_of']}"
+            output.plain_line(f"{name}: {what}")
+            for remark in remarks(done):
+                output.note(remark)
+
+        output.show(form, done, [name], draw)
+        if wait:
+            from zlayer_native.cli.verbs.application.waiting import wait_for_release
+
+            wait_for_release(api, done, limit)
+
+
+@app.command("rm")
+def remove(
+    remote: ChangingRemote,
+    name: Name,
+    yes: options.Yes = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until all has stopped.")] = False,
+    deadline: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION", help="Time limit for --wait; the removal continues afterwards."
+        ),
+    ] = "5m",
+    force: Force = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Remove an application with its services, jobs and releases. Volumes and secrets stay.
+
+    Example:
+        zlayerd app rm shop --yes --wait
+    """
+    limit = options.seconds(deadline, "--deadline")
+    check_can_ask(yes)
+    with remote.connect() as api:
+        path = workload_path("applications", name)
+        if not yes:
+            members = (one["name"] for one in api.get(path)["members"] if one["version"])
+            confirm(f"Remove application {name}, and stop {', '.join(members) or 'nothing'}?")
+        done = api.delete(path, {"force": "true"} if force else None)
+        stopping = ", ".join(one["name"] for one in done["parts"]) or "nothing"
+        output.outcome(form, done, name, f"{name}: being removed, stopping {stopping}")
+        for remark in () if output.is_document(form) else remarks(done):
+            output.note(remark)
+        if wait:
+            from zlayer_native.cli.verbs.application.waiting import wait_for_removal
+
+            wait_for_removal(api, done, limit)

@@ -1,0 +1,134 @@
+"""`--wait` of `zlayerd apply` and `zlayerd app`: for services, runs, releases and removals."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import typer
+
+from zlayer_native.cli import output
+from zlayer_native.cli.following import backend_of, complete, each
+from zlayer_native.client.following.applications import (
+    application_states,
+    ended_release,
+    failure_of,
+    remaining_parts,
+)
+from zlayer_native.client.following.waits import Late, first
+from zlayer_native.client.http.client import Api
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
+
+#: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
+_SERVICE_SECS = 300
+#: Lines of a failed task that are shown, and characters of each, as for a replica.
+_LINES_MAX, _LINE_CHARACTERS_MAX = 10, 400
+#: Seconds between two lines about a release that is under way.
+_PROGRESS_SECS = 5
+
+
+def wait_for_each(api: Api, done: Sequence[dict[str, Any]], limit: float | None) -> None:
+    """Wait for each service and run in turn, until one fails."""
+    from zlayer_native.cli.verbs.service.lookup import wait_until_done
+
+    for at, one in enumerate(done, 1):
+        try:
+            if one["kind"] == "service":
+                wait_until_done(api, one, _SERVICE_SECS if limit is None else limit, "apply")
+            elif one["run"] is not None:
+                _wait_for_run(api, one, math.inf if limit is None else limit)
+        except typer.Exit:
+            if left := ", ".join(other["name"] for other in done[at:]):
+                output.note(f"not waited for: {left}; nothing new starts that needs {one['name']}")
+            raise
+
+
+def wait_for_release(api: Api, begun: Mapping[str, Any], limit: float | None) -> None:
+    """Wait until a release has succeeded; otherwise wait for its return, say why, and exit."""
+    name, number, backend = begun["name"], begun["release"], backend_of(api)
+    changed = [part for part in begun["parts"] if part["action"] != "unchanged"]
+    if limit is None and all(part["run"] is None for part in changed):
+        limit = _SERVICE_SECS * (len(changed) + 1)  # One after another, and then their return.
+    said, next_line = "", time.monotonic() + _PROGRESS_SECS
+    states = each(application_states(backend, backend.applications, name, limit))
+    try:
+        with contextlib.closing(states):
+            while not (release := ended_release(found := next(states), number)):
+                if found["verdict"]["reason"] != said and time.monotonic() >= next_line:
+                    said, next_line = found["verdict"]["reason"], time.monotonic() + _PROGRESS_SECS
+                    output.note(f"{name}: {said or 'removing what has left it'}")
+    except LookupError as error:
+        output.note(error)
+        raise typer.Exit(exits.ERROR) from None
+    except Late as late:
+        why = late.found["verdict"]["reason"] if late.found else late.trouble
+        output.note(f"{name}: not done after {limit:g} s, and the cluster goes on with it: {why}")
+        raise typer.Exit(exits.ERROR) from None
+    if failure := failure_of(name, release):
+        output.note(failure)
+        has_shown = False
+        with contextlib.suppress(ZLayerError):  # The failure is reported without them.
+            has_shown = _show_failed_runs(api, changed)
+        kept, failed = (
+            {one["name"] for one in found["members"] if one["version"]},
+            release["failed"],
+        )
+        if failed in kept and not has_shown and release["returned_to"]:
+            output.note(f"`zlayerd service logs {failed} --previous` shows what its replicas wrote")
+        elif failed in kept and not has_shown:
+            output.note(f"`zlayerd service logs {failed}` shows what its replicas wrote")
+        raise typer.Exit(exits.DEGRADED)
+    output.note(f"{name}: release {number} succeeded")
+
+
+def wait_for_removal(api: Api, removed: Mapping[str, Any], limit: float) -> None:
+    """Wait until the services and jobs of a removed application are gone."""
+    try:
+        complete(first(remaining_parts(backend_of(api), removed["parts"], limit), lambda x: not x))
+    except Late as late:
+        left = ", ".join(part["name"] for part in late.found or ()) or late.trouble
+        output.note(f"{removed['name']}: not removed after {limit:g} s, and it goes on: {left}")
+        raise typer.Exit(exits.ERROR) from None
+    output.note(f"{removed['name']}: removed")
+
+
+def _show_failed_runs(api: Api, parts: Sequence[Mapping[str, Any]]) -> bool:
+    """Show the last lines of the runs that have failed; return whether there is one."""
+    has_any = False
+    for part in (part for part in parts if part["run"] is not None):
+        job = complete(backend_of(api).show("jobs", part["name"], run=part["run"], max_lanes=0))
+        _show_last_lines(api, job, part["run"])
+        has_any |= job["run"]["state"] == "failed"
+    return has_any
+
+
+def _wait_for_run(api: Api, applied: dict[str, Any], limit: float) -> None:
+    """Wait until a run has succeeded; otherwise show the last lines of a failed task, and exit."""
+    from zlayer_native.cli.verbs.job.waiting import report, wait_for_end
+
+    job = wait_for_end(api, applied["name"], applied["run"], limit, applied["notes"])
+    with contextlib.suppress(ZLayerError):  # The failure is reported without them.
+        _show_last_lines(api, job, applied["run"])
+    if not report(job):
+        raise typer.Exit(exits.DEGRADED)
+
+
+def _show_last_lines(api: Api, job: Mapping[str, Any], run: int) -> None:
+    """Show the last lines of a failed task, unless the run has succeeded after all."""
+    from zlayer_native.cli.verbs.job.logs import parts
+    from zlayer_native.model.output.run_reader import RunOutputReader
+
+    if not job["failures"] or job["run"]["state"] == "succeeded":
+        return
+    name, task = job["name"], job["failures"][0]["example"]["task"]
+    reader = RunOutputReader(follow=False, run=run, task=task, since_ms=0, tail=_LINES_MAX)
+    for part in parts(api, name, reader, follow=False):
+        for block in reader.take(part):
+            if block["stream"] in ("stdout", "stderr"):
+                for line in block["text"].splitlines():
+                    output.note(f"  {name}.{task} | {text.plain(line[:_LINE_CHARACTERS_MAX])}")

@@ -1,0 +1,41 @@
+"""Finds the services and jobs that came from the files of an `apply`, and have left them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.parts import Part
+from zlayer_native.model.applications.origin import folder_id, source_of
+from zlayer_native.model.documents.documents import STDIN
+
+#: Services and jobs that get a line each.
+_NAMED_MAX = 20
+
+
+async def left_over(
+    backend: ApplyBackend, paths: Sequence[str], parts: Sequence[Part]
+) -> list[str]:
+    """Return a warning for each. `paths` are the files and folders that declare `parts`."""
+    folders, files = _sources(paths)
+    declared, warnings = {part.name for part in parts}, []
+    for folder in sorted(folders | {source.partition("/")[0] for source in files}):
+        for one in (await backend.applications.sources(folder))["items"]:
+            if one["name"] not in declared and (folder in folders or one["source"] in files):
+                name, kind, file = one["name"], one["kind"], one["source"].partition("/")[2]
+                warnings.append(
+                    f"{name} came from {file}, and is no longer declared there. It stays in the"
+                    f" cluster until `zlayerd {kind} rm {name}`"
+                )
+    more = len(warnings) - _NAMED_MAX
+    return warnings[:_NAMED_MAX] + [f"{more} more have left these files"] * (more > 0)
+
+
+def _sources(paths: Sequence[str]) -> tuple[set[str], set[str]]:
+    """Return the ids of the folders, and the sources of the files."""
+    given = [Path(path) for path in paths if path != STDIN]
+    folders = {folder_id(path) for path in given if os.path.isdir(path)}  # noqa: PTH112 - never raises
+    files = {source_of(path) for path in given if not os.path.isdir(path)}  # noqa: PTH112
+    return folders, files

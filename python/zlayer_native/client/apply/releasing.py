@@ -1,0 +1,73 @@
+"""Applies services and jobs as one release of an application.
+
+They are checked and uploaded one by one, and then sent in a single request. So a caller that
+dies leaves either the whole release or none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from zlayer_native.client.apply import applying, checks
+from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.parts import How, Part
+from zlayer_native.client.following.backend import Document, code_of
+from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.model.applications.limits import PARTS_MAX
+from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.views.applied import Applied
+
+
+class Released(NamedTuple):
+    """A release that has begun, or would."""
+
+    #: What it does to each part, in the order of their needs.
+    applied: list[Applied]
+    #: The cluster's answer.
+    answer: Document
+
+
+async def release(
+    backend: ApplyBackend, app: str, given: Sequence[Part], how: How, *, prune: bool
+) -> Released:
+    """Check parts from files, upload their files, and make them a release of `app`.
+
+    Raises:
+        ConfigError: with a line for each problem; nothing was changed.
+    """
+    if not is_name(app):
+        raise ConfigError(f"app: expected {NAME_EXPECTED}")
+    if len(given) > PARTS_MAX:
+        why = f"a release has at most {PARTS_MAX} services and jobs, and these are {len(given)}"
+        raise ConfigError(f"app: {why}: make several applications of them")
+    try:  # A server without applications says so here, and not of some key.
+        await backend.applications.show(app)
+    except ZLayerError as error:
+        if code_of(error) != "application_not_found":
+            raise
+    notes = [part.note or {} for part in given]
+    commit = next(filter(None, (note.get("commit") for note in notes)), "")
+    message = notes[0].get("message", "") if notes else ""
+    for part in given:
+        part.note = {"message": message, "application": app}
+    parts = await applying.checked(backend, given, how)
+    await applying.upload(backend, parts, how)
+    answer = await backend.applications.release(
+        app,
+        [part.workload for part in parts],
+        {"message": message, "commit": commit},
+        prune=prune,
+        force=how.force,
+        dry_run=how.dry_run,
+    )
+    applied = []
+    for part, done in zip(parts, answer["parts"], strict=True):
+        is_changed = done["action"] != "unchanged"
+        remarks = [*part.planned["notes"], *part.warnings] * is_changed
+        own = {**done, "notes": [*remarks, *checks.volume_warnings(part)]}
+        # The remarks are those of a dry run in any case; only a real dry run has a diff.
+        as_planned = replace(how, dry_run=True, converges=how.dry_run)
+        applied.append(await applying.described(backend, part, as_planned, done["action"], own))
+    return Released(applied, answer)

@@ -1,0 +1,107 @@
+"""The way to a cluster's applications, and the wait for a release."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Protocol
+
+from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
+from zlayer_native.client.following.waits import polled
+from zlayer_native.errors import ZLayerError
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.workload.workload import Workload
+
+#: Seconds between two reads of an application. Each of its rollouts takes longer than that.
+_PAUSE_SECS = 0.3
+
+
+class ApplicationBackend(Protocol):
+    """The applications of a project. Documents are those of the HTTP API."""
+
+    async def listing(self, *, all_projects: bool = False) -> Any:
+        """Return the applications."""
+
+    async def show(self, name: str) -> Any:
+        """Return an application with its releases and members."""
+
+    async def release(
+        self,
+        name: str,
+        declared: Sequence[Workload],
+        note: VersionNote,
+        *,
+        prune: bool = False,
+        force: bool = False,
+        dry_run: bool = False,
+    ) -> Any:
+        """Make a release of services and jobs, which are in the order of their needs."""
+
+    async def roll_back(self, name: str, to: int | None, *, force: bool = False) -> Any:
+        """Make a release with the declarations of an earlier one."""
+
+    async def remove(self, name: str, *, force: bool = False) -> Any:
+        """Remove an application with its services and jobs."""
+
+    async def sources(self, folder: str) -> Any:
+        """Return the services and jobs that were applied from the files of a folder."""
+
+
+def application_states(
+    backend: Backend, applications: ApplicationBackend, name: str, timeout: float | None
+) -> AsyncGenerator[Document]:
+    """Yield an application again and again."""
+    return polled(
+        backend, timeout, lambda _: applications.show(name), lambda _: asyncio.sleep(_PAUSE_SECS)
+    )
+
+
+def ended_release(found: Mapping[str, Any], number: int) -> Document | None:
+    """Return a release once it has ended, and its pruning or its return has too.
+
+    Raises:
+        LookupError: the application does not have it any more.
+    """
+    releases: list[Document] = [one for one in found["releases"] if one["number"] == number]
+    if not releases:
+        raise LookupError(f"{found['name']}: release {number} is no longer kept")
+    release = releases[0]
+    # Nothing follows a failed first release, and what follows a later release is not this one's.
+    stays = release["state"] == "failed" and release["returned_to"] is None
+    is_over = found["is_settled"] or stays or found["release"]["number"] != number
+    return release if release["state"] != "rolling" and is_over else None
+
+
+def failure_of(name: str, release: Mapping[str, Any]) -> str | None:
+    """Say what became of a release that has ended; None if it has succeeded."""
+    what = f"{name}: release {release['number']}"
+    if release["state"] != "failed":
+        return None if release["state"] == "succeeded" else f"{what} was superseded by another"
+    back = f"back to release {release['returned_to']}"
+    outcome = back if release["returned_to"] else "and stays, as no release has succeeded before"
+    return f"{what} failed, {outcome}: {release['reason']}"
+
+
+def remaining_parts(
+    backend: Backend, parts: Sequence[Mapping[str, Any]], timeout: float | None
+) -> AsyncGenerator[list[Mapping[str, Any]]]:
+    """Yield those of the removed services and jobs that have yet to stop, again and again."""
+
+    async def is_left(part: Mapping[str, Any]) -> bool:
+        kind: Kind = "jobs" if part["kind"] == "job" else "services"
+        query = {"max_lanes": 0} if kind == "jobs" else {}
+        try:
+            found = await backend.show(kind, part["name"], **query)
+        except ZLayerError as error:
+            if code_of(error) != f"{part['kind']}_not_found":
+                raise
+            return False
+        # Otherwise somebody has applied the name again.
+        return bool(found.get("removing") or found.get("intent") == "remove")
+
+    async def look(left: list[Mapping[str, Any]] | None) -> list[Mapping[str, Any]]:
+        return [part for part in (parts if left is None else left) if await is_left(part)]
+
+    return polled(backend, timeout, look, lambda _: asyncio.sleep(_PAUSE_SECS))

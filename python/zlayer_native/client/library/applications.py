@@ -1,0 +1,131 @@
+"""The applications of a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from zlayer_native._public import public
+from zlayer_native.client.following.applications import (
+    application_states,
+    ended_release,
+    failure_of,
+    remaining_parts,
+)
+from zlayer_native.client.following.waits import Late, first
+from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.errors import RolloutFailed, RolloutTimeout
+from zlayer_native.model.views.applications import ApplicationSummary, ApplicationView, Release
+from zlayer_native.system.process_bound import ProcessBound
+
+
+@public
+class ClusterApps(ProcessBound):
+    """The applications of a cluster. `apply(..., app=NAME)` creates one, and makes its releases.
+
+    Every method raises `NoLeader` while there is no leader, and `ApplicationNotFound` for an
+    unknown name. A change raises `OutcomeUnknown` when it may have been made.
+    """
+
+    def __init__(self, core: ClusterBackend) -> None:
+        self._backend = core
+
+    def _describe(self) -> str:
+        return self._backend.state
+
+    async def list(self, *, all_projects: bool = False) -> Sequence[ApplicationSummary]:
+        """Return the project's applications, sorted by name.
+
+        Args:
+            all_projects: those of all projects that the caller may see. Outside `default`, their
+                names are then `PROJECT..NAME`.
+        """
+        page = await self._backend.applications.listing(all_projects=all_projects)
+        return [*map(ApplicationSummary.of, page["items"])]
+
+    async def status(self, name: str) -> ApplicationView:
+        """Return an application with its releases, and its services and jobs."""
+        backend, (own,) = self._backend.locate(name)
+        return ApplicationView.of({**await backend.applications.show(own), "name": name})
+
+    async def wait(
+        self, name: str, release: int | None = None, timeout: float | None = None
+    ) -> Release:
+        """Wait until a release, by default the newest, has succeeded and has pruned.
+
+        Raises:
+            RolloutFailed: it was superseded, or it failed and its services have returned.
+            RolloutTimeout: it has not ended after `timeout` seconds; it goes on.
+        """
+        backend, (own,) = self._backend.locate(name)
+        states = application_states(backend, backend.applications, own, timeout)
+        ended = None
+
+        def has_ended(found: dict[str, object]) -> bool:
+            nonlocal ended, release
+            release = release or ApplicationSummary.of(found).release.number
+            return (ended := ended_release(found, release)) is not None
+
+        try:
+            await first(states, has_ended)
+        except LookupError as error:
+            raise RolloutFailed(str(error)) from None
+        except Late as late:
+            why = late.found["verdict"]["reason"] if late.found else late.trouble
+            raise RolloutTimeout(f"{name}: not done after {timeout:g} s: {why}") from None
+        assert ended is not None  # noqa: S101 - for the type checker
+        if failure := failure_of(name, ended):
+            raise RolloutFailed(failure, phase="rolled_back" if ended["returned_to"] else "held")
+        return Release.of(ended)
+
+    async def rollback(
+        self,
+        name: str,
+        to: int | None = None,
+        *,
+        wait: bool = False,
+        timeout: float | None = None,
+        force: bool = False,
+    ) -> int:
+        """Make a release with the declarations of an earlier one, and return its number.
+
+        Services get today's secrets. No job runs, and nothing is undone in a volume.
+
+        Args:
+            name: the application.
+            to: by default the last release that succeeded, and differs from the present one.
+            wait: wait for the release, and raise as `wait` does.
+            timeout: seconds for that wait; None waits indefinitely.
+            force: also cancel queued runs of other owners.
+
+        Raises:
+            InvalidRequest: there is no such release, or it can't run any more.
+            ArtifactError: one of its artifacts is gone.
+        """
+        backend, (own,) = self._backend.locate(name)
+        number: int = (await backend.applications.roll_back(own, to, force=force))["release"]
+        if wait:
+            await self.wait(name, number, timeout)
+        return number
+
+    async def remove(
+        self, name: str, *, wait: bool = False, timeout: float | None = None, force: bool = False
+    ) -> Sequence[str]:
+        """Remove an application with its services and jobs, and return their names.
+
+        Volumes and secrets stay.
+
+        Args:
+            name: the application.
+            wait: wait until all have stopped.
+            timeout: seconds for that wait, after which it raises `RolloutTimeout`.
+            force: also end or delete runs of other owners.
+        """
+        backend, (own,) = self._backend.locate(name)
+        parts = (await backend.applications.remove(own, force=force))["parts"]
+        if wait:
+            try:
+                await first(remaining_parts(backend, parts, timeout), lambda left: not left)
+            except Late as late:
+                left = ", ".join(part["name"] for part in late.found or ()) or late.trouble
+                raise RolloutTimeout(f"{name}: not removed after {timeout:g} s: {left}") from None
+        return [part["name"] for part in parts]
