@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::rig::{Rig, array, job};
+use crate::api_token::{ApiScope, ApiSecret};
 use crate::application::{ApplicationRecord, Failure, PARTS_MAX, RELEASES_KEPT, ReleaseState};
 use crate::command::{Command, Outcome};
 use crate::job::{JobSpec, JobVerb, TaskEnd};
@@ -40,11 +41,13 @@ fn cluster() -> Rig {
 fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
     rig.commit_proposed();
     let (name, actor) = (name.to_owned(), rig.caller.0.to_owned());
+    let user =
+        rig.state.api_tokens().find(|one| one.name == actor).and_then(|one| one.user.clone());
     let request = ApplicationRequest {
         name,
         verb,
         actor,
-        user: None,
+        user,
         is_admin: false,
         force: false,
         dry_run: false,
@@ -414,6 +417,33 @@ fn a_project_keeps_its_applications_and_its_new_settings() {
         panic!("removed with its application");
     };
     assert!(refusal.to_string().contains("applications (shop)"));
+}
+
+#[test]
+fn no_member_rolls_back_to_what_ran_as_another_account() {
+    let mut rig = cluster();
+    let project = Box::new(ProjectRecord::new("red"));
+    rig.commit(Command::PutProject { project, if_revision: None });
+    for (name, part) in [("ada", "old"), ("bob", "new")] {
+        rig.commit(Command::CreateApiToken {
+            name: name.into(),
+            scope: ApiScope::Operate,
+            grants: Vec::new(),
+            project: Some("red".into()),
+            user: Some(format!("u-{name}")),
+            secret: ApiSecret { hash: format!("{:064x}", rig.entries), expires_ms: None },
+        });
+        rig.caller = (name, false);
+        ask(&mut rig, "red..shop", of(&[(part, service("1"))], true)).unwrap();
+        rig.pass(1_000);
+    }
+    let back = || ApplicationVerb::RollBack { to: None };
+    let refusal = ask(&mut rig, "red..shop", back()).unwrap_err();
+    assert!(refusal.contains("old runs as the account u-ada"), "{refusal}");
+    rig.caller = ("ada", false);
+    ask(&mut rig, "red..shop", back()).unwrap();
+    rig.pass(1_000);
+    assert_eq!(running(&rig), "red..old=1");
 }
 
 #[test]

@@ -226,7 +226,9 @@ fn check_rollback(
     for member in after.members(app).filter(|one| one.revision == after.applied_index()) {
         let name = local_name(&member.name);
         let asked = request.about(name, ServiceVerb::RollBack { to: None });
-        let checked = project_rules::check(state, &asked, member);
+        // What is made again was not applied by this caller either, and may run as another's account.
+        let known = if state.service(&member.name).is_some() { state } else { after };
+        let checked = project_rules::check(known, &asked, member);
         checked.map_err(|refusal| about(name, refusal.into()))?;
         has_effect = true;
     }
