@@ -39,6 +39,15 @@ impl BackupWork {
             let due = missed_until(service, now).and(job.next_run_ms);
             found.due.extend(due.map(|at| (service.name.clone(), at)));
         }
+        for app in state.applications() {
+            for (member, (sha256, _)) in app.stored() {
+                let users = found.artifacts.entry(sha256.to_owned()).or_default();
+                let user = zlayer_core::qualified_name::sibling(&app.name, member);
+                if !users.contains(&user) {
+                    users.push(user);
+                }
+            }
+        }
         for (service, slot, own) in state.volumes().slots() {
             found.volumes.extend(own.names.keys().map(|name| volume_name(service, slot, name)));
         }
