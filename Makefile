@@ -50,6 +50,7 @@ test-programs-setup: ## Get the third-party programs of the tests; servers are o
 	@tools/unpack_program.sh nginx nginx
 	@tools/unpack_program.sh redis-server redis-server
 	@tools/unpack_program.sh postgres postgresql
+	@tools/conda_program.sh docker-compose docker-compose
 
 # Only slow tests need these. Their workers can't reach an index.
 .PHONY: test-application-setup

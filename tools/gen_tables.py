@@ -9,11 +9,11 @@ import argparse
 import sys
 from pathlib import Path
 
-from references import file_keys, limits, slurm_options
+from references import compose_keys, file_keys, limits, slurm_options
 
 ROOT = Path(__file__).resolve().parent.parent
 _KEYS, _LIMITS = ROOT / "docs/reference/file-keys.md", ROOT / "docs/limits.md"
-_SLURM = ROOT / "docs/slurm.md"
+_SLURM, _COMPOSE = ROOT / "docs/slurm.md", ROOT / "docs/compose.md"
 
 
 def main() -> int:
@@ -23,6 +23,7 @@ def main() -> int:
     is_check = parser.parse_args().check
     pages = {_KEYS: file_keys.page(), _LIMITS: limits.updated(_LIMITS.read_text(), ROOT)}
     pages[_SLURM] = slurm_options.updated(_SLURM.read_text())
+    pages[_COMPOSE] = compose_keys.updated(_COMPOSE.read_text())
     for path, text in pages.items():
         if not is_check:
             path.write_text(text)

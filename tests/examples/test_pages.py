@@ -109,6 +109,8 @@ def _run(found: list[Block], shell: Shell) -> None:
     text = "".join(each.text + each.printed for block in found for each in block.commands)
     if "curl " in text:
         require(curl="curl")
+    if any("zlayerd import" in command.text for block in found for command in block.commands):
+        require(by="test-programs-setup", **{"docker-compose": "docker-compose of conda-forge"})
     if "sandbox" in text:
         require(by="test-programs-setup", crun="crun")
     with shell:

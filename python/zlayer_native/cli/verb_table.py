@@ -34,6 +34,7 @@ VERBS = (
     ),
     ("apply", "application", "Deploy the services and jobs of an application together."),
     ("app", "application.apps", "List, inspect, roll back and remove applications."),
+    ("import", "importing", "Print the services and jobs that a Compose file describes."),
     ("service", "service", "Deploy services and manage their replicas."),
     ("run", "job.run", "Run a command on the cluster, as if it were local."),
     ("sbatch", "job.sbatch", "Submit a script for Slurm as a job."),

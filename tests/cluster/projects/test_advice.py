@@ -63,6 +63,7 @@ VALUES = {
     "COMMAND": ["true"],
     "job apply -f FILE": ["job apply -f job.yaml"],
     "-f FILE": ["-f app/service.yaml"],
+    "--from-folder {folder}": ["--from-folder passwords"],
     "FOLDER": ["app"],
     "PATH": ["/data"],
     "RESOURCE=AMOUNT": ["gpu=8"],
@@ -75,6 +76,8 @@ VALUES = {
 #: Messages that only name a command or an option, as in "use `zlayerd job apply` for it".
 NAMED = {
     "api-token create",
+    "import",
+    "ingress print",
     "init --keys",
     "job apply",
     "job rm",
@@ -84,10 +87,12 @@ NAMED = {
     "run -it",
     "sbatch",
     "service apply",
+    "volume import",
 }
 #: The last word of the commands about the cluster that change nothing. The others are only parsed.
 READING = ("ls", "peers", "show", "status")
 FILES = {
+    "passwords/new-key": "first",
     "job.yaml": "name: new-job\nkind: job\nexec: ['true']",
     "app/service.yaml": "name: new\nreplicas: 0\nvars: {size: 0}\nexec: [echo, '${var.size}']",
 }

@@ -1,0 +1,113 @@
+"""`zlayerd import`: service and job files from a Compose file."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from zlayer_native.cli import options, output
+from zlayer_native.errors import ConfigError
+from zlayer_native.system.files.new_file import NewFile
+
+if TYPE_CHECKING:
+    from zlayer_native.client.compose.secrets import Secret
+
+app = options.new_app()
+
+
+@app.command()
+def command(
+    files: Annotated[
+        list[Path],
+        typer.Argument(metavar="FILE...", help="Compose files; later ones override earlier ones."),
+    ],
+    out: Annotated[
+        Path | None,
+        options.file(
+            "Write this new file, with paths relative to it, in place of standard output."
+        ),
+    ] = None,
+    secrets: Annotated[
+        Path | None, options.folder("Write the passwords into this new folder, one file for each.")
+    ] = None,
+    profile: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="Also import the services of this profile; repeatable."),
+    ] = None,
+    env_file: Annotated[
+        list[Path] | None, options.file("Variables for Compose, in place of .env; repeatable.")
+    ] = None,
+) -> None:
+    """Print the services and jobs that a Compose file describes. No cluster is needed.
+
+    Compose itself reads the file, so `docker compose` or `docker-compose` must be installed. No
+    Docker engine has to run. Standard error names each key that has no equivalent, with what to do.
+    Passwords are replaced by secrets, and are never printed.
+
+    Examples:
+        zlayerd import compose.yaml > shop/app.yaml
+        zlayerd import compose.yaml compose.prod.yaml --out app.yaml --secrets passwords
+    """
+    from zlayer_native.client.compose.importing import import_project
+    from zlayer_native.client.compose.reading import read_project
+
+    for option, path in (("--out", out), ("--secrets", secrets)):
+        if path is not None and (path.exists() or path.is_symlink()):
+            raise ConfigError(f"{option}: {path} exists; remove it, or choose another name")
+        if path is not None and not path.absolute().parent.is_dir():
+            raise ConfigError(f"{option}: there is no folder {path.parent}")
+    project = read_project(files, env_file or [], profile or [])
+    imported = import_project(project, out and out.absolute().parent)
+    if secrets is not None:
+        _write_secrets(secrets, imported.secrets)
+    if out is None:
+        sys.stdout.write(imported.text())
+        sys.stdout.flush()
+    else:
+        try:
+            with out.open("x", encoding="ascii", newline="\n") as file:
+                file.write(imported.text())
+        except OSError as error:
+            raise ConfigError(f"{out}: can't be written: {error.strerror}") from None
+
+    override = files[0].with_stem(f"{files[0].stem}.override")
+    if len(files) == 1 and override.exists():
+        output.note(f"{override}: not read; to merge it, name it after {files[0]}")
+    for line in imported.notes:
+        output.note(line)
+    if imported.has_data:
+        output.note("Docker's volumes are not copied: fill the new ones by `zlayerd volume import`")
+    _ask_for(imported.secrets, secrets)
+
+
+def _write_secrets(folder: Path, secrets: Sequence[Secret]) -> None:
+    try:
+        folder.mkdir(mode=0o700)
+    except OSError as error:
+        raise ConfigError(f"{folder}: can't be made: {error.strerror}") from None
+    for secret in secrets:
+        if secret.value:
+            with NewFile(folder / secret.name) as file:
+                file.write(secret.value)
+
+
+def _ask_for(secrets: Sequence[Secret], folder: Path | None) -> None:
+    """Say which secrets the output needs, and how to store them."""
+    written = [one for one in secrets if folder is not None and one.value]
+    if written:
+        output.note(
+            f"store these secrets with `zlayerd secret put --from-folder {folder}`,"
+            " and then delete that folder:"
+        )
+    for secret in written:
+        output.note(f"  {secret.name}: {secret.origin}")
+    if others := [one for one in secrets if one not in written]:
+        can_write = any(one.value for one in others)
+        hint = ", or import with --secrets DIR to get them as files" * can_write
+        output.note(f"store each of these secrets with `zlayerd secret put NAME`{hint}:")
+    for secret in others:
+        output.note(f"  {secret.name}: {secret.origin}{'' if secret.value else ' (no value here)'}")

@@ -1,0 +1,95 @@
+"""The keys that say how many replicas run, where, with what, and how they are updated."""
+
+from __future__ import annotations
+
+import re
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.client.compose.program import milliseconds
+from zlayer_native.model.scalars import labels, units
+
+_CONSTRAINT = re.compile(r"node\.labels\.(\S+?) *(?:=(=)|(!=)) *(\S+)")
+_LOG_SIZE = re.compile(r"(\d+) ?([kmg])b?", re.IGNORECASE)
+#: The least that `logs.max_bytes` takes.
+_LOG_BYTES_MIN = 128 << 10
+
+
+def set_replicas(draft: Draft) -> None:
+    """Carry over the number of replicas, and their placement."""
+    counts = [draft.take("deploy.replicas"), draft.take("scale")]
+    count = next((int(one) for one in counts if one is not None), 1)
+    if draft.peek("deploy.mode") == "global" and not draft.is_job:
+        draft.take("deploy.mode")
+        draft.document["kind"] = "per_node"
+    elif draft.is_job and count == 0:
+        draft.note("deploy.replicas", "a job runs when it is applied; delete it if it should not")
+    elif count != 1:
+        draft.document["count" if draft.is_job else "replicas"] = count
+    if draft.peek("deploy.mode") in ("replicated", "replicated-job"):
+        draft.take("deploy.mode")
+    if most := draft.take("deploy.placement.max_replicas_per_node"):
+        draft.block("place")["max_per_node"] = most
+    terms = []
+    for constraint in draft.take("deploy.placement.constraints") or []:
+        found = _CONSTRAINT.fullmatch(constraint)
+        if found and labels.is_label_key(found[1]) and labels.is_label_value(found[4]):
+            terms.append(f"{found[1]}{found[2] or found[3]}{found[4]}")
+        else:
+            advice = "label the nodes, and use `select`"
+            draft.note("deploy.placement.constraints", f"only labels are carried over: {advice}")
+    draft.document["select"] = ",".join(terms)
+
+
+def set_update(draft: Draft) -> None:
+    """Carry over `deploy.update_config`."""
+    if draft.is_job:
+        return
+    update, key = draft.block("update"), "deploy.update_config"
+    if draft.peek(f"{key}.parallelism"):
+        update["parallel"] = draft.take(f"{key}.parallelism")
+    if order := draft.take(f"{key}.order"):
+        update["order"] = order.replace("-", "_")
+    if monitor := draft.take(f"{key}.monitor"):
+        update["healthy_for"] = units.duration_text(milliseconds(monitor))
+    if action := {"pause": "hold", "rollback": "rollback"}.get(draft.peek(f"{key}.failure_action")):
+        draft.take(f"{key}.failure_action")
+        update["on_failure"] = action
+
+
+def set_resources(draft: Draft) -> None:
+    """Carry over limits, reservations and GPUs. Here one amount is both reserved and the limit."""
+
+    def amounts(block: str, cpu_key: str, memory_key: str) -> dict[str, float | str]:
+        cpus = [draft.take(f"deploy.resources.{block}.cpus"), draft.take(cpu_key)]
+        sizes = [draft.take(f"deploy.resources.{block}.memory"), draft.take(memory_key)]
+        cpu, size = (max(float(one or 0) for one in both) for both in (cpus, sizes))
+        found: dict[str, float | str] = {"cpu": units.number(round(cpu * 1000))} if cpu else {}
+        return found | ({"memory": units.size_text(int(size))} if size else {})
+
+    limits = amounts("limits", "cpus", "mem_limit")
+    reserved = amounts("reservations", "", "mem_reservation")
+    draft.block("resources").update({**limits, "limit": "hard"} if limits else reserved)
+    if limits and not reserved.items() <= limits.items():
+        draft.note("deploy.resources.reservations", "the limits are reserved in their place")
+    for key in ("gpus", "deploy.resources.reservations.devices"):
+        for request in draft.take(key) or []:
+            if key != "gpus" and "gpu" not in request.get("capabilities", ()):
+                draft.note(key, "only GPUs are carried over")
+                continue
+            count = len(request.get("device_ids", ())) or request.get("count", -1)
+            draft.block("resources")["devices"] = {"gpu": max(count, 1)}
+            if count < 1 or request.get("device_ids"):
+                draft.note(key, "the cluster chooses the GPUs: check `resources.devices.gpu`")
+
+
+def set_logs(draft: Draft) -> None:
+    """Carry over the size of the logs that Docker keeps in files."""
+    if draft.peek("logging.driver") not in (None, "json-file", "local"):
+        return
+    draft.take("logging.driver")
+    if size := _LOG_SIZE.fullmatch(draft.peek("logging.options.max-size") or ""):
+        draft.take("logging.options.max-size")
+        count = int(size[1]) << {"k": 10, "m": 20, "g": 30}[size[2].lower()]
+        draft.block("logs")["max_bytes"] = units.size_text(max(count, _LOG_BYTES_MIN))
+    if (draft.peek("logging.options.max-file") or "").isdigit():
+        draft.block("logs")["files"] = int(draft.take("logging.options.max-file"))

@@ -1,0 +1,77 @@
+"""A service on its way from Compose's keys to ours, and the notes about it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from typing import Any
+
+
+class Notes:
+    """What was not carried over as it is. Services with the same note share a line."""
+
+    def __init__(self) -> None:
+        self._subjects: dict[tuple[str, str], dict[str, None]] = {}
+
+    def add(self, key: str, subject: str, text: str) -> None:
+        """Note something about a key of Compose; `subject` is who has the key, if anyone."""
+        self._subjects.setdefault((key, text), {})[subject] = None
+
+    def lines(self) -> list[str]:
+        """Return one line for each note, in the order of their keys."""
+        return [
+            f"{key} ({', '.join(subjects)}): {text}" if any(subjects) else f"{key}: {text}"
+            for (key, text), subjects in sorted(self._subjects.items(), key=lambda one: one[0][0])
+        ]
+
+
+@dataclass
+class Draft:
+    """One service of Compose.
+
+    Attributes:
+        left: its keys that nothing has taken yet.
+        document: the service or job that it becomes.
+        settings: the texts of its mounted files, by their paths in the container.
+    """
+
+    name: str
+    left: dict[str, Any]
+    notes: Notes
+    document: dict[str, Any] = field(default_factory=dict)
+    settings: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def is_job(self) -> bool:
+        """Whether it runs once."""
+        return self.document.get("kind") == "job"
+
+    def peek(self, path: str) -> Any:
+        """Return the value of a key such as `deploy.replicas`; None if it is not set."""
+        found: Any = self.left
+        for key in path.split("."):
+            found = found.get(key) if isinstance(found, dict) else None
+        return found
+
+    def take(self, path: str) -> Any:
+        """Return as `peek` does, and count the key as carried over."""
+        above, _, key = path.rpartition(".")
+        block = self.peek(above) if above else self.left
+        return block.pop(key, None) if isinstance(block, dict) else None
+
+    def block(self, key: str) -> dict[str, Any]:
+        """Return a block of the document, which is left out in the end if it stays empty."""
+        found: dict[str, Any] = self.document.setdefault(key, {})
+        return found
+
+    def note(self, key: str, text: str) -> None:
+        """Note something about one of its keys."""
+        self.notes.add(key, self.name, text)
+
+
+def free_name(wish: str, taken: Collection[str], *, signs: str = "_-") -> str:
+    """Return a valid name like `wish` that is not in `taken`. It may have `signs` inside."""
+    name = re.sub(rf"[^A-Za-z0-9{signs}]+|\.\.+", "-", wish)[-58:].strip("_.-") or "data"
+    numbered = (f"{name}-{number}" for number in range(2, len(taken) + 3))
+    return next(one for one in (name, *numbered) if one not in taken)

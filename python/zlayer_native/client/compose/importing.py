@@ -1,0 +1,198 @@
+"""Maps a Compose project to services and jobs."""
+
+from __future__ import annotations
+
+import copy
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from zlayer_native.client.compose import deploy, keys, needs, program, routes
+from zlayer_native.client.compose.draft import Draft, Notes
+from zlayer_native.client.compose.mounts import Mounts
+from zlayer_native.client.compose.ports import Ports, store_port
+from zlayer_native.client.compose.reading import STAND_IN, Project
+from zlayer_native.client.compose.secrets import Secret, Secrets
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.scalars import labels
+from zlayer_native.model.services import Service
+
+#: The order of the keys in the output.
+_ORDER = (
+    *("name", "kind", "image", "pull", "init", "exec", "args", "user", "workdir", "needs"),
+    *("replicas", "count", "retries", "backoff", "select", "arch", "place", "resources"),
+    *("env", "env_from_secret", "files", "volumes", "ports", "health", "route"),
+    *("restart", "update", "stop", "logs"),
+)
+#: Those of PostgreSQL, MySQL and MongoDB, which keep passwords in their data.
+_DATABASE_PORTS = (5432, 3306, 27017)
+#: Keys of the project that take effect through its services.
+_OF_SERVICES = frozenset({"name", "services", "networks", "volumes", "secrets", "configs"})
+
+
+@dataclass(frozen=True)
+class Imported:
+    """The result of an import.
+
+    Attributes:
+        documents: the services and jobs, without passwords.
+        notes: a line for each key that has no equivalent, or means something else here.
+        secrets: those that the documents name.
+        has_data: whether the project has volumes, whose data stays with Docker.
+    """
+
+    documents: list[dict[str, Any]]
+    notes: list[str]
+    secrets: list[Secret]
+    has_data: bool
+
+    def text(self) -> str:
+        """Return the documents as one YAML file, in ASCII."""
+        return yaml.dump_all(self.documents, Dumper=_Dumper, sort_keys=False, width=1000)
+
+
+def import_project(project: Project, beside: Path | None = None) -> Imported:
+    """Map a project. Paths of mounted files are relative to `beside`, or else absolute.
+
+    Raises:
+        ConfigError: it has no services, or one that can't be declared here.
+    """
+    services, notes = project.model.get("services") or {}, Notes()
+    _check_names(project)
+    drafts = [
+        Draft(name, copy.deepcopy(one), notes, {"name": name}) for name, one in services.items()
+    ]
+    secrets, ports = Secrets(project), Ports()
+    routed: set[tuple[str, str]] = set()
+    for draft in drafts:
+        draft.take("profiles")
+        _set_kind(draft, services)
+        program.set_image(draft, project.model["name"])
+        program.set_command(draft, secrets)
+        program.set_health(draft, secrets)
+        program.set_restart(draft)
+        program.set_stop(draft)
+        deploy.set_replicas(draft)
+        deploy.set_update(draft)
+        deploy.set_resources(draft)
+        deploy.set_logs(draft)
+        ports.carry_over(draft)
+        routes.carry_over(draft, ports, routed)
+    mounts = Mounts(project, secrets, beside)
+    mounts.carry_over(drafts)
+    for draft in drafts:
+        if store_port(draft) in _DATABASE_PORTS and not draft.is_job:
+            secrets.set_apart(draft, [one for one in drafts if one is not draft])
+    needs.carry_over(drafts, ports)
+    ports.check(drafts)
+    for draft in drafts:
+        if draft.peek("network_mode") == "host":
+            draft.take("network_mode")
+        for key, text in keys.left_out(draft.left):
+            draft.note(key, text)
+    _note_project(project, notes)
+    documents = [_document(draft) for draft in drafts]
+    if problems := [problem for one in documents for problem in _problems(one, project)]:
+        raise ConfigError("\n".join(problems), problems=problems)
+    lines = [STAND_IN.sub(lambda one: f"${project.stand_ins[one[0]]}", n) for n in notes.lines()]
+    return Imported(documents, lines, [*secrets.used.values()], mounts.has_data)
+
+
+def _check_names(project: Project) -> None:
+    services = project.model.get("services")
+    if not services:
+        hint = "; choose their profiles with --profile" * bool(project.written.get("services"))
+        raise ConfigError(f"the Compose file starts no service{hint}")
+    if bad := [name for name in services if not labels.is_name(name)]:
+        raise ConfigError(
+            f"services can't have the names {', '.join(bad)}: rename them in the Compose file"
+            f" (expected {labels.NAME_EXPECTED})"
+        )
+
+
+def _set_kind(draft: Draft, services: Mapping[str, Any]) -> None:
+    """Make a job of a service that others wait for to end, or that evidently runs once."""
+    waits = {
+        one["depends_on"][draft.name].get("condition")
+        for one in services.values()
+        if draft.name in one.get("depends_on", ())
+    }
+    policy = draft.peek("deploy.restart_policy.condition") or draft.peek("restart")
+    serves = any(map(draft.peek, ("ports", "expose", "healthcheck.test", "labels")))
+    is_store = store_port(draft) and not (draft.peek("command") or draft.peek("entrypoint"))
+    if "service_completed_successfully" in waits or draft.peek("deploy.mode") == "replicated-job":
+        draft.document["kind"] = "job"
+    elif policy in ("no", "none") and not (waits or serves or is_store):
+        draft.document["kind"] = "job"
+        advice = "if it keeps running, delete its `kind`"
+        draft.note("restart", f"it is never restarted and has no port, so it is a job; {advice}")
+
+
+def _note_project(project: Project, notes: Notes) -> None:
+    model = project.model
+    for key in model.keys() - _OF_SERVICES:
+        if not key.startswith("x-"):  # Those hold anchors.
+            notes.add(key, "", f"left out; {keys.UNKNOWN}")
+    if (model.get("networks", {}).get("default") or {}).keys() - {"name", "ipam"}:
+        notes.add("networks", "default", dict(keys.left_out({"networks": True}))["networks"])
+    for name in sorted(project.written.get("services", {}).keys() - model["services"].keys()):
+        notes.add("profiles", name, "left out; to import it, name its profile with --profile")
+    written = json.dumps(project.written)
+    for name in project.blank:
+        # Any other may be the rest of a password that has a `$`.
+        is_meant = re.search(rf'\$\{{{name}\b|[" =]\${name}\b', written) and name == name.upper()
+        text = "not set, so Compose put in an empty text; a `$` that is meant as such is `$$`"
+        notes.add("variables", name if is_meant else "one inside a value", text)
+
+
+def _document(draft: Draft) -> dict[str, Any]:
+    found = sorted(draft.document.items(), key=lambda one: _ORDER.index(one[0]))
+    return {key: value for key, value in found if value not in (None, "", [], {})}
+
+
+def _problems(document: dict[str, Any], project: Project) -> Iterator[str]:
+    name = document["name"]
+    hidden = [(key, STAND_IN.search(json.dumps(value))) for key, value in document.items()]
+    for key, found in hidden:
+        if found:
+            variable = project.stand_ins[found[0]]
+            advice = "if it is no password, rename it"
+            yield f"{name}: {key} has the variable {variable}, and can't take a secret; {advice}"
+            return
+    try:
+        (Job if document.get("kind") == "job" else Service)(**document)
+    except ConfigError as error:
+        blank = "; some variables are not set" * bool(project.blank)
+        yield from (f"{name}: {one}{blank}" for one in error.problems or [str(error)])
+
+
+class _Dumper(yaml.SafeDumper):
+    """Writes short lists and blocks on one line, and variables on a line each."""
+
+    def ignore_aliases(self, data: Any) -> bool:
+        return True
+
+    def represent_scalar(self, tag: str, value: str, style: Any = None) -> yaml.ScalarNode:
+        # YAML 1.2 has numbers that PyYAML takes for text, such as `1e3`.
+        if tag.endswith(":str") and re.fullmatch(r"[-+]?[\d.]+[eE][-+]?\d+|0o\d+|\d+", value):
+            style = "'"
+        return super().represent_scalar(tag, value, "|" if "\n" in value else style)
+
+    def represent_sequence(self, tag: str, sequence: Any, flow_style: Any = None) -> Any:
+        return super().represent_sequence(tag, sequence, flow_style or _is_short(sequence))
+
+    def represent_mapping(self, tag: str, mapping: Any, flow_style: Any = None) -> Any:
+        is_flat = not any(isinstance(one, dict) or key.isupper() for key, one in mapping.items())
+        is_short = is_flat and "name" not in mapping and _is_short(mapping)
+        return super().represent_mapping(tag, mapping, flow_style or is_short)
+
+
+def _is_short(collection: Sequence[Any] | Mapping[str, Any]) -> bool:
+    text = json.dumps(collection)
+    return len(text) <= 90 and "\\n" not in text

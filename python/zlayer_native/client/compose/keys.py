@@ -1,0 +1,78 @@
+"""What becomes of each key of a Compose service. The notes and docs/compose.md come from here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+#: Keys that are carried over, and what they become.
+CARRIED = {
+    "image pull_policy": "`image`, with `pull: once` unless the policy is `always`",
+    "build": "`image`, which you build and push; each `apply` looks its tag up",
+    "entrypoint command": "`exec`, or `args` if there is no entrypoint",
+    "environment env_file": "`env`, and `env_from_secret` for [passwords](#passwords)",
+    "user working_dir platform": "`user`, `workdir` and `arch`",
+    "init": "`init`, which is `false` unless you set it",
+    "depends_on links": "`needs`, which always waits until the other service is healthy",
+    "healthcheck": "`health`. A replica that fails it is restarted, unlike in Docker",
+    "restart deploy.restart_policy": "`restart`, or `retries` of a job. A service always restarts",
+    "stop_signal stop_grace_period": "`stop`, with Docker's 10 s by default",
+    "ports expose": "fixed `ports`, with the container's numbers",
+    "volumes volumes_from": "[`volumes` and `files`](#volumes-and-files)",
+    "secrets configs": "`files`, each with its path in `at`",
+    "labels": "`route`, from Traefik's rules with `Host` and `PathPrefix`",
+    "scale deploy.replicas deploy.mode": "`replicas`, or `kind: per_node`",
+    "deploy.placement": "`select` for labels of nodes, and `place.max_per_node`",
+    "deploy.update_config": "`update`",
+    "cpus mem_limit mem_reservation gpus deploy.resources": "`resources`. A limit is also reserved",
+    "logging": "`logs`, from `max-size` and `max-file`",
+    "extends profiles": "Compose resolves them; choose profiles with `--profile`",
+}
+
+#: Keys that have no equivalent, and what to do.
+LEFT_OUT = {
+    "container_name hostname domainname": "a service is known by its own name only",
+    "networks network_mode mac_address external_links": (
+        "all containers use their node's network, and nothing keeps them apart"
+    ),
+    "dns dns_opt dns_search extra_hosts": "set it on the nodes, whose name resolution is used",
+    "privileged cap_add cap_drop security_opt userns_mode credential_spec group_add": (
+        "privileges can't be changed; run a program that needs more without `image`"
+    ),
+    "devices device_cgroup_rules runtime": (
+        "a container gets no devices but GPUs; run the program without `image`"
+    ),
+    "pid ipc uts cgroup cgroup_parent isolation": (
+        "namespaces can't be shared; run the program without `image`"
+    ),
+    "sysctls": "set them on the nodes",
+    "ulimits": "replicas inherit the limits of the worker's unit, such as `LimitNOFILE=`",
+    "shm_size": "`/dev/shm` has the size of `resources.memory`, or half of the node's memory",
+    "tmpfs read_only storage_opt": "the container's files are writable, and new at each start",
+    "tty stdin_open attach": "a replica has no terminal or input; `exec -it` gives you one",
+    "cpu_count cpu_percent cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime cpuset"
+    " memswap_limit mem_swappiness oom_kill_disable oom_score_adj pids_limit blkio_config"
+    " deploy.resources.limits.pids": "only `resources.cpu` and `resources.memory` can be set",
+    "logging.driver logging.options": "workers keep the logs in files, which a shipper can read",
+    "healthcheck.start_interval": "a starting replica is probed ten times as often",
+    "deploy.rollback_config": "a rollback uses the settings of `update`",
+    "post_start pre_stop": "put the command into the entrypoint, or into a job",
+    "develop": "nothing watches your files: push a new image, and apply again",
+    "annotations label_file": "services have no labels",
+    "provider models use_api_socket": "these need Docker's engine",
+}
+
+_ADVICE = {key: text for keys, text in LEFT_OUT.items() for key in keys.split()}
+#: Blocks whose keys are named one by one. The keys of others may be a user's values.
+_BLOCKS = ("deploy", "healthcheck", "logging")
+UNKNOWN = "there is no such setting here"
+
+
+def left_out(keys: Mapping[str, Any], above: str = "") -> Iterator[tuple[str, str]]:
+    """Yield each key that has a value other than its default, with what to do about it."""
+    for key, value in keys.items():
+        path = above + key
+        if path not in _ADVICE and isinstance(value, dict) and path.split(".")[0] in _BLOCKS:
+            yield from left_out(value, f"{path}.")
+        elif value:
+            yield path, f"left out; {_ADVICE.get(path, UNKNOWN)}"

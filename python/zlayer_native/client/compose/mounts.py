@@ -1,0 +1,257 @@
+"""Volumes, bind mounts, and Compose's secrets and configs."""
+
+from __future__ import annotations
+
+import collections
+import itertools
+import os
+import posixpath
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.client.compose.draft import Draft, free_name
+from zlayer_native.client.compose.reading import Project
+from zlayer_native.client.compose.secrets import Secrets
+from zlayer_native.model.limits import VALUE_BYTES_MAX
+from zlayer_native.model.workload.files import CONTENT_BYTES_MAX
+
+#: Files of a read-only folder that are carried over one by one. A service can have 64 in all.
+_FOLDER_FILES_MAX = 16
+_FILES_MAX = 64
+#: Paths that every node has.
+_OF_EVERY_NODE = re.compile(r"/(etc/localtime|(proc|sys|dev|run|var/run|var/log|tmp|etc)?)/?")
+_ENGINE = re.compile(r".*((docker|podman|containerd)\.sock|docker_engine)")
+#: Where a folder has settings, even if it is not mounted read-only.
+_OF_SETTINGS = ("/etc/", "/usr/local/etc/", "/docker-entrypoint")
+#: Files that only keep a folder in git.
+_PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep"})
+
+
+class Mounts:
+    """Carries over the mounts of all services, which may share volumes.
+
+    Args:
+        project: what Compose has read.
+        secrets: takes the files that have passwords.
+        beside: the folder of the output, if that is known. Paths of files are relative to it.
+
+    Attributes:
+        has_data: whether a volume stands for one that has data under Docker.
+    """
+
+    def __init__(self, project: Project, secrets: Secrets, beside: Path | None) -> None:
+        self.has_data = False
+        self._project, self._secrets, self._beside = project, secrets, beside
+        #: The names of shared volumes, by what Compose calls them.
+        self._shared: dict[str, str] = {}
+        self._users: dict[str, list[tuple[Draft, dict[str, Any]]]] = collections.defaultdict(list)
+        #: Bytes of each service's files.
+        self._sizes = collections.Counter[str]()
+
+    def carry_over(self, drafts: Sequence[Draft]) -> None:
+        """Set `volumes` and `files` of all services."""
+        for draft in drafts:
+            for kind, place in (("secrets", "/run/secrets"), ("configs", "/")):
+                for one in draft.take(kind) or []:
+                    at = posixpath.join(place, one.get("target") or one["source"])
+                    self._add_declared(draft, kind, one["source"], at)
+                    if one.keys() - {"source", "target"}:
+                        draft.note(kind, "a file's `uid`, `gid` and `mode` can't be set")
+            for mount in self._mounts_of(draft):
+                self._add_mount(draft, mount)
+        for source, users in self._users.items():
+            self._add_volume(source, users)
+
+    def _mounts_of(self, draft: Draft) -> list[dict[str, Any]]:
+        services, mounts = self._project.model["services"], {}
+        for other in draft.take("volumes_from") or []:
+            name, _, mode = other.partition(":")
+            if name not in services:
+                draft.note("volumes_from", "only services of the file can share their volumes")
+                continue
+            for mount in services[name].get("volumes", ()):
+                is_read_only = mode == "ro" or mount.get("read_only", False)
+                mounts[mount["target"]] = {"owner": name, **mount, "read_only": is_read_only}
+        mounts |= {mount["target"]: mount for mount in draft.take("volumes") or []}
+        return [*mounts.values()]
+
+    def _add_mount(self, draft: Draft, mount: dict[str, Any]) -> None:
+        at, source = posixpath.normpath(f"/{mount['target'].lstrip('/')}"), mount.get("source")
+        volume = {"at": at} | ({"read_only": True} if mount.get("read_only") else {})
+        options = {**mount.get("bind", {}), **mount.get("volume", {})}
+        for key in sorted(options.keys() - {"create_host_path", "nocopy", "subpath"}):
+            draft.note(f"volumes.{mount['type']}.{key}", "this option of a mount is left out")
+        if mount.get("consistency"):
+            draft.note("volumes.consistency", "this option of a mount is left out")
+        if mount["type"] == "bind":
+            self._add_bind(draft, mount["source"], volume)
+            return
+        if mount["type"] != "volume":
+            advice = "the path is an ordinary folder of the container"
+            draft.note("volumes", f"mounts of the type {mount['type']} are left out: {advice}")
+            return
+        declared = self._project.model.get("volumes", {}).get(source) or {}
+        driver = declared.get("driver_opts", {})
+        if "bind" in driver.get("o", "").split(",") and "device" in driver:
+            self._add_host(draft, driver["device"], volume)
+            return
+        if driver or declared.get("driver", "local") != "local":
+            advice = "mount the storage on the nodes, and name its path in `host`"
+            draft.notes.add("volumes.driver", source or "", f"it is a folder of one node: {advice}")
+        for key in sorted(declared.keys() - {"name", "driver", "driver_opts", "external"}):
+            draft.notes.add(f"volumes.{key}", source or "", "a volume has no such setting")
+        if declared.get("external"):
+            draft.notes.add("volumes.external", source or "", "it is a new volume here")
+        if subpath := options.get("subpath"):
+            source = f"{source}/{subpath}"
+            draft.note("volumes.volume.subpath", f"{source} is a volume of its own")
+        self.has_data |= bool(source)
+        source = source or f"\0{mount.get('owner', draft.name)}\0{posixpath.basename(at)}\0{at}"
+        self._users[source].append(
+            (draft, volume | ({} if "nocopy" in options else {"seed": True}))
+        )
+
+    def _add_volume(self, source: str, users: list[tuple[Draft, dict[str, Any]]]) -> None:
+        """Declare one volume, whose `source` begins with NUL if it is anonymous."""
+        is_anonymous = source.startswith("\0")
+        wish = source.split("\0")[2] if is_anonymous else source.removeprefix("./")
+        first = users[0][0]
+        is_shared = any(draft is not first for draft, _ in users)
+        if is_anonymous and first.is_job and not is_shared:
+            return  # Each task has a new container, as it would have had a new volume.
+        is_shared |= not is_anonymous and (first.is_job or first.document.get("replicas", 1) > 1)
+        # Other applications of the project must not share it by chance.
+        whole = free_name(f"{self._project.model['name']}_{wish}", self._shared.values())
+        if is_shared:
+            self._shared[source] = whole
+        declared: set[str] = set()
+        for draft, volume in users:
+            if draft.name in declared:
+                draft.note("volumes", f"a volume is mounted once, so {volume['at']} is left out")
+                continue
+            declared.add(draft.name)
+            volumes = draft.block("volumes")
+            volumes[whole if is_shared else free_name(wish, volumes)] = volume
+            if is_shared:
+                volume["shared"] = True
+            if is_shared and draft.document.get("kind") == "per_node":
+                del draft.document["kind"]
+                draft.note("deploy.mode", "it shares a volume, so it has one replica on that node")
+
+    def _add_bind(self, draft: Draft, source: str, volume: dict[str, Any]) -> None:
+        path, folder = Path(source), self._project.folder
+        if _ENGINE.fullmatch(source):
+            advice = "a proxy that reads labels is replaced by `zlayerd ingress print` and routes"
+            draft.note("volumes", f"there is no Docker engine, so its socket is left out; {advice}")
+            return
+        if not path.is_relative_to(os.path.normpath(folder)):
+            self._add_host(draft, source, volume)
+            return
+        shown = f"./{path.relative_to(os.path.normpath(folder)).as_posix()}".removesuffix("/.")
+        files, at = _files_below(path), volume["at"]
+        is_missing_file = path.suffix not in ("", ".d") and not os.path.lexists(path)
+        is_settings = files == [path] or "read_only" in volume or at.startswith(_OF_SETTINGS)
+        if not files and not is_missing_file:
+            self.has_data = True
+            self._users[shown].append((draft, volume))
+            draft.notes.add("volumes", shown, "it has no files here, so it becomes a named volume")
+        elif not (files and is_settings and self._add_files(draft, path, files, at)):
+            self._add_host(draft, source, volume)
+        elif files != [path]:
+            effect = "the image's other files there stay, and what is written there is not kept"
+            draft.notes.add("volumes", shown, f"its files are mounted one by one, so {effect}")
+        elif "read_only" not in volume:
+            draft.notes.add("volumes", shown, "a mounted file is read-only here")
+
+    def _add_host(self, draft: Draft, source: str, volume: dict[str, Any]) -> None:
+        name = re.split(r"[/\\]", source.rstrip("/\\"))[-1] or "root"
+        host = source if source.startswith("/") else f"/srv/{self._project.model['name']}/{name}"
+        volumes = draft.block("volumes")
+        volumes[free_name(name, volumes)] = {"host": host, **volume}
+        if not _OF_EVERY_NODE.fullmatch(host):
+            advice = "copy it to a node and `select` that node, or put it into the image"
+            draft.notes.add("volumes", host, f"it must exist on the node: {advice}")
+
+    def _add_files(self, draft: Draft, source: Path, files: list[Path], at: str) -> bool:
+        """Carry over a file or the files of a folder, if all of them fit."""
+        contents = [content for content in map(_content, files) if content is not None]
+        size = self._sizes[draft.name] + sum(map(len, contents))
+        room = min(_FOLDER_FILES_MAX, _FILES_MAX - len(draft.block("files")))
+        if len(contents) < len(files) or len(files) > room or size > CONTENT_BYTES_MAX:
+            return False
+        self._sizes[draft.name] = size
+        for file, content in zip(files, contents, strict=True):
+            target = posixpath.normpath(posixpath.join(at, file.relative_to(source).as_posix()))
+            draft.settings[target] = text = content.decode(errors="replace")
+            # A database's entrypoint reads the scripts that it can't run.
+            if text.startswith("#!") and not target.startswith("/docker-entrypoint-initdb.d/"):
+                advice = "run it with its interpreter, or put it into the image"
+                draft.notes.add("volumes", target, f"a mounted file is not executable: {advice}")
+            if self._secrets.are_in(text):
+                secret = self._secrets.of_file(file.name, f"the file {file}", content)
+                _add_file(draft, target, {"secret": secret})
+            else:
+                _add_file(draft, target, {"from": self._path_text(file)})
+        return True
+
+    def _add_declared(self, draft: Draft, kind: str, name: str, at: str) -> None:
+        """Carry over one of the project's `secrets` or `configs`."""
+        declared = self._project.model[kind][name]
+        for key in sorted(declared.keys() - {"name", "file", "environment", "content", "external"}):
+            draft.notes.add(f"{kind}.{key}", name, "it has no such setting here")
+        content, origin = None, f"the external {kind[:-1]} {name}"
+        if file := declared.get("file"):
+            if kind == "configs" and self._add_files(draft, Path(file), [Path(file)], at):
+                return
+            content, origin = _content(Path(file)), f"the file {file}"
+            if kind == "configs" and content is None:
+                self._add_host(draft, file, {"at": at, "read_only": True})
+                return
+        elif variable := declared.get("environment"):
+            value = self._project.variables.get(variable)
+            content, origin = value.encode() if value else None, f"the variable {variable}"
+        elif "content" in declared:
+            draft.settings[at] = text = declared["content"]
+            size = self._sizes[draft.name] + len(text.encode())
+            if size <= CONTENT_BYTES_MAX and not self._secrets.are_in(text):
+                self._sizes[draft.name] = size
+                _add_file(draft, at, {"text": text})
+                return
+            content, origin = self._secrets.real(text), f"the content of the config {name}"
+        _add_file(draft, at, {"secret": self._secrets.of_file(name, origin, content)})
+
+    def _path_text(self, file: Path) -> str:
+        if self._beside is None or self._beside.anchor != file.anchor:
+            return str(file)
+        return Path(os.path.relpath(file.resolve(), self._beside.resolve())).as_posix()
+
+
+def _add_file(draft: Draft, at: str, source: dict[str, str]) -> None:
+    files = draft.block("files")
+    files[free_name(posixpath.basename(at), files, signs="_.-")] = {**source, "at": at}
+
+
+def _files_below(path: Path) -> list[Path]:
+    """Return a file itself, or the first files below a folder; one that can't be read counts."""
+    if not os.path.isdir(path):  # noqa: PTH112 - it raises nothing.
+        return [path] if os.path.lexists(path) else []
+    closed: list[Path] = []
+    walked = os.walk(path, onerror=lambda error: closed.append(Path(error.filename)))
+    files = (
+        Path(folder, name)
+        for folder, folders, names in walked
+        for name in (*names, *(one for one in folders if Path(folder, one).is_symlink()))
+        if name not in _PLACEHOLDERS
+    )
+    return sorted([*itertools.islice(files, _FOLDER_FILES_MAX + 1), *closed])
+
+
+def _content(file: Path) -> bytes | None:
+    """Return the bytes of a regular file that a secret could hold; otherwise None."""
+    try:
+        is_small = file.is_file() and file.stat().st_size <= VALUE_BYTES_MAX
+        return file.read_bytes() if is_small else None
+    except OSError:
+        return None

@@ -1,0 +1,140 @@
+"""`needs`, which sets the order and also the names that a service can resolve.
+
+In Compose every service can resolve all others. So besides `depends_on`, a service needs those that
+its variables, commands and mounted files name as hosts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.client.compose.ports import Ports, store_port
+
+#: Names of variables whose values are hosts.
+_HOST_VARIABLE = re.compile(
+    r"(?i)(?!.*(allowed|trusted|virtual)).*"
+    r"(hosts?|hostname|servers?|addr|address|urls?|uri|endpoint|brokers?|nodes|upstream)"
+)
+_BEFORE_HOST = re.compile(r"(?i)(://|@|tcp\(|(\s-h|host|hostname|server)(=|: |\s+))$")
+_PORT = re.compile(r":([1-9]\d{1,4})(?![\w.@-])")
+
+
+def carry_over(drafts: Sequence[Draft], ports: Ports) -> None:
+    """Set `needs` of all services, and declare the ports that others connect to."""
+    by_name = {draft.name: draft for draft in drafts}
+    hosts = {alias: draft for draft in drafts for alias in _take_aliases(draft)} | by_name
+    for draft in drafts:
+        for link in draft.take("links") or []:
+            name, _, alias = link.partition(":")
+            (draft.peek("depends_on") or {}).get(name, {}).pop("restart", None)
+            if alias and name in by_name:
+                hosts.setdefault(alias, by_name[name])
+                draft.note("links", "a service is known by its own name only, not by an alias")
+        _take_dependencies(draft, by_name)
+    for draft in drafts:
+        # A file of variables that all services share does not make a database need the others.
+        if store_port(draft) is None or draft.is_job:
+            _Mentions(draft, hosts, ports).follow()
+    needed = {name for draft in drafts for name in draft.document["needs"]}
+    for draft in drafts:
+        if draft.name in needed and draft.document.get("replicas", 1) > 1:
+            advice = "reach it by a `route`, or by discovery"
+            draft.note("deploy.replicas", f"with several replicas its name is not known: {advice}")
+        if draft.name not in needed and store_port(draft) and len(drafts) > 1 and not draft.is_job:
+            advice = "add it to the `needs` of those that connect to it"
+            draft.note("depends_on", f"no service needs it, so none knows its name: {advice}")
+
+
+def _take_aliases(draft: Draft) -> list[str]:
+    """Return the other names that Docker's networks know a service by."""
+    networks = draft.peek("networks") or {}
+    aliases = [alias for one in networks.values() for alias in (one or {}).get("aliases", ())]
+    if networks in ({}, {"default": None}):
+        draft.take("networks")
+    if draft.peek("container_name") == draft.name:
+        draft.take("container_name")
+    return [*aliases, *filter(None, map(draft.peek, ("container_name", "hostname")))]
+
+
+def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> None:
+    needs = draft.document["needs"] = []
+    for name, how in (draft.take("depends_on") or {}).items():
+        if (needed := by_name.get(name)) is None:
+            continue  # It is optional, and its profile is off.
+        needs.append(name)
+        if how.get("restart"):
+            draft.note("depends_on.restart", "it restarts only when the address of a need changes")
+        if how.get("required") is False:
+            draft.note("depends_on.required", "it does not start while one of its needs fails")
+        if how.get("condition") == "service_healthy" and not needed.document.get("health"):
+            advice = "put it into `health.exec`, or others start too early"
+            needed.note("healthcheck", f"the image's HEALTHCHECK is not run: {advice}")
+
+
+class _Mentions:
+    """The hosts that one service names."""
+
+    def __init__(self, draft: Draft, hosts: Mapping[str, Draft], ports: Ports) -> None:
+        self._draft, self._hosts, self._ports = draft, hosts, ports
+        names = "|".join(map(re.escape, sorted(hosts, key=len, reverse=True)))
+        self._name = re.compile(
+            rf"(?:(?<=://)|(?<![\w./$-]))({names})(?![\w.@=-]|:[^\d$]|:[^\s/@]*@)"
+        )
+
+    def follow(self) -> None:
+        """Need each of them, and write its own name in place of an alias."""
+        document = self._draft.document
+        for key, value in self._draft.block("env").items():
+            is_host = bool(_HOST_VARIABLE.fullmatch(key))
+            document["env"][key] = self._followed(value, key, is_host=is_host)
+        commands = [
+            document.get("args"),
+            document.get("exec"),
+            self._draft.block("health").get("exec"),
+        ]
+        for words in filter(None, commands):
+            for at, word in enumerate(words):
+                is_host = at > 0 and words[at - 1] in ("-h", "--host")
+                words[at] = self._followed(word, "its command", is_host=is_host)
+        for path, text in self._draft.settings.items():
+            without_comments = re.sub(r"(?m)^\s*#.*", "", text)
+            if self._followed(without_comments, path) != without_comments:
+                advice = "write the service's own name there"
+                self._draft.note("volumes", f"{path} names a service by an alias: {advice}")
+
+    def _followed(self, text: str, place: str, *, is_host: bool = False) -> str:
+        def replaced(found: re.Match[str]) -> str:
+            before, port = text[: found.start()][-20:], _PORT.match(text, found.end())
+            is_listed = is_host and "://" not in text
+            target = self._hosts[found[0]]
+            if target.is_job or not (port or is_listed or _BEFORE_HOST.search(before)):
+                return found[0]
+            if port and int(port[1]) < 1 << 16:
+                self._ports.add(target, int(port[1]))
+            self._need(target, place)
+            return target.name
+
+        return self._name.sub(replaced, text)
+
+    def _need(self, target: Draft, place: str) -> None:
+        draft = self._draft
+        if target is draft:
+            advice = "write ${REPLICA_ADDRESS} or localhost"
+            draft.note("hostname", f"{place} has its own name, which it can't resolve: {advice}")
+        elif self._needs(target, draft):
+            why = f"which it can't resolve, because {target.name} needs it"
+            advice = "write a node's address, or a route's host"
+            draft.note("depends_on", f"{place} names {target.name}, {why}: {advice}")
+        elif target.name not in draft.document["needs"]:
+            draft.document["needs"].append(target.name)
+
+    def _needs(self, one: Draft, other: Draft) -> bool:
+        """Whether `one` needs `other`, directly or not."""
+        seen, todo = set(), [one.name]
+        while todo:
+            new = {*self._hosts[todo.pop()].document["needs"]} - seen
+            seen |= new
+            todo += new
+        return other.name in seen

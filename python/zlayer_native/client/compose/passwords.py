@@ -1,0 +1,164 @@
+"""Recognises passwords: by the name that they are set under, by their place, or by their looks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import TypeAlias
+
+#: The start and the end of a part of a text.
+Span: TypeAlias = tuple[int, int]
+
+#: Joins the words of a command, so that an option and its value are searched together.
+SEPARATOR = "\0"
+
+#: Words of a name that mean a password, and those that usually do.
+_CERTAIN = re.compile(
+    r"\w*(passw(or)?ds?|passphrase|secrets?|token|(api|access|secret|private|master|auth)key)\d*"
+    r"|(db|pg|root|admin|user|smtp|require)?(pass|pwd?)\d*|masterauth"
+)
+_LIKELY = re.compile(r"keys?|salt|pepper|credentials?|creds|psk")
+_LIKELY_LAST = re.compile(r"auth|cookie|pin|license")
+#: Last words of the names of other things, as in `PASSWORD_FILE` and `TOKEN_TTL`.
+_PLAIN_LAST = re.compile(
+    r"file|path|dir|url|uri|endpoint|ttl|timeout|lifetime|expir\w+|length|size|enabled?|required"
+    r"|type|algorithm|method|mode|policy|header|prefix|stdin|\w*name|\w*user|email|db|database"
+    r"|\w*host|domain|port|region|bucket|image|tag|version|encoding|charset|lang|locale|tz"
+)
+#: First words of switches, as in `--skip-password`.
+_SWITCHES = frozenset({"no", "skip", "disable", "enable", "ask"})
+_NO_PASSWORD = re.compile(
+    r"(?i:true|false|yes|no|on|off|none|null)|[01]|"
+    r"(?:\.{0,2}|~)/(?:[a-z0-9_./-]*|[\w./-]*[/.][a-z][a-z0-9_.-]{2,})|[A-Za-z]:\\[\w\\. -]+"
+)
+
+_GAP = r"[ \t\0]+"
+#: The rest of one command of a script.
+_LATER = r"\b[^;|&\n]{0,500}?[ \t\0]"
+_NAME = r"(?<![\w.-])(?P<name>[\w.-]{1,100})"
+_SETTING = re.compile(rf"""{_NAME}["']?(?: = |=|: +|:(?=["']))""")
+_OPTION = re.compile(rf"(?<![\w.-])(?P<name>--?[\w.-]{{1,100}}){_GAP}")
+#: What a password follows in the commands of well-known programs.
+_BEFORE_PASSWORD = [
+    re.compile(one)
+    for one in (
+        rf"\b(?:mysql|mariadb)[\w-]*{_LATER}-p(?![\s\0])",
+        rf"\b(?:redis|valkey|keydb)-cli{_LATER}-a{_GAP}",
+        rf"\b(?:mongo\w*|sshpass|rabbitmqadmin|cypher-shell|login){_LATER}-p{_GAP}",
+        rf"\b(?:sqlcmd|mosquitto_[ps]ub){_LATER}-P[ \t\0]*",
+        rf"\bldap\w+{_LATER}-w{_GAP}",
+        rf"""\bcurl{_LATER}(?:-[a-zA-Z]*u|--user)[= \t\0]*["']?[^\s\0:]+:""",
+        rf"\bmc{_GAP}(?:alias{_GAP}set|config{_GAP}host{_GAP}add){_GAP}(?:[^\s\0]+{_GAP}){{3}}",
+        rf"\b(?:requirepass|masterauth){_GAP}",
+        r"(?i)\bauthorization: *(?:bearer|basic|token) +",
+        r"(?i)\b(?:identified by|password) +(?=')",
+    )
+]
+#: Patterns whose first group is a password.
+_WITH_PASSWORD = [
+    re.compile(one, re.DOTALL)
+    for one in (
+        r"""://[^/:\s\0]*:(?!\d+[/,;?])((?:(?!://)[^\s\0"]){1,500})@""",
+        r"(?<![\w/:.-])\w+:(?!//)([^\s\0]{1,500}?)@(?!sha256:)(?=(?:tcp|unix)?\(|[\w.-]+[:/])",
+        r"(-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|$))",
+        r"""(\$(?:2[abxy]|apr1|[156]|argon2\w+)\$[^\s\0"']{8,})""",
+    )
+]
+_QUOTED = re.compile(r"""'([^'\0]*)'|\\?"((?:[^"\\\0]|\\[^"\0])*)\\?"|([^\s\0"';&|]+)""")
+#: Code that gets a password from elsewhere.
+_CODE = re.compile(r"`|\$[{(]|\$[A-Z_][A-Z0-9_]*\b|\$\d\b|[a-z_.]{4,}[(\[]$")
+_TOKEN = re.compile(r"[\w+-]{16,}=*", re.ASCII)
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+
+
+def _words(name: str) -> list[str]:
+    return re.findall(r"[a-z0-9]+", re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()) or [""]
+
+
+def is_plain_name(name: str) -> bool:
+    """Whether a name says that its value is something other than a password, as `DB_USER` does."""
+    return bool(_PLAIN_LAST.fullmatch(_words(name)[-1]))
+
+
+def is_password(name: str, value: str) -> bool:
+    """Whether the name says that this value is a password, a key or a token."""
+    words = _words(name)
+    if is_plain_name(name) or words[0] in _SWITCHES or name in ("PWD", "OLDPWD"):
+        return False
+    if _NO_PASSWORD.fullmatch(value):
+        return False
+    if _CERTAIN.fullmatch(words[-1]):
+        return words[-2:] != ["proxy", "pass"]
+    if "://" in value or re.fullmatch(r"\d{1,5}[smhd]?", value):
+        return False
+    is_likely = any(_CERTAIN.fullmatch(one) or _LIKELY.fullmatch(one) for one in words)
+    return is_likely or bool(_LIKELY_LAST.fullmatch(words[-1]))
+
+
+def may_be_password(name: str, value: str) -> bool:
+    """Whether a value of an environment file, where passwords are kept, is not evidently harmless.
+
+    That is one word with both letters and digits, or with unusual signs.
+    """
+    if is_plain_name(name) or len(value) < 6 or re.search(r"\s|://", value):
+        return False
+    if _NO_PASSWORD.fullmatch(value) or re.fullmatch(r"[\d.]+[A-Za-z]{0,3}|[\[{-].*", value):
+        return False
+    if re.search(r"[A-Za-z]", value) and re.search(r"[!#$%^&?~]", value):
+        return True
+    return not re.search(r"\.[a-z]+$|:\d+$", value) and any(
+        not one.isalpha() and not one.isdigit() for one in re.findall(r"[A-Za-z0-9]{6,}", value)
+    )
+
+
+def is_random(value: str) -> bool:
+    """Whether a whole value is a generated key, such as one in base64."""
+    is_one_word = re.fullmatch(r"[\w+/=.:-]+", value) and "://" not in value
+    return bool(is_one_word) and not _NO_PASSWORD.fullmatch(value) and any(random_spans(value))
+
+
+def random_spans(text: str) -> Iterator[Span]:
+    """Yield the parts of a text that look generated, such as the token in a webhook's URL."""
+    for found in _TOKEN.finditer(text):
+        runs = re.findall(r"[A-Za-z0-9]{16,}", found[0])
+        changes = (re.findall(r"\d(?=[A-Za-z])|[a-z](?=[A-Z]{2}|[A-Z]\d)", one) for one in runs)
+        if _UUID.search(found[0]) or any(len(one) >= 3 for one in changes):
+            yield found.span()
+
+
+def password_spans(text: str) -> Iterator[Span]:
+    """Yield the parts of a text that stand where a password does, as in a URL or a command."""
+    spans = [found.span(1) for pattern in _WITH_PASSWORD for found in pattern.finditer(text)]
+    for pattern in _BEFORE_PASSWORD:
+        spans += (_value_after(found) for found in pattern.finditer(text))
+    for found in _SETTING.finditer(text):
+        span = _value_after(found)
+        # In a file of settings, `key` alone is seldom a password.
+        is_bare = found["name"].lower() in ("key", "keys", "auth", "cookie")
+        is_query = text[: found.start()].endswith(("?", "&"))
+        if (is_query or not is_bare) and is_password(found["name"], text[slice(*span)]):
+            spans.append(span)
+    for found in _OPTION.finditer(text):
+        span = _value_after(found)
+        value, last = text[slice(*span)], _words(found["name"])[-1]
+        is_switch = value.startswith("-") or not (_CERTAIN.fullmatch(last) or last == "key")
+        if not is_switch and is_password(found["name"], value):
+            spans.append(span)
+    for start, end in spans:
+        if start < end and not _is_code(text[start:end], text):
+            yield start, end
+
+
+def _value_after(found: re.Match[str]) -> Span:
+    """Return the value that follows: the rest of a command's word, or a word of a script."""
+    text, start = found.string, found.end()
+    word_start = text.rfind(SEPARATOR, 0, start) + 1
+    if word_start and re.fullmatch(r"(-[\w.-]+=?|[\w.@-]+:)?", text[word_start:start]):
+        return start, (text + SEPARATOR).index(SEPARATOR, start)
+    value = _QUOTED.match(text, start)
+    return value.span(value.lastindex or 0) if value else (start, start)
+
+
+def _is_code(value: str, script: str) -> bool:
+    variable = re.fullmatch(r"\$(\w+)", value)
+    return bool(_CODE.match(value) or (variable and f"{variable[1]}=" in script))

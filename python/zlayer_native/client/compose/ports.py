@@ -1,0 +1,145 @@
+"""Ports. Containers use the host's network, so each port that a program listens on is fixed."""
+
+from __future__ import annotations
+
+import collections
+import itertools
+import re
+from collections.abc import Sequence
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.errors import ConfigError
+
+_PORTS_MAX = 16
+#: Where the usual images of data stores listen. Compose files seldom say so.
+_STORES = {
+    "postgres|postgresql|postgis|pgvector|timescaledb": 5432,
+    "mysql|mariadb": 3306,
+    "redis|valkey|keydb": 6379,
+    "mongo|mongodb": 27017,
+    "memcached": 11211,
+    "rabbitmq": 5672,
+    "elasticsearch|opensearch": 9200,
+}
+#: Words of a command, or names of variables, that may move such a port.
+_OTHER_PORT = re.compile(r"(?i)-+(p|port)\b.*|.*[ \n]-+port\b.*|.*\.co?nf|pgport|\w*port_number")
+
+
+def store_port(draft: Draft) -> int | None:
+    """Return the usual port of a data store's image; None for any other image."""
+    image = draft.document.get("image") or draft.peek("image") or ""
+    name = re.split("[:@]", image.rpartition("/")[2])[0]
+    return next((port for names, port in _STORES.items() if name in names.split("|")), None)
+
+
+class Ports:
+    """The ports of all services."""
+
+    def __init__(self) -> None:
+        #: Pairs of a service and a port: those that its keys state, and those that are public.
+        self._stated: set[tuple[str, int]] = set()
+        self._public: set[tuple[str, int]] = set()
+
+    def carry_over(self, draft: Draft) -> None:
+        """Declare the ports of `ports` and `expose`, or else that of a well-known image."""
+        published, exposed = draft.take("ports") or [], draft.take("expose") or []
+        if draft.is_job:
+            if published or exposed:
+                draft.note("ports", "they are left out of a job")
+            return
+        for port in published:
+            target, outer = port["target"], str(port.get("published", ""))
+            self.add(draft, target, port.get("protocol", "tcp"), is_stated=True)
+            if port.get("host_ip", "0.0.0.0") in ("0.0.0.0", "::"):  # noqa: S104 - nothing is bound
+                self._public.add((draft.name, target))
+            for key in sorted(port.keys() - {"target", "published", "protocol", "host_ip", "mode"}):
+                draft.note(f"ports.{key}", "left out; a port is named after its number")
+            if outer not in ("", str(target)):
+                advice = "connect to that, give the program the other port, or add a `route`"
+                text = f"ports are not mapped, so the container's port is the node's: {advice}"
+                draft.notes.add("ports", f"{draft.name} {outer}:{target}", text)
+        for entry in exposed:
+            numbers, _, protocol = str(entry).partition("/")
+            bounds = [int(one) for one in re.findall(r"\d+", numbers)]
+            for number in range(bounds[0], bounds[-1] + 1) if bounds else ():
+                self.add(draft, number, protocol or "tcp", is_stated=True)
+        words = [*draft.document.get("args", ()), *draft.block("env")]
+        is_moved = "exec" in draft.document or any(map(_OTHER_PORT.fullmatch, words))
+        if (usual := store_port(draft)) and not draft.block("ports") and not is_moved:
+            self.add(draft, usual)
+
+    def add(
+        self, draft: Draft, number: int, protocol: str = "tcp", *, is_stated: bool = False
+    ) -> str:
+        """Declare a port, and return its name; that is empty if there is no room for it."""
+        ports = draft.block("ports")
+        if is_stated:
+            self._stated.add((draft.name, number))
+        if number not in ports.values() and len(ports) < _PORTS_MAX:
+            ports[f"{protocol}-{number}"] = number
+        name = next((name for name, one in ports.items() if one == number), "")
+        if not name:
+            effect = "the others work, but the cluster does not keep them free"
+            draft.note("ports", f"only the first {_PORTS_MAX} are declared; {effect}")
+        return name
+
+    def check(self, drafts: Sequence[Draft]) -> None:
+        """Note what the host's network changes.
+
+        Raises:
+            ConfigError: two services have one port, and a volume keeps them on one node.
+        """
+        users = collections.defaultdict(list)
+        for draft in drafts:
+            for number in draft.block("ports").values():
+                users[number].append(draft)
+                is_on_host = draft.peek("network_mode") == "host"
+                if (draft.name, number) not in self._public and not is_on_host:
+                    advice = "close it in the nodes' firewall to all but the other nodes"
+                    text = f"this port was private, and is now open on the node: {advice}"
+                    draft.notes.add("expose", f"{draft.name}:{number}", text)
+            _check_replicas(draft)
+        groups = _tied_together(drafts)
+        for number, same in users.items():
+            for one, other in itertools.combinations(same, 2):
+                if groups[one.name] is groups[other.name]:
+                    self._separate(number, one, other)
+            for draft in same if len(same) > 1 else ():
+                advice = "they need a node each, or give each program a port of its own"
+                draft.note("ports", f"all listen on port {number} of the host's network: {advice}")
+
+    def _separate(self, number: int, one: Draft, other: Draft) -> None:
+        """Undeclare a port that was only inferred, since two services on one node have it."""
+        guessed = [draft for draft in (other, one) if (draft.name, number) not in self._stated]
+        if not guessed:
+            raise ConfigError(
+                f"{one.name} and {other.name} both listen on port {number} of the host's network,"
+                " and shared volumes keep them on one node: in the Compose file, give one of them"
+                " another port, or take the port out of the one that does not listen on it"
+            )
+        guessed[0].block("ports").pop(f"tcp-{number}", None)
+
+
+def _shared_volumes(draft: Draft) -> set[str]:
+    return {name for name, volume in draft.block("volumes").items() if volume.get("shared")}
+
+
+def _check_replicas(draft: Draft) -> None:
+    if draft.document.get("replicas", 1) < 2 or not draft.block("ports"):
+        return
+    advice = "to run several on one node, set the port to `auto` and pass it to the program"
+    if _shared_volumes(draft):
+        draft.document["replicas"] = 1
+        draft.note("deploy.replicas", f"a shared volume and a fixed port allow only one; {advice}")
+    else:
+        draft.note("deploy.replicas", f"with a fixed port, each needs a node of its own; {advice}")
+
+
+def _tied_together(drafts: Sequence[Draft]) -> dict[str, set[str]]:
+    """Return for each service all that shared volumes keep on its node, as one object."""
+    groups = {draft.name: {draft.name} for draft in drafts}
+    for one, other in itertools.combinations(drafts, 2):
+        if _shared_volumes(one) & _shared_volumes(other):
+            group = groups[one.name] | groups[other.name]
+            groups |= dict.fromkeys(group, group)
+    return groups

@@ -1,0 +1,188 @@
+"""Asks Compose what its files mean. `config` reads files only, and needs no engine."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from zlayer_native.client.compose import passwords
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.reporting.redaction import shown_path
+
+#: Time limit of one call of Compose.
+_SECONDS_MAX = 120
+_INSTALL = "install Docker Compose 2 or newer; it needs no Docker engine for this"
+#: `$$`, `$NAME`, or the start of `${NAME…}` with the operator that gives it a default.
+VARIABLE = re.compile(r"\$\$|\$\{?(?P<name>[A-Za-z_]\w*)(?P<default>:?[-+])?", re.ASCII)
+#: What Compose is given in place of a password. It shows exactly where the password is used.
+STAND_IN = re.compile(r"zlayerstandin[a-j]+z")
+_UNSET = re.compile(r'The \\?"(\w+)\\?" variable is not set')
+#: Where a message of Compose goes on with the text of a value.
+_VALUE_FOLLOWS = re.compile(
+    r"(unterminated quoted value|in variable name|[Ii]nvalid template|cannot unmarshal !!\w+"
+    r"|cannot construct !!\w+|unknown anchor|invalid containerPort|invalid hostPort).*"
+)
+_QUOTED = re.compile(r"""(\w+:? )?("[^"]*"|'[^']*'|`[^`]*`)""")
+#: Words after which Compose quotes a name, and not a value.
+_BEFORE_NAME = re.compile(
+    r"(service|volume|network|secret|config|file|property|properties|profile|key):? "
+)
+
+
+@dataclass(frozen=True)
+class Project:
+    """What Compose says about its files.
+
+    Attributes:
+        model: their meaning, in which `stand_ins` replace the passwords of `variables`.
+        written: the same before variables are replaced, with the services of all profiles.
+        variables: the values of those that the files use; None if one is not set.
+        stand_ins: the variable that each stands for.
+        blank: variables that Compose has replaced by an empty text.
+        folder: the project's folder.
+    """
+
+    model: dict[str, Any]
+    written: dict[str, Any]
+    folder: Path
+    variables: Mapping[str, str | None] = field(default_factory=dict)
+    stand_ins: Mapping[str, str] = field(default_factory=dict)
+    blank: Sequence[str] = ()
+
+
+def read_project(
+    files: Sequence[Path], env_files: Sequence[Path] = (), profiles: Sequence[str] = ()
+) -> Project:
+    """Ask Compose about these files, of which later ones override earlier ones.
+
+    Raises:
+        ConfigError: a file is missing, there is no Compose, or it refuses the files.
+    """
+    for file in (*files, *env_files):
+        if not file.is_file():
+            problem = "is a folder; name the file in it" if file.is_dir() else "no such file"
+            raise ConfigError(f"{shown_path(str(file))}: {problem}")
+    folder, what = files[0].absolute().parent, shown_path(str(files[0]))
+    compose = [*_find_compose(what), *(f"--env-file={one.absolute()}" for one in env_files)]
+    with_files = [*compose, *(f"--file={one.absolute()}" for one in files)]
+    with_files += (f"--profile={one}" for one in profiles)
+
+    written, _ = _config(what, with_files, "--no-interpolate")
+    uses = [one for one in VARIABLE.finditer(json.dumps(written)) if one["name"]]
+    sources = [*written.get("secrets", {}).values(), *written.get("configs", {}).values()]
+    names = {one["name"] for one in uses} | {(one or {}).get("environment") for one in sources}
+    variables = _values(what, [*compose, f"--project-directory={folder}"], names - {None})
+    required = {one["name"] for one in uses if not one["default"]}
+    hidden = sorted(
+        name
+        for name in {one["name"] for one in uses}
+        if (variables[name] or (variables[name] is None and name in required))
+        # Lower case is rather the rest of a password that has a `$`.
+        and not (variables[name] is None and name != name.upper())
+        and passwords.is_password(name, variables[name] or "")
+    )
+    stand_ins = {_stand_in(number): name for number, name in enumerate(hidden)}
+    model, warnings = _config(what, with_files, env={name: one for one, name in stand_ins.items()})
+    blank = sorted(set(_UNSET.findall(warnings)))
+    return Project(_unescaped(model), written, folder, variables, stand_ins, blank)
+
+
+def _stand_in(number: int) -> str:
+    return f"zlayerstandin{str(number).translate(str.maketrans('0123456789', 'abcdefghij'))}z"
+
+
+def _find_compose(what: str) -> list[str]:
+    problem = "neither `docker compose` nor `docker-compose` is installed"
+    for name, *words in (("docker", "compose"), ("docker-compose",)):
+        if program := shutil.which(name):
+            done = _run(what, [program, *words, "version", "--short"])
+            if done.returncode == 0 and done.stdout.startswith("1."):
+                problem = "this `docker-compose` is version 1"
+            elif done.returncode == 0:
+                return [program, *words]
+    raise ConfigError(f"{what}: Compose has to read this file, and {problem}: {_INSTALL}")
+
+
+def _values(what: str, compose: list[str], names: set[str]) -> dict[str, str | None]:
+    """Return what Compose finds for these variables, in the environment and in `.env`."""
+    if not names:
+        return {}
+    probe = {"image": "probe", "environment": dict.fromkeys(names)}
+    text = json.dumps({"name": "probe", "services": {"probe": probe}})
+    model, _ = _config(what, [*compose, "--file=-"], text=text)
+    found = _unescaped(model)["services"]["probe"].get("environment", {})
+    return {name: found.get(name) for name in sorted(names)}
+
+
+def _config(
+    what: str,
+    compose: list[str],
+    *options: str,
+    env: Mapping[str, str] | None = None,
+    text: str = "",
+) -> tuple[dict[str, Any], str]:
+    """Return the answer of `config`, and its warnings."""
+    done = _run(what, [*compose, "config", "--format=json", *options], env, text)
+    if done.returncode != 0:
+        raise ConfigError(
+            f"{what}: Compose can't read it: {_without_values(done.stderr)};"
+            " `docker compose config` prints the whole message"
+        )
+    try:
+        model = json.loads(done.stdout)
+    except ValueError:
+        model = None
+    if not isinstance(model, dict):
+        raise ConfigError(f"{what}: Compose did not answer in JSON: {_INSTALL}")
+    return model, done.stderr
+
+
+def _run(
+    what: str, command: list[str], env: Mapping[str, str] | None = None, text: str = ""
+) -> subprocess.CompletedProcess[str]:
+    try:
+        return subprocess.run(  # noqa: S603 - no shell is involved
+            command,
+            input=text,
+            env={**os.environ, **(env or {})},
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=_SECONDS_MAX,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise ConfigError(f"{what}: {command[0]} did not answer in {_SECONDS_MAX} s") from None
+    except OSError as error:
+        raise ConfigError(f"{what}: {command[0]} can't be run: {error.strerror}") from None
+
+
+def _without_values(errors: str) -> str:
+    """Return Compose's error without the values that it quotes, which may be passwords."""
+    lines = [one.strip() for one in errors.splitlines() if one.strip()]
+    lines = [one for one in lines if not re.match(r"time=\S+ level=warning|WARN\[", one)]
+    if not lines:
+        return "it gave no reason"
+    # Later lines repeat the value, unless the first only introduces them.
+    line = " ".join(lines[:2]) if lines[0].endswith(":") else lines[0]
+    line = _VALUE_FOLLOWS.sub(r"\1", line)
+    line = _QUOTED.sub(
+        lambda one: one[0] if _BEFORE_NAME.fullmatch(one[1] or "") else f"{one[1] or ''}(...)", line
+    )
+    # The secret of `Token: …` or of a URL can be anywhere in the rest.
+    start = min((start for start, _ in passwords.password_spans(line)), default=len(line))
+    is_reason = line[start:].startswith(("required variable", "must be", "unexpected type"))
+    return (line if is_reason else line[:start]).rstrip(". ")[:500]
+
+
+def _unescaped(model: dict[str, Any]) -> dict[str, Any]:
+    """Undo the `$$` that Compose writes for each `$`, so that its answer is a Compose file."""
+    found: dict[str, Any] = json.loads(json.dumps(model).replace("$$", "$"))
+    return found

@@ -1,0 +1,65 @@
+"""A route from the labels with which Traefik finds a container."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.client.compose.ports import Ports
+
+_RULE = re.compile(r"traefik\.http\.routers\.([^.]+)\.rule")
+_PORT = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port", re.IGNORECASE)
+_HOST = r"Host\(`[A-Za-z0-9.-]+`(?:,`[A-Za-z0-9.-]+`)*\)"
+_HOSTS = rf"{_HOST}(?:\|\|{_HOST})*"
+_PATH = r"PathPrefix\(`(?P<path>/[A-Za-z0-9._~/-]*)`\)"
+#: The rules that a route can express, without their spaces. `&&` binds more tightly than `||`.
+_SIMPLE = re.compile(rf"{_HOSTS}|(?:{_HOST}|\({_HOSTS}\))(?:&&{_PATH})?")
+
+
+def carry_over(draft: Draft, ports: Ports, taken: set[tuple[str, str]]) -> None:
+    """Set `route`, and note the other labels. `taken` has the hosts and paths of other routes."""
+    labels = {**(draft.take("labels") or {}), **(draft.take("deploy.labels") or {})}
+    is_enabled = labels.pop("traefik.enable", "true").lower() != "false" and not draft.is_job
+    routers = [found[1] for key in labels if (found := _RULE.fullmatch(key))]
+    # The router for HTTP usually only redirects to that for HTTPS.
+    routers.sort(key=lambda one: not any(f"routers.{one}.tls" in key for key in labels))
+    for router in routers if is_enabled else ():
+        if route := _route(draft, labels, f"traefik.http.routers.{router}", ports, taken):
+            draft.document["route"] = route
+            break
+    if names := sorted(key for key in labels if key.startswith("traefik.")):
+        advice = "a `route` has hosts, a path and middlewares, and the ingress has the certificates"
+        draft.note("labels", f"{', '.join(names)}: left out; {advice}")
+    if len(labels) > len(names):
+        draft.note("labels", "services have no labels, so programs that read them find none")
+
+
+def _route(
+    draft: Draft, labels: dict[str, str], router: str, ports: Ports, taken: set[tuple[str, str]]
+) -> dict[str, Any] | None:
+    """Take the labels of one router, if a route can stand for it."""
+    rule = _SIMPLE.fullmatch(labels[f"{router}.rule"].replace(" ", ""))
+    stated = [key for key in labels if _PORT.fullmatch(key) and labels[key].isdigit()]
+    if service := labels.get(f"{router}.service"):
+        stated = [key for key in stated if key.split(".")[3] == service]
+    numbers = [int(labels[key]) for key in stated] or [*draft.block("ports").values()]
+    if rule is None or len(numbers) != 1 or "@" in (service or ""):
+        return None
+    hosts, path = re.findall(r"`([^`/]+)`", rule[0]), (rule["path"] or "").rstrip("/") or "/"
+    places = {(host.lower(), path) for host in hosts}
+    if places & taken or not (port := ports.add(draft, numbers[0], is_stated=True)):
+        return None
+    taken |= places
+    for key in (f"{router}.rule", f"{router}.service", *stated):
+        labels.pop(key, None)
+    route: dict[str, Any] = {"host": hosts if hosts[1:] else hosts[0]}
+    route |= {"path": path} if path != "/" else {}
+    route["port"] = port
+    # Without them the route answers 503, which is better than a site without its login.
+    if listed := labels.pop(f"{router}.middlewares", ""):
+        names = [one.strip().removesuffix("@docker") for one in listed.split(",") if one.strip()]
+        route["middlewares"] = names
+        advice = "define them in the file that the ingress's --middlewares names"
+        draft.note("labels", f"the route has the middlewares {', '.join(names)}: {advice}")
+    return route

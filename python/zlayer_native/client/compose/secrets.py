@@ -1,0 +1,248 @@
+"""Replaces the passwords of a Compose project by secrets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from zlayer_native.client.compose import passwords
+from zlayer_native.client.compose.draft import Draft, free_name
+from zlayer_native.client.compose.passwords import SEPARATOR, Span
+from zlayer_native.client.compose.reading import STAND_IN, Project
+
+_REFERENCE = re.compile(r"\$\{([A-Za-z_]\w*)\}", re.ASCII)
+_VARIABLE = re.compile(r"[A-Za-z_]\w{0,127}", re.ASCII)
+
+
+@dataclass(frozen=True, repr=False)
+class Secret:
+    """A secret that the output names.
+
+    Attributes:
+        origin: where Compose has its value, for people.
+        value: None if this machine does not have it.
+    """
+
+    name: str
+    origin: str
+    value: bytes | None
+
+
+class Secrets:
+    """The passwords of a project. Equal ones become one secret.
+
+    Attributes:
+        used: the secrets that documents name, by name.
+    """
+
+    def __init__(self, project: Project) -> None:
+        self.used: dict[str, Secret] = {}
+        self._project = project
+        self._names: set[str] = set()
+        self._by_text: dict[str, Secret] = {}
+        self._public = "\n".join(_public_texts(project.model))
+        #: Finds a password that is repeated in a place that does not show what it is.
+        self._repeats: list[re.Pattern[str]] = [STAND_IN]
+        self._learn_variables()
+        services = project.model["services"]
+        for name, service in services.items():
+            for key, value in _environment(service).items():
+                if self._is_whole(name, key, value):
+                    self._learn(value, key, f"{key} of {name}", service=name)
+        for name, service in services.items():
+            texts = {**_environment(service), **_commands(service)}
+            for key, text in texts.items():
+                for span in _merged([*passwords.password_spans(text)]):
+                    origin = f"the password in {key} of {name}"
+                    self._learn(text[slice(*span)], f"{name}-{key}", origin)
+
+    def of_file(self, wish: str, origin: str, content: bytes | None) -> str:
+        """Return the name of a secret that holds a whole file."""
+        known = (*self.used.values(), *self._by_text.values())
+        same = (one for one in known if (one.origin, one.value) == (origin, content))
+        secret = next(same, None) or Secret(self._new_name(wish), origin, content)
+        return self._use(secret)
+
+    def set_apart(self, database: Draft, others: Sequence[Draft]) -> None:
+        """Give a database its own copy of each secret that it shares with others.
+
+        It reads a password only when it is first made, so a new one must not restart it.
+        """
+        shared = {block[key] for one in others for block, key in _uses(one)}
+        for block, key in _uses(database):
+            if (name := block[key]) in shared:
+                origin = f"the same as {name}, for making the database {database.name}"
+                block[key] = self.of_file(f"{name}-initial", origin, self.used[name].value)
+
+    def are_in(self, text: str) -> bool:
+        """Whether the text of a file has a password."""
+        return any(passwords.password_spans(text)) or any(one.search(text) for one in self._repeats)
+
+    def real(self, text: str) -> bytes | None:
+        """Return a text with passwords in place of their stand-ins; None if one is not set."""
+        project = self._project
+        values = {one: project.variables[project.stand_ins[one]] for one in STAND_IN.findall(text)}
+        if None in values.values():
+            return None
+        return STAND_IN.sub(lambda one: values[one[0]] or "", text).encode()
+
+    def set_environment(self, draft: Draft, variables: Mapping[str, str]) -> None:
+        """Set `env` and `env_from_secret`."""
+        rest = {}
+        for key, value in variables.items():
+            is_whole = self._is_whole(draft.name, key, value)
+            spans = [(0, len(value))] if is_whole else self._spans(value)
+            if spans == [(0, len(value))] and _VARIABLE.fullmatch(key):
+                secret = self._learn(value, key, f"{key} of {draft.name}")
+                draft.block("env_from_secret")[key] = self._use(secret)
+            else:
+                rest[key] = spans
+        for key, spans in rest.items():
+            # In `env`, only secrets and the variable itself are replaced, of all that are declared.
+            known = {key, *draft.block("env_from_secret")}
+            draft.block("env")[key] = self._replaced(draft, key, variables[key], spans, known)
+
+    def command(self, draft: Draft, key: str, words: Sequence[str]) -> list[str]:
+        """Return a command with variables in place of its passwords. Call it after the above."""
+        text = "".join(SEPARATOR + word for word in words)
+        known = {*draft.block("env"), *draft.block("env_from_secret")}
+        return self._replaced(draft, key, text, self._spans(text), known).split(SEPARATOR)[1:]
+
+    def _learn_variables(self) -> None:
+        variables = self._project.variables
+        for stand_in, name in self._project.stand_ins.items():
+            secret = self._learn(stand_in, name, f"the variable {name}")
+            if (value := variables[name]) and value not in self._by_text:
+                self._remember(value, secret)
+        for name, value in variables.items():
+            if value and value not in self._public and _looks_secret(name, value):
+                self._learn(value, name, f"the variable {name}")
+
+    def _is_whole(self, service: str, key: str, value: str) -> bool:
+        """Whether all of a variable's value is a password."""
+        if not value:
+            return False
+        if passwords.is_password(key, value):
+            return True
+        if passwords.is_plain_name(key) or value in self._public:
+            return False
+        written = self._project.written.get("services", {}).get(service, {})
+        inline = written.get("environment") or {}
+        if isinstance(inline, list):
+            inline = dict(one.split("=", 1) for one in inline if "=" in one)
+        is_from_file = inline.get(key) is None
+        return _looks_secret(key, value) if is_from_file else passwords.is_random(value)
+
+    def _learn(self, text: str, wish: str, origin: str, service: str = "") -> Secret:
+        if text not in self._by_text:
+            self._remember(text, Secret(self._new_name(wish, service), origin, self.real(text)))
+        return self._by_text[text]
+
+    def _remember(self, text: str, secret: Secret) -> None:
+        self._by_text[text] = secret
+        if text in self._public or len(text) < 4:
+            return  # Such as `postgres`: as a name, it must not change with the secret.
+        pattern = re.escape(text)
+        if len(text) < 8 or re.fullmatch(r"[a-z_-]+|\d+", text):
+            pattern = rf"(?<![\w./-]){pattern}(?![\w./=-]|://)"
+        self._repeats.append(re.compile(pattern))
+
+    def _new_name(self, wish: str, service: str = "") -> str:
+        def named(*parts: str) -> str:
+            return "-".join(filter(None, parts)).lower().replace("_", "-")
+
+        prefix = named(self._project.model["name"])
+        wish = named(wish).removeprefix(f"{prefix}-")
+        is_taken = named(prefix, wish) in self._names
+        name = free_name(named(prefix, service * is_taken, wish), self._names)
+        self._names.add(name)
+        return name
+
+    def _use(self, secret: Secret) -> str:
+        self.used[secret.name] = secret
+        return secret.name
+
+    def _spans(self, text: str) -> list[Span]:
+        repeats = (found.span() for pattern in self._repeats for found in pattern.finditer(text))
+        random = (
+            (start, end)
+            for start, end in passwords.random_spans(text)
+            if text[start:end] not in self._public and not STAND_IN.search(text, start, end)
+        )
+        return _merged([*passwords.password_spans(text), *repeats, *random])
+
+    def _replaced(
+        self, draft: Draft, key: str, text: str, spans: Sequence[Span], known: set[str]
+    ) -> str:
+        def escaped(part: str) -> str:
+            """Keep `${NAME}` for the program, where the worker would replace it."""
+            return _REFERENCE.sub(lambda one: "$" * (one[1] in known) + one[0], part)
+
+        parts, done = [], 0
+        for start, end in spans:
+            # A `$` before the variable would escape it.
+            before = text[done:start].rstrip("$")
+            origin = f"the password in {key} of {draft.name}"
+            secret = self._learn(text[done + len(before) : end], f"{draft.name}-{key}", origin)
+            parts += [escaped(before), f"${{{self._variable(draft, secret)}}}"]
+            done = end
+        return "".join([*parts, escaped(text[done:])])
+
+    def _variable(self, draft: Draft, secret: Secret) -> str:
+        """Return the variable that gives a service this secret, which is added if it has none."""
+        variables = draft.block("env_from_secret")
+        own = secret.name.removeprefix(f"{self._project.model['name']}-".replace("_", "-"))
+        added = f"SECRET_{own.upper().replace('-', '_')}"
+        key = next((key for key, name in variables.items() if name == secret.name), added)
+        variables[key] = self._use(secret)
+        return key
+
+
+def _uses(draft: Draft) -> Iterator[tuple[dict[str, str], str]]:
+    """Yield each block of a document that names a secret, with the key."""
+    variables = draft.block("env_from_secret")
+    yield from ((variables, key) for key in variables)
+    yield from ((file, "secret") for file in draft.block("files").values() if "secret" in file)
+
+
+def _looks_secret(name: str, value: str) -> bool:
+    if passwords.is_plain_name(name) or STAND_IN.search(value):
+        return False
+    return passwords.may_be_password(name, value) or passwords.is_random(value)
+
+
+def _environment(service: Mapping[str, Any]) -> dict[str, str]:
+    return {key: one for key, one in (service.get("environment") or {}).items() if one is not None}
+
+
+def _commands(service: Mapping[str, Any]) -> dict[str, str]:
+    test = (service.get("healthcheck") or {}).get("test") or []
+    whole = [*(service.get("entrypoint") or []), *(service.get("command") or [])]
+    commands = {"command": whole, "healthcheck": test[1:]}
+    return {key: "".join(SEPARATOR + word for word in words) for key, words in commands.items()}
+
+
+def _public_texts(model: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the names that the output has to show, whether or not a password equals one."""
+    yield model["name"]
+    for name, service in model["services"].items():
+        yield name
+        yield from (service.get(key, "") for key in ("user", "working_dir", "container_name"))
+        yield from service.get("image", "").split("/")
+        for key, value in _environment(service).items():
+            if re.search(r"(?i)(users?|name|db|database|host)$", key) and re.fullmatch(
+                r"[\w.,-]+", value
+            ):
+                yield value
+
+
+def _merged(spans: list[Span]) -> list[Span]:
+    merged: list[Span] = []
+    for start, end in sorted(spans):
+        if merged and start < merged[-1][1]:
+            merged[-1] = merged[-1][0], max(end, merged[-1][1])
+        else:
+            merged.append((start, end))
+    return merged

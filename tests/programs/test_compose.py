@@ -1,0 +1,83 @@
+"""`zlayerd import` with the real Compose, and without an engine."""
+
+from __future__ import annotations
+
+import shutil
+import stat
+from pathlib import Path
+
+import pytest
+
+from tests.requirements import require
+from tests.unit.cli.running import Zlayerd
+from tests.unit.client.compose.projects import SAMPLE
+
+
+@pytest.fixture
+def zlayerd(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Zlayerd:
+    """The command in a copy of the sample, with no program on PATH but `docker-compose`."""
+    require(by="test-programs-setup", **{"docker-compose": "docker-compose of conda-forge"})
+    shutil.copytree(SAMPLE, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "variables").rename(tmp_path / ".env")
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin" / "docker-compose").symlink_to(shutil.which("docker-compose") or "")
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
+    monkeypatch.chdir(tmp_path)
+    return Zlayerd(monkeypatch, capsys, ["hush"])
+
+
+def test_the_sample_gives_what_its_recording_gives(zlayerd: Zlayerd):
+    done = zlayerd("import", "compose.yaml", "--out", "app.yaml", "--secrets", "passwords")
+    assert Path("app.yaml").read_text() == (SAMPLE / "imported.txt").read_text()
+    assert "  shop-mail-token: the variable MAIL_TOKEN (no value here)" in done.err
+    password = Path("passwords/shop-db-password")
+    assert password.read_text() == "hush$db"
+    assert [stat.S_IMODE(one.stat().st_mode) for one in (password, password.parent)] == [
+        0o600,
+        0o700,
+    ]
+    assert "app.yaml exists" in zlayerd("import", "compose.yaml", "--out", "app.yaml", code=1).err
+
+
+def test_the_output_goes_to_standard_output_and_the_notes_do_not(zlayerd: Zlayerd):
+    Path("a.yaml").write_text("services: {a: {image: a, user: $WHO, environment: {PW: x$hush}}}")
+    Path("a.override.yaml").touch()
+    done = zlayerd("import", "a.yaml")
+    assert done.out.startswith("name: a\nimage: a\n")
+    assert "a.override.yaml: not read" in done.err
+    assert "variables (WHO, one inside a value): not set" in done.err
+
+
+@pytest.mark.parametrize(
+    ("service", "variables", "message"),
+    [
+        ("{image: a, ports: 80}", "", "services.a.ports must be a"),
+        ("{image: a, depends_on: [b]}", "", 'undefined service "b"'),
+        ("{image: a, environment: {A: 'x${hush'}}", "", "services.a.environment.A"),
+        ("{image: a, environment: {A: *hush}}", "", "unknown anchor"),
+        ("{image: a}", "A='hush", "unterminated quoted value"),
+        ("{image: a}", "A+hush!", "line 1"),
+        ("{image: 'a:${TOKEN}'}", "TOKEN=hush", "image has the variable TOKEN"),
+    ],
+)
+def test_an_error_has_its_place_and_no_value(
+    zlayerd: Zlayerd, service: str, variables: str, message: str
+):
+    Path("bad.yaml").write_text(f"services: {{a: {service}}}")
+    Path(".env").write_text(variables)
+    done = zlayerd("import", "bad.yaml", "--secrets", "passwords", code=1)
+    assert message in done.err
+    assert (done.out, Path("passwords").exists()) == ("", False)
+
+
+def test_without_compose_or_its_file_the_error_says_so(zlayerd: Zlayerd):
+    assert "other.yaml: no such file" in zlayerd("import", "other.yaml", code=1).err
+    program = Path("bin/docker-compose")
+    program.unlink()
+    assert "nor `docker-compose` is installed" in zlayerd("import", "compose.yaml", code=1).err
+    program.write_text("#!/bin/sh\necho 1.29.2\n")
+    program.chmod(0o755)
+    assert "is version 1: install" in zlayerd("import", "compose.yaml", code=1).err
