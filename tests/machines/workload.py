@@ -94,17 +94,24 @@ class Workload:
         """Writes rows and values during the block, which begins once both are under way."""
         ended = threading.Event()
 
-        def repeat(write: Callable[[Callable[[], bool]], None]) -> None:
-            while not ended.is_set():
-                with contextlib.suppress(httpx.HTTPError, BrokenPipeError):
-                    write(lambda: not ended.wait(pause))
-                ended.wait(5)
-
         def counts() -> tuple[int, int]:
             return len(self.rows) - before[0], len(self.values) - before[1]
 
+        def goes_on(writer: int) -> bool:
+            # The quicker writer would take all of an emulated machine from the other.
+            while counts()[writer] >= _WRITES_PER_ROUND > min(counts()) and not ended.is_set():
+                ended.wait(0.1)
+            return not ended.wait(pause)
+
+        def repeat(writer: int, write: Callable[[Callable[[], bool]], None]) -> None:
+            while not ended.is_set():
+                with contextlib.suppress(httpx.HTTPError, BrokenPipeError):
+                    write(lambda: goes_on(writer))
+                ended.wait(5)
+
         before = len(self.rows), len(self.values)
-        threads = [threading.Thread(target=repeat, args=[one]) for one in (self._insert, self._put)]
+        writers = enumerate((self._insert, self._put))
+        threads = [threading.Thread(target=repeat, args=one) for one in writers]
         for thread in threads:
             thread.start()
         try:
