@@ -49,7 +49,8 @@ class HttpApplications:
         return await self._backend.call(self._backend.api.post, path, {**body, **note})
 
     async def roll_back(self, name: str, to: int | None, *, force: bool = False) -> Any:
-        path, body = f"{self._path(name)}/rollback", {"to": to, "force": force}
+        path = f"{self._path(name)}/rollback"
+        body = {"force": force, **({} if to is None else {"to": to})}
         return await self._backend.call(self._backend.api.post, path, body)
 
     async def remove(self, name: str, *, force: bool = False) -> Any:

@@ -146,7 +146,7 @@ def rollback(
     limit = None if deadline is None else options.seconds(deadline, "--deadline")
     with remote.connect() as api:
         path = f"{workload_path('applications', name)}/rollback"
-        done = api.post(path, {"to": to, "force": force})
+        done = api.post(path, {"force": force, **({} if to is None else {"to": to})})
 
         def draw(_: bool) -> None:
             for one in done["parts"]:
