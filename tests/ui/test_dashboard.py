@@ -133,6 +133,32 @@ def test_a_rollout_goes_by_and_is_rolled_back(fleet, tab, tmp_path):
     expect(tab.main.get_by_role("alert")).to_contain_text("There is no service api")
 
 
+def test_a_failed_migration_leads_to_its_log_and_its_version_is_not_offered(fleet, tab):
+    fleet.apply("blocked")
+    fleet.wait_rolled_out("blocked")
+    fleet.apply_job("migrate", "echo no such column; exit 1")
+    for release in "23":
+        fleet.apply("blocked", needs=["migrate"], env={"RELEASE": release})
+    tab.show("services/blocked?tab=rollout")
+    expect(tab.row("Versions", "Version 3")).to_contain_text("not started")
+    expect(tab.row("Versions", "Version").get_by_role("button")).to_have_text(["Switch"])
+    expect(tab.row("Versions", "Version 2")).to_contain_text("Switch")
+    tab.main.get_by_role("link", name="Details").click()
+    expect(tab.page).to_have_url(re.compile("tab=why$"))
+    expect(tab.row("Needs", "migrate")).to_contain_text("Failed run 1")
+    tab.row("Needs", "migrate").get_by_role("link", name="Logs").click()
+    expect(tab.page.get_by_role("log")).to_contain_text("no such column")
+    expect(tab.page).to_have_url(re.compile(r"#/jobs/migrate\?tab=logs&run=1$"))
+
+    tab.show("services/blocked")
+    expect(tab.ask("Roll back")).to_contain_text("Version 3, which has not started, is dropped")
+    tab.confirm("Roll back")
+    service = fleet.get("services/blocked")
+    assert (service["version"], "waiting" in service) == (1, False)
+    for path in ("services/blocked", "jobs/migrate"):
+        fleet.change("DELETE", path, None)
+
+
 def test_a_service_that_fits_nowhere_says_why(tab):
     tab.show("")
     row = tab.row("Needs attention", "huge")

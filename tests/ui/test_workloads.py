@@ -1,4 +1,4 @@
-"""What the dashboard shows of running programs: logs, outputs, usage and GPUs."""
+"""What the dashboard shows of running programs: logs, outputs, usage, GPUs and applications."""
 
 from __future__ import annotations
 
@@ -9,11 +9,14 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.fake_gpus import fake_two_gpus
-from tests.patience import LONG_PATIENCE
+from tests.harness import eventually
+from tests.patience import LONG_PATIENCE, PATIENCE
 from tests.ui.browser import Tab, chromium, sign_in_link
 from tests.ui.scene import scene
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"
 
 
 @pytest.fixture(scope="module")
@@ -118,6 +121,19 @@ def test_a_run_shows_what_it_used_and_offers_its_outputs(fleet, tab):
     expect(tab.main.get_by_role("button", name="Download")).to_have_count(0)
 
 
+def test_a_tasks_checkpoint_is_offered_with_what_its_link_leads_to(fleet, tab):
+    script = 'echo 7 > epoch-7; ln -s "$PWD/epoch-7" last; exit 1'
+    fleet.apply_job("cut-short", script, checkpoint=["last"])
+    tab.sign_in(sign_in_link(fleet.leader))
+    tab.show("jobs/cut-short")
+    tab.page.get_by_role("link", name="Checkpoints").click()
+    with tab.page.expect_download() as download:
+        tab.row("Checkpoints", "Task 0").get_by_role("button", name="Download").click()
+    with tarfile.open(download.value.path()) as archive:
+        assert archive.extractfile("last").read() == b"7\n"
+    expect(tab.main).to_contain_text("zlayerd job get cut-short --run 1 --checkpoint")
+
+
 def test_usage_is_shown_beside_what_was_asked_for(fleet, tab):
     asked = {"cpu": 0.25, "memory": "64MiB"}
     fleet.apply("idle", resources=asked)
@@ -174,6 +190,69 @@ def test_volumes_are_listed_with_their_nodes_and_sizes(fleet, tab):
     shown = re.compile(rf"{replica['node_name']}in use\d+ K?i?B")
     expect(tab.row("Volumes", "kept.0.data")).to_contain_text(shown)
     assert (tab.violations(), tab.overflow()) == ([], 0)
+
+
+def release(fleet, number, *, project="default", migration="true"):
+    """Releases `shop` with a route and a shared volume, and waits until that has settled."""
+    both = {"env": {"RELEASE": str(number)}, "volumes": {"media": {"shared": True}}}
+    migrate = {"name": "migrate", "kind": "job", "exec": ["sh", "-c", migration], **both}
+    site = {"name": "site", "exec": ["sleep", "3600"], "needs": ["migrate"], **both}
+    site |= {"ports": {"http": "auto"}, "route": {"host": f"{project}.test", "path": "/shop"}}
+    site |= {"health": {"exec": ["true"]}, "update": {"healthy_for": "100ms"}}
+    site |= {"stop": {"unready_first": "0s"}}
+    body = {"declarations": [migrate, site], "message": f"{number} {MARKUP}", "commit": "ab" * 20}
+    fleet.change("POST", f"applications/shop/releases?project={project}", body)
+    path = f"applications/shop?project={project}"
+    eventually(lambda: fleet.get(path)["is_settled"], within=PATIENCE, what="it has settled")
+
+
+def test_an_application_shows_its_releases_and_parts_and_is_rolled_back(fleet, tab):
+    release(fleet, 1)
+    release(fleet, 2)
+    release(fleet, 3, migration="echo no such column; exit 1")
+    tab.sign_in(sign_in_link(fleet.cluster.follower()))
+    tab.show("applications")
+    tab.row("Applications", f"3 {MARKUP}").get_by_role("link", name="shop").click()
+    expect(tab.row("Releases", "current")).to_contain_text(f"2 {MARKUP} abababababab")
+    expect(tab.row("Routes", "default.test/shop")).to_contain_text("1 endpoint")
+    expect(tab.row("Volumes", "")).to_contain_text([re.compile("media shared.*migrate, site")])
+    expect(tab.main.locator("img, b")).to_have_count(0)
+    assert (tab.violations(), tab.overflow()) == ([], 0)
+    tab.row("Releases", "Failed").get_by_role("link", name="Logs of migrate").click()
+    expect(tab.page.get_by_role("log")).to_contain_text("no such column")
+    tab.show("services/site?tab=rollout")
+    expect(tab.row("Versions", "wanted")).to_contain_text(f"2 {MARKUP} abababababab")
+
+    tab.show("applications/shop")
+    expect(tab.row("Releases", "").get_by_role("button")).to_have_count(1)
+    tab.row("Releases", f"1 {MARKUP}").get_by_role("button", name="Roll back").click()
+    expect(tab.page.get_by_role("dialog")).to_contain_text("zlayerd app rollback shop --to 1")
+    tab.confirm("Roll back")
+    expect(tab.row("Releases", "current")).to_contain_text("Rollback to release 1")
+    assert fleet.get("services/site")["spec"]["env"] == {"RELEASE": "1"}
+
+    fleet.change("POST", "projects", {"name": "staging"})
+    for number in (4, 5):
+        release(fleet, number, project="staging")
+    tab.show("routes")
+    tab.row("Routes", "staging.test").get_by_role("link", name="staging/site").click()
+    expect(tab.page).to_have_url(re.compile(r"\?project=staging#/services/site"))
+
+    wall = {"name": "wall", "scope": "read", "project": "staging"}
+    token = fleet.change("POST", "cluster/api-tokens", wall)["secret"]
+    tab.page.get_by_role("button", name="Settings").click()
+    tab.page.get_by_role("button", name="Sign out").click()
+    tab.page.goto(f"{fleet.leader.url}/ui/#/applications")
+    tab.page.get_by_label("API token").fill(token)
+    tab.page.get_by_role("button", name="Sign in").click()
+    expect(tab.row("Applications", "")).to_contain_text([f"5 {MARKUP}"])
+    expect(tab.row("Applications", "")).to_have_count(1)
+    tab.main.get_by_role("link", name="shop").click()
+    expect(tab.row("Releases", "")).to_have_count(2)
+    expect(tab.row("Volumes", "")).to_have_count(1)
+    assert set(tab.main.locator("button").all_inner_texts()) == {"Copy"}
+    tab.show("routes")
+    expect(tab.row("Routes", "")).to_have_text([re.compile("^staging.test/shop")])
 
 
 def test_each_project_has_its_own_pages(fleet, tab):

@@ -8,6 +8,7 @@ import { elsewhere, hasProjects, link, replace, route } from "./lib/route.js";
 import { usesUtc } from "./lib/settings.js";
 import { useStore } from "./lib/store.js";
 import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef } from "./lib/view.js";
+import { ApplicationPage, ApplicationsPage } from "./pages/applications.js";
 import { EventsPage } from "./pages/events.js";
 import { JobPage } from "./pages/job.js";
 import { JobsPage } from "./pages/jobs.js";
@@ -15,6 +16,7 @@ import { NodePage } from "./pages/node.js";
 import { NodesPage } from "./pages/nodes.js";
 import { OverviewPage } from "./pages/overview.js";
 import { QueuePage } from "./pages/queue.js";
+import { RoutesPage } from "./pages/routes.js";
 import { ServersPage } from "./pages/servers.js";
 import { ServicePage } from "./pages/service.js";
 import { ServicesPage } from "./pages/services.js";
@@ -28,9 +30,11 @@ import { Banners, Footer, TopBar } from "./parts/frame.js";
 const PAGES = new Map([
   [undefined, [OverviewPage]],
   ["nodes", [NodesPage, NodePage]],
+  ["applications", [ApplicationsPage, ApplicationPage]],
   ["services", [ServicesPage, ServicePage]],
   ["jobs", [JobsPage, JobPage]],
   ["queue", [QueuePage]],
+  ["routes", [RoutesPage]],
   ["volumes", [VolumesPage]],
   ["servers", [ServersPage]],
   ["events", [EventsPage]],

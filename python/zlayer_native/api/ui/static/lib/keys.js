@@ -7,9 +7,11 @@ import { usesShortcuts } from "./settings.js";
 export const SECTIONS = [
   { key: "o", name: "Overview", path: [] },
   { key: "n", name: "Nodes", path: ["nodes"] },
+  { key: "a", name: "Applications", path: ["applications"] },
   { key: "s", name: "Services", path: ["services"] },
   { key: "j", name: "Jobs", path: ["jobs"] },
   { key: "q", name: "Queue", path: ["queue"] },
+  { key: "r", name: "Routes", path: ["routes"] },
   { key: "v", name: "Volumes", path: ["volumes"] },
   { key: "c", name: "Servers", path: ["servers"] },
   { key: "e", name: "Events", path: ["events"] },

@@ -41,10 +41,13 @@ const QUALIFIED = /^([a-z0-9-]+)(?:\.\.|\/)(.+)$/;
 /** Return a name of the API as people read it: `vision/web`. */
 export const shownName = (name) => name.replace(QUALIFIED, "$1/$2");
 
+/** Return the name that leads to a service or job of a project, from a list that may cover several. */
+export const qualified = (owner, name) => (project || owner === "default" || !hasProjects.value ? name : `${owner}..${name}`);
+
 /** Return the link into another project that a path such as `#/services/vision/web` stands for; null if it is an ordinary one. */
 export function elsewhere({ path: [list, ...rest], query }) {
   const name = rest.join("/");
-  return ["services", "jobs"].includes(list) && rest.length <= 2 && QUALIFIED.test(name) ? link([list, name], query) : null;
+  return ["services", "jobs", "applications"].includes(list) && rest.length <= 2 && QUALIFIED.test(name) ? link([list, name], query) : null;
 }
 
 /** Return the link to a page, such as `link(["services", "web"], {tab: "logs"})`. `PROJECT..NAME` leads into that project. */

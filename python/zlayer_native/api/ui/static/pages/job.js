@@ -7,9 +7,10 @@ import { jobsChanged, useResource } from "../lib/resource.js";
 import { go, link, linkWith, whole } from "../lib/route.js";
 import { html, useMemo } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf, verdictOf } from "../parts/basics.js";
+import { Bar, Card, Count, Heading, Health, Loaded, Note, Notice, Reason, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf, verdictOf } from "../parts/basics.js";
 import { Cells } from "../parts/cells.js";
 import { Log } from "../parts/log.js";
+import { Needs } from "../parts/needs.js";
 import { PAGE_ROWS, Search, Table } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
 import { jobActions } from "./job_actions.js";
@@ -75,6 +76,7 @@ function TasksTab({ job }) {
     { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
   ];
   return html`
+    <${Needs} awaited=${job.run.awaited} />
     <${Strip} job=${job} />
     ${job.reasons.length > 0 && html`<${Card} title="Why no more tasks start"><${ReasonTable} reasons=${job.reasons} /><//>`}
     ${job.failures.length > 0 && html`<${Failures} job=${job} />`}
@@ -103,6 +105,7 @@ function RunsTab({ job }) {
     { name: "Created", kind: "muted wide", cell: ({ created_ms }) => dateTime(created_ms) },
     { name: "Took", kind: "number muted wide", cell: runTime },
     { name: "Version", kind: "number wide", cell: ({ version }) => version },
+    job.runs.some((one) => one.note) && { name: "Message", kind: "text wide", cell: ({ note }) => html`<${Note} ...${note} />` },
     { name: "By", kind: "muted wide", cell: ({ by, scheduled_ms }) => (scheduled_ms ? "schedule" : by) },
   ];
   return html`<${Card}><${Table} label="Runs" columns=${columns} rows=${job.runs} rowKey=${({ run }) => run}>This job has not run yet.<//><//>`;
@@ -115,6 +118,7 @@ const TABS = new Map([
   ["logs", ["Logs", LogsTab]],
   ["usage", ["Usage", ({ job }) => html`<${Usage} name=${job.name} noun="Task" />`]],
   ["outputs", ["Outputs", OutputsTab]],
+  ["checkpoints", ["Checkpoints", ({ job }) => html`<${OutputsTab} job=${job} isCheckpoint />`]],
   ["runs", ["Runs", RunsTab]],
   ["settings", ["Settings", SettingsTab]],
 ]);
@@ -164,9 +168,10 @@ export function JobPage({ name, query }) {
   const run = whole(query.run);
   const resource = useResource(path`jobs/${name}`, { query: { run, max_lanes: PAGE_ROWS }, changed: jobsChanged });
   const job = resource.data;
-  const counts = { runs: job?.runs.length, outputs: job?.run?.outputs };
+  const counts = { runs: job?.runs.length, outputs: job?.run?.outputs, checkpoints: job?.run?.checkpoints };
+  const declared = { outputs: job?.spec.job?.outputs ?? [], checkpoints: job?.spec.job?.checkpoint ?? [] };
   const tabs = [...TABS]
-    .filter(([value]) => value !== "outputs" || value === tab || counts.outputs || job?.spec.outputs?.length)
+    .filter(([value]) => declared[value]?.length !== 0 || value === tab || counts[value])
     .map(([value, [label]]) => [value, label, html`<${Count} count=${counts[value]} />`]);
   return html`
     <${Heading} parent="Jobs" title=${name} state=${job && html`<${State} state=${job.run?.state ?? "scheduled"} />`}>

@@ -1,4 +1,4 @@
-// The results of a run: its tasks' stored outputs, each an archive to download, and the files that they left on their nodes.
+// The results of a run: its tasks' stored outputs and checkpoints, each an archive to download, and the files that they left on their nodes.
 
 import { Problem, path, send } from "../lib/api.js";
 import { bytes, command, counted, dateTime } from "../lib/format.js";
@@ -49,23 +49,26 @@ export function LeftFiles({ job: { name, run } }) {
     <//>`;
 }
 
-export function OutputsTab({ job: { name, run } }) {
+export function OutputsTab({ job: { name, run }, isCheckpoint }) {
+  const title = isCheckpoint ? "Checkpoints" : "Outputs";
   const resource = useResource(path`jobs/${name}`, { query: { run: run?.run, outputs: true, max_lanes: 0 }, changed: jobsChanged });
   const [problem, setProblem] = useState(null);
-  const { rows, ...pager } = pageOf(Object.entries(resource.data?.stored ?? {}).map(([task, output]) => ({ task, ...output })));
-  const file = (task) => `${name}-run${resource.data.run.run}-task${task}.tar`;
+  const { rows, ...pager } = pageOf(Object.entries(resource.data?.[isCheckpoint ? "stored_checkpoints" : "stored"] ?? {}).map(([task, output]) => ({ task, ...output })));
+  const file = (task) => `${name}-run${resource.data.run.run}-task${task}${isCheckpoint ? "-checkpoint" : ""}.tar`;
   const columns = [
     { name: "Task", isName: true, cell: ({ task }) => `Task ${task}` },
     { name: "Size", kind: "number", cell: ({ size }) => bytes(size) },
     canOperate() && { name: "Archive", kind: "tight", cell: ({ task, sha256 }) => html`<${Download} sha256=${sha256} file=${file(task)} onProblem=${setProblem} />` },
   ];
   return html`
-    <${Card} title="Outputs" aside=${!canOperate() && html`<span class="muted">A download needs the scope <code>operate</code></span>`}>
+    <${Card} title=${title} aside=${!canOperate() && html`<span class="muted">A download needs the scope <code>operate</code></span>`}>
       ${problem && html`<${ProblemNotice} problem=${problem} />`}
       <${Loaded} resource=${resource}>${() => html`
-        <${Table} label="Outputs" columns=${columns} rows=${rows} rowKey=${({ task, sha256 }) => `${task} ${sha256}`}>No task has stored outputs.<//>
+        <${Table} label=${title} columns=${columns} rows=${rows} rowKey=${({ task, sha256 }) => `${task} ${sha256}`}>
+          ${isCheckpoint ? "No task has a checkpoint. One is stored when an attempt fails or is interrupted, and deleted when the task succeeds." : "No task has stored outputs."}
+        <//>
         <${Pager} ...${pager} />`}
       <//>
     <//>
-    <${SameInCli} text=${command("job", "get", name, run && ["--run", run.run])} />`;
+    <${SameInCli} text=${command("job", "get", name, run && ["--run", run.run], isCheckpoint && "--checkpoint")} />`;
 }

@@ -120,7 +120,7 @@ function Figures({ service }) {
 
 function Cause({ service, tab }) {
   const isStuck = service.pending > 0 || failingCount(service) > 0;
-  const detail = isStuck || service.phase === "done" ? "why" : "rollout";
+  const detail = isStuck || service.waiting || service.phase === "done" ? "why" : "rollout";
   return !["ok", "stopped"].includes(service.health) && html`<${Notice} tone=${toneOf(service.health)}>
     <${Reason} of=${service} />. ${tab !== detail && serviceLink(service.name, { tab: detail }, "Details")}
     <${Advice} of=${service} />
@@ -137,7 +137,7 @@ export function ServicePage({ name, query }) {
   const service = resource.data;
   // Jobs and services share their names, and a node's replicas and most events do not tell which one they mean.
   const job = useResource(resource.problem && !resource.problem.isPassing ? path`jobs/${name}` : null, { query: { max_lanes: 1 }, isFixed: true }).data;
-  useEffect(() => void (job && replace(link(["jobs", name], { tab: tab === "logs" ? tab : null }))), [job]);
+  useEffect(() => void (job && replace(link(["jobs", name], { tab: tab === "logs" ? tab : null, run: query.run }))), [job]);
   const tabs = [...TABS].map(([value, [label]]) => [value, label, value === "why" && html`<${Count} count=${service?.pending} tone="warn" />`]);
   return html`
     <${Heading} parent="Services" title=${name} state=${service && html`<${Health} kind="service" health=${service.health} />`}>

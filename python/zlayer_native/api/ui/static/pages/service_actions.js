@@ -1,7 +1,7 @@
 // What can be done to a service.
 
 import { path, request } from "../lib/api.js";
-import { command, counted } from "../lib/format.js";
+import { capital, command, counted } from "../lib/format.js";
 
 async function post(name, verb, body, done) {
   const { pending, partial, notes } = await request(path`services/${name}/${verb}`, { method: "POST", body });
@@ -9,7 +9,7 @@ async function post(name, verb, body, done) {
     done,
     pending > 0 && `No node was found for ${counted(pending, "replica")}.`,
     partial?.length > 0 && `Nodes that do not have the change yet: ${partial.join(", ")}.`,
-    ...(notes ?? []),
+    ...(notes ?? []).map((note) => `${capital(note)}.`),
   ].filter(Boolean).join(" ");
 }
 
@@ -33,14 +33,23 @@ const scale = ({ name, wanted }) => ({
 });
 
 /** The version is named, so that an update by somebody else does not change what was confirmed. */
-export const rollBack = ({ name }, to) => ({
-  verb: "Roll back",
-  title: `Roll ${name} back to version ${to}?`,
-  text: "Replicas are replaced a few at a time, as in an update.",
-  isHarmful: true,
-  command: () => command("service", "rollback", name, "--to", to),
-  run: () => post(name, "rollback", { to }, `Rolling ${name} back to version ${to}.`),
-});
+export function rollBack({ name, version, waiting, versions, rollback_to }, to) {
+  // A leader before 0.3.0 does not say which versions have run.
+  const isBack = to === rollback_to || (versions.find((one) => one.version === to)?.proven ?? to < version);
+  const text = [
+    waiting && `Version ${waiting.version}, which has not started, is dropped.`,
+    !isBack && `Version ${to} is not known to have worked, and its needs are not checked.`,
+    to === version ? "No replica is replaced for that." : "Replicas are replaced a few at a time, as in an update.",
+  ];
+  return {
+    verb: isBack ? "Roll back" : "Switch",
+    title: isBack ? `Roll ${name} back to version ${to}?` : `Switch ${name} to version ${to}?`,
+    text: text.filter(Boolean).join(" "),
+    isHarmful: true,
+    command: () => command("service", "rollback", name, "--to", to),
+    run: () => post(name, "rollback", { to }, `Changed ${name}.`),
+  };
+}
 
 /** Return the actions that make sense in the service's present state. */
 export function serviceActions(service) {

@@ -6,7 +6,8 @@ import { useResource } from "../lib/resource.js";
 import { linkWith, whole } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, canOperate } from "../parts/action.js";
-import { Card, Loaded, Meter, SameInCli, State, When } from "../parts/basics.js";
+import { Card, Loaded, Meter, Note, SameInCli, State, When } from "../parts/basics.js";
+import { Needs } from "../parts/needs.js";
 import { Choice, Table } from "../parts/table.js";
 import { rollBack } from "./service_actions.js";
 import { Waits } from "./service_why.js";
@@ -29,12 +30,14 @@ export function RolloutTab({ service }) {
       ${number(one.healthy)} of ${number(one.replicas)} healthy
     <//>`;
   }
-  const mayReturnTo = ({ version }) => version !== service.version && version !== service.abandoned_version && service.intent === "run";
+  const { waiting } = service;
+  const marks = new Map([[service.version, "wanted"], [service.abandoned_version, "rolled back"], [waiting?.version, waiting?.failed ? "not started" : "waiting"]]);
+  const mayReturnTo = ({ version }) => service.intent === "run" && !marks.has(version);
   const columns = [
     { name: "Version", isName: true, cell: ({ version }) => html`
-      <a href=${linkWith({ tab: "versions", to: version })}>Version ${version}</a>${version === service.version && html` <span class="chip">wanted</span>`}
-      ${version === service.abandoned_version && html` <span class="chip">rolled back</span>`}` },
+      <a href=${linkWith({ tab: "versions", to: version })}>Version ${version}</a> ${marks.has(version) && html`<span class="chip">${marks.get(version)}</span>`}` },
     { name: "Replicas", cell: replicas },
+    service.versions.some((one) => one.note) && { name: "Message", kind: "text", cell: ({ note }) => html`<${Note} ...${note} />` },
     { name: "Applied", kind: "muted wide", cell: ({ at_ms }) => html`${dateTime(at_ms)} (<${When} ms=${at_ms} />)` },
     { name: "By", kind: "muted wide", cell: ({ by }) => by },
     canOperate() && { name: "Action", kind: "tight", cell: (one) => mayReturnTo(one) && html`<${ActionButton} action=${rollBack(service, one.version)} />` },
@@ -43,6 +46,7 @@ export function RolloutTab({ service }) {
     <${Card} title="Rollout" aside=${html`<${State} state=${service.paused ? "paused" : service.phase} />`}>
       <${Table} label="Versions" columns=${columns} rows=${newestFirst(service.versions)} rowKey=${({ version }) => version} />
     <//>
+    <${Needs} awaited=${waiting?.awaited} />
     <${Waits} waits=${service.waits} />`;
 }
 
@@ -78,6 +82,6 @@ export function VersionsTab({ service: { name, versions, version }, query }) {
     ${from != null && html`<${Card} title="Changes" aside=${pickers}>
       <${Loaded} resource=${before}>${({ spec }) => after.data && html`<${Difference} before=${spec} after=${after.data.spec} />`}<//>
     <//>`}
-    <${Card} title="Settings of version ${to}"><${Loaded} resource=${after}>${({ spec }) => html`<${Settings} spec=${spec} />`}<//><//>
+    <${Card} title="Settings of version ${to}" aside=${html`<${Note} ...${versions.find((one) => one.version === to)?.note} />`}><${Loaded} resource=${after}>${({ spec }) => html`<${Settings} spec=${spec} />`}<//><//>
     <${SameInCli} text=${command("service", "inspect", name)} />`;
 }

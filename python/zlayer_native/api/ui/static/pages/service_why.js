@@ -6,6 +6,7 @@ import { useResource } from "../lib/resource.js";
 import { linkWith } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { Card, Loaded, Meter, SameInCli, Sentence, nodeLink, serviceLink } from "../parts/basics.js";
+import { Needs } from "../parts/needs.js";
 import { PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
 
 const ACRONYMS = { cpu: "CPU", os: "OS" };
@@ -53,7 +54,7 @@ export const Waits = ({ waits }) => waits.length > 0 && html`<${Card} title="Wai
   <ul class="body">${waits.map((text) => html`<li><${Sentence} text=${text} /></li>`)}</ul>
 <//>`;
 
-export function WhyTab({ service: { name, pending, reasons, waits, replicas, counts }, query }) {
+export function WhyTab({ service: { name, pending, reasons, waits, waiting, replicas, counts }, query }) {
   const failing = replicas.filter(isFailing);
   const hasFailing = failing.length > 0 || failingCount({ counts }) > 0;
   const lists = FAILING.filter((state) => counts[state]).map((state) => serviceLink(name, { state }, `${number(counts[state])} ${state}`));
@@ -69,8 +70,9 @@ export function WhyTab({ service: { name, pending, reasons, waits, replicas, cou
         None of the first ${replicas.length} replicas says why. The links above list all of them.
       <//>
     <//>`}
+    <${Needs} awaited=${waiting?.awaited} />
     <${Waits} waits=${waits} />
     ${pending > 0 && reasons.length > 0 && html`<${Nodes} name=${name} reason=${query.reason} />`}
-    ${!pending && !hasFailing && !waits.length && html`<${Card}><p class="empty">Every replica has a node, and nothing is waited for.</p><//>`}
+    ${!pending && !hasFailing && !waits.length && !waiting && html`<${Card}><p class="empty">Every replica has a node, and nothing is waited for.</p><//>`}
     <${SameInCli} text=${command("service", "ps", name, "--why")} />`;
 }

@@ -2,9 +2,9 @@
 
 import { bytes, command, words } from "../lib/format.js";
 import { useResource } from "../lib/resource.js";
-import { link } from "../lib/route.js";
+import { qualified } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, Loaded, SameInCli, When } from "../parts/basics.js";
+import { Card, Heading, Loaded, SameInCli, When, nodeLink, serviceLink } from "../parts/basics.js";
 import { Pager, Search, Table, pageOf } from "../parts/table.js";
 
 /** Measuring makes the workers walk through all files. */
@@ -14,15 +14,23 @@ const stateOf = (one) => (one.is_missing ? "missing" : one.state);
 const needsAttention = (one) => ["missing", "found"].includes(stateOf(one));
 const keyOf = (one) => `${one.project} ${one.name} ${one.copy_id ?? ""} ${one.node_id}`;
 
-const columns = (measured) => [
-  { name: "Name", isName: true, cell: ({ name }) => name },
-  { name: "Project", kind: "wide", cell: ({ project }) => project },
-  { name: "Node", cell: ({ node, node_id }) => (node ? html`<a href=${link(["nodes", node_id])}>${node}</a>` : `${node_id} (removed)`) },
-  { name: "State", cell: (one) => (needsAttention(one) ? html`<strong>${stateOf(one)}</strong>` : words(stateOf(one))) },
-  { name: "Size", kind: "number", cell: (one) => (measured.get(keyOf(one))?.size_bytes == null ? "–" : bytes(measured.get(keyOf(one)).size_bytes)) },
-  { name: "Created", kind: "muted wide", cell: ({ created_ms }) => (created_ms ? html`<${When} ms=${created_ms} />` : "–") },
-  { name: "Detail", kind: "text", cell: (one) => measured.get(keyOf(one))?.detail },
-];
+const users = ({ project, users = [] }) => users.map((name, at) => html`${at > 0 && ", "}${serviceLink(qualified(project, name))}`);
+
+/** `measured` has the workers' answers by `keyOf`; without it, there are no sizes. */
+export function VolumeTable({ rows, measured, children }) {
+  const size = (one) => measured.get(keyOf(one))?.size_bytes;
+  const columns = [
+    { name: "Name", isName: true, cell: ({ name, shared }) => html`${name} ${shared && html`<span class="chip">shared</span>`}` },
+    measured && { name: "Project", kind: "wide", cell: ({ project }) => project },
+    { name: "Used by", kind: "text", cell: users },
+    { name: "Node", cell: ({ node, node_id }) => (node ? nodeLink(node_id, node) : `${node_id} (removed)`) },
+    { name: "State", cell: (one) => (needsAttention(one) ? html`<strong>${stateOf(one)}</strong>` : words(stateOf(one))) },
+    measured && { name: "Size", kind: "number", cell: (one) => (size(one) == null ? "–" : bytes(size(one))) },
+    { name: "Created", kind: "muted wide", cell: ({ created_ms }) => html`<${When} ms=${created_ms} />` },
+    measured && { name: "Detail", kind: "text", cell: (one) => measured.get(keyOf(one))?.detail },
+  ];
+  return html`<${Table} label="Volumes" columns=${columns} rows=${rows} rowKey=${keyOf}>${children}<//>`;
+}
 
 const all = ({ items = [], found = [] } = {}) => [...items, ...found];
 
@@ -37,7 +45,7 @@ export function VolumesPage({ query: { q = "" } }) {
       const matching = all(data).filter(({ name }) => name.includes(q));
       const { rows, total, next } = pageOf(matching.sort((one, other) => needsAttention(other) - needsAttention(one)));
       return html`
-        <${Table} label="Volumes" columns=${columns(measured)} rows=${rows} rowKey=${keyOf}>
+        <${VolumeTable} rows=${rows} measured=${measured}>
           ${q ? "No volume matches this filter." : html`No named volumes. A service declares them with <code>volumes</code>.`}
         <//>
         <${Pager} total=${total} next=${next} />`;

@@ -9,7 +9,7 @@ const STATES_BY_TONE = {
   ok: "run_succeeded ready healthy ok done succeeded leader voter recovered joined enrolled",
   warn: "run_missed run_preempted files_deleted suspect degraded unhealthy unknown paused rolling_back rolled_back expiry_held conflict",
   bad: "unreachable down failed held split_brain identity_copied run_failed",
-  busy: "run_started draining cordoned updating rolling starting fetching installing running learner drain_started rollout_changed service_changed",
+  busy: "run_started draining cordoned updating rolling starting fetching installing running learner drain_started rollout_changed service_changed application_changed",
 };
 const TONES = new Map(Object.entries(STATES_BY_TONE).flatMap(([tone, states]) => states.split(" ").map((state) => [state, tone])));
 
@@ -30,6 +30,10 @@ export function Health({ health, kind, children }) {
 
 /** The reason of a verdict; nothing if it has none. */
 export const Reason = ({ of }) => verdictOf(of).reason && html`<${Sentence} text=${verdictOf(of).reason} />`;
+
+/** The message and the commit of a version, a run or a release. */
+export const Note = ({ message, commit }) =>
+  html`${message} ${commit && html`<code class="chip" title=${commit}>${commit.replace(/^([0-9a-f]{12})[0-9a-f]+/, "$1")}</code>`}`;
 
 /** A time as its distance from now; the time itself is in the tooltip. */
 export function When({ ms }) {
