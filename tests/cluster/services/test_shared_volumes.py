@@ -104,6 +104,7 @@ def test_one_folder_through_a_move_an_import_a_loss_and_the_end_of_its_users(
         assert not here.exists()
 
 
+@pytest.mark.slow
 def test_in_mode_static_every_node_learns_of_it_and_of_its_move(tmp_path: Path) -> None:
     with closing(StaticNodes(tmp_path, 2, threshold=60)) as nodes:
         nodes.form()

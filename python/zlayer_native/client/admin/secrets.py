@@ -49,6 +49,10 @@ def users_of(
     return sorted({user for one in own for user in one["services"]} - jobs), sorted(jobs)
 
 
-def awaited_version(service: Mapping[str, Any]) -> int | None:
-    """Return the version of a service that has its new secrets; None if the rollout gave it up."""
-    return service["version"] if service["phase"] in ("rolling", "done") else None
+def awaited_version(service: Mapping[str, Any], restarted: Collection[str]) -> int:
+    """Return the version of a service that has the values just put; 0 if it was given up.
+
+    One that was not `restarted` had them already, even if its last update was rolled back.
+    """
+    is_given_up = service["name"] in restarted and service["phase"] not in ("rolling", "done")
+    return 0 if is_given_up else int(service["version"])

@@ -66,13 +66,15 @@ def _bytes_of(value: bytes | str) -> bytes:
 
 
 async def _wait(
-    backend: ClusterBackend, names: Sequence[str], outdated: Sequence[str], timeout: float | None
+    backend: ClusterBackend, names: Sequence[str], done: Mapping[str, Any], timeout: float | None
 ) -> None:
     """Wait for all users, also if this call has changed nothing: it may be a repeat."""
     for user in users_of(await backend.secrets(), names)[0]:
         if found := await find(backend, "services", user):
-            await wait_for_version(backend, user, awaited_version(found), timeout)
-    if outdated:
+            await wait_for_version(
+                backend, user, awaited_version(found, done["restarted"]), timeout
+            )
+    if outdated := done.get("outdated"):
         why = f"the old value is kept by {', '.join(outdated)}: apply their files again"
         raise RolloutFailed(why, phase="done")
 
@@ -113,7 +115,7 @@ class ClusterSecrets(ProcessBound):
         done = await backend.put_secret(own, content)
         restarted, outdated = tuple(done["restarted"]), tuple(done.get("outdated", ()))
         if wait:
-            await _wait(backend, [own], outdated, timeout)
+            await _wait(backend, [own], done, timeout)
         return SecretChange(name, done["version"], done["changed"], restarted, outdated)
 
     async def put_many(
@@ -138,7 +140,7 @@ class ClusterSecrets(ProcessBound):
         done = await backend.put_secrets(dict(zip(own, contents, strict=True)))
         restarted, outdated = tuple(done["restarted"]), tuple(done["outdated"])
         if wait:
-            await _wait(backend, own, outdated, timeout)
+            await _wait(backend, own, done, timeout)
         stored = {one["name"]: (one["version"], one["changed"]) for one in done["secrets"]}
         return tuple(
             SecretChange(name, *stored[local], restarted, outdated)

@@ -101,7 +101,8 @@ def put(
         services, jobs = _users(api, done, values, wait=wait)
         _show(form, done, jobs)
         if wait:
-            _wait(api, services, remote.timeout if "timeout" in remote.typed else _WAIT_SECS)
+            timeout = remote.timeout if "timeout" in remote.typed else _WAIT_SECS
+            _wait(api, services, done["restarted"], timeout)
     if wait and done.get("outdated"):
         raise typer.Exit(exits.DEGRADED)
 
@@ -140,14 +141,15 @@ def _show(form: Format, done: dict[str, Any], jobs: Collection[str]) -> None:
         )
 
 
-def _wait(api: Api, services: list[str], timeout: float) -> None:
+def _wait(api: Api, services: list[str], restarted: list[str], timeout: float) -> None:
     """Wait for all users, also if this command has changed nothing: it may be a repeat."""
     has_failed = False
     for name in services:
         try:
             found = api.get(path_of(name))
             if found["intent"] == "run":
-                wait_until_done(api, {**found, "version": awaited_version(found)}, timeout, "put")
+                version = awaited_version(found, restarted)
+                wait_until_done(api, {**found, "version": version}, timeout, "put")
         except typer.Exit:
             output.note(f"{name} has not taken the new value; putting it again tries once more")
             has_failed = True
