@@ -38,8 +38,8 @@ pub(super) fn check(
     if matches!(request.verb, ServiceVerb::Apply { .. }) && !request.dry_run {
         check_artifacts(state, &project.name, before, after)?;
     }
-    check_recorded_volumes(state, request, before, after).map_err(not_own)?;
-    let Some(before) = before else { return Ok(()) };
+    let check_recorded = || check_recorded_volumes(state, request, before, after).map_err(not_own);
+    let Some(before) = before else { return check_recorded() };
     check_version(state, request, before, after)?;
     // The next version's account would be given all that is in them.
     if matches!(request.verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove) && !request.is_admin
@@ -47,6 +47,7 @@ pub(super) fn check(
         let deed = "replace or remove it, because it has volumes";
         request.member().check_volumes(before, deed).map_err(not_own)?;
     }
+    check_recorded()?;
     if request.force { Ok(()) } else { owners::check(state, &request.actor, before, after) }
 }
 
