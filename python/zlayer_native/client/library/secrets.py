@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import Any
 
 from zlayer_native._public import public
 from zlayer_native.client.admin.secrets import awaited_version, users_of
