@@ -19,7 +19,7 @@ import pytest
 import yaml
 
 from tests.cluster.support.operating import Operator
-from tests.cluster.support.routed import site
+from tests.cluster.support.routed import make_certificate, site
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.ports import free_port
@@ -85,6 +85,15 @@ def test_paths_are_served_with_a_certificate_from_secrets(tmp_path: Path) -> Non
         assert get("/api/v1/discovery/traefik") == "api 1"
         moved = client.get(f"http://127.0.0.1:{http}/a")
         assert moved.headers["location"] == f"https://shop.test:{https}/a"
+        make_certificate(tmp_path, 2)
+        operator.zlayerd("secret", "put", "cert", str(tmp_path / "2.crt"))
+
+        def is_rolled_back() -> bool:
+            phase: str = operator.call("GET", "services/ingress").json()["phase"]
+            assert get("/") == "web 1", "half a renewal has interrupted visitors"
+            return phase == "rolled_back"
+
+        eventually(is_rolled_back, within=PATIENCE, what="the rollback")
 
 
 #: Answers with what a proxy says of its client.
@@ -119,7 +128,7 @@ def test_the_manuals_middlewares_and_a_trusted_balancer(tmp_path: Path) -> None:
         operator.zlayerd("secret", "put", "staff-users", input=f"ada:{{SHA}}{hashed}\n")
         route("web", "shop.test", "/")
         route("admin", "shop.test", "/admin", "staff")
-        route("typo", "shop.test", "/typo", "staf")
+        route("typo", "shop.test", "/typo", "stuff")
         route("www", "www.shop.test", "/", "no-www@file")
         route("echo", "echo.test", "/", exec=[sys.executable, "-c", _ECHO])
         port = start_ingress(
@@ -133,7 +142,7 @@ def test_the_manuals_middlewares_and_a_trusted_balancer(tmp_path: Path) -> None:
         assert get("www.shop.test", "/a?b").headers["location"] == "http://shop.test/a?b"
         assert get("shop.test", "/typo").status_code == 503
         eventually(
-            lambda: re.findall(r"(\S+) \(missing\)", operator.zlayerd("route", "ls")) == ["staf"],
+            lambda: re.findall(r"(\S+) \(missing\)", operator.zlayerd("route", "ls")) == ["stuff"],
             within=PATIENCE,
             what="the missing middleware",
         )
