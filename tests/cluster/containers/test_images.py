@@ -12,7 +12,6 @@ from typing import Any
 
 import httpx
 import pytest
-import yaml
 
 from tests.cluster.containers.registry import ARCH, LOGIN, Registry, busybox, with_libraries
 from tests.cluster.containers.rig import MARKS, Rig
@@ -149,24 +148,23 @@ def test_pull_once_keeps_the_digest_until_it_is_pulled(rig: Rig, tmp_path: Path)
     keys = {"image": image, "exec": ["true"], **rig.on("root")}
     service = {"name": "once", "replicas": 0, **keys}
     job = {"name": "nightly", "kind": "job", "schedule": {"cron": "0 0 29 2 *"}, **keys}
+    services, jobs, once = rig.api.services, rig.api.jobs, {"pull": "once"}
 
-    def apply(*options: str, **more: Any) -> list[str]:
-        (tmp_path / "app.yaml").write_text(yaml.safe_dump_all([service | more, job | more]))
-        shown = rig.shown("apply", "-f", str(tmp_path), "-o", "json", *options)
-        return [one["action"] for one in json.loads(shown)["items"]]
+    def digests(path: str = "services/once") -> Any:
+        return [*rig.server.get(f"/api/v1/{path}")["spec"]["image_digests"].values()]
 
-    def digests() -> Any:
-        return rig.server.get("/api/v1/services/once")["spec"]["image_digests"]
-
-    assert apply() == ["created"] * 2
+    assert (services.apply(service).version, jobs.apply(job | once).version) == (1, 1)
     first = digests()
     rig.registry.push("once:1", busybox(), {"/v": b"2"})
-    assert apply(pull="once") == ["unchanged"] * 2
-    assert (apply(pull="once", env={"A": "b"}), digests()) == (["updated"] * 2, first)
-    assert apply("--pull", pull="once", env={"A": "b"}) == ["updated"] * 2
-    assert (second := digests()) != first
-    rig.api.services.apply(service | {"pull": "once", "image": rig.image})
-    assert [*digests().values()] != [*second.values()]
+    assert (services.apply(service | once).version, jobs.apply(job | once).version) == (1, 1)
+    changed = service | once | {"env": {"A": "b"}}
+    assert (services.apply(changed).version, digests()) == (2, first)
+    (tmp_path / "app.yaml").write_text(json.dumps(changed))
+    assert "once: updated" in rig.shown("apply", "-f", str(tmp_path), "--pull")
+    jobs.apply(job | once, pull=True)
+    assert digests("jobs/nightly") == digests() != first
+    services.apply(changed | {"image": rig.image})
+    assert digests()[0].partition("@")[2] != digests("jobs/nightly")[0].partition("@")[2]
     rig.end("once")
     rig.shown("job", "rm", "nightly", "--yes")
 
