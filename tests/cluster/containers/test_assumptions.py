@@ -142,7 +142,9 @@ def test_podman_gives_it_the_same(image: str, tmp_path: Path) -> None:
         f"-v={tmp_path}/word:/run/secrets/word:ro",
         f"-v={tmp_path}/own:/etc/app/own.conf:ro",
     ]
-    command += [f"-v={name}:{at}" for name, at in VOLUMES.items()]
+    # Podman 4.3 would give a volume at a link the owner and mode of the link itself.
+    places = VOLUMES | {"seeded": "/home/app/private"}
+    command += [f"-v={name}:{at}" for name, at in places.items()]
     done = subprocess.run(
         [*command, image, "once"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
