@@ -21,7 +21,7 @@ pub enum Rollback {
     Reverses(u64),
     /// It returns to this version, which has the last other settings.
     Returns(u64),
-    /// Nothing: the last rollout was a rollback.
+    /// Nothing: the last change was a rollback.
     MadeAlready,
     /// Nothing: all earlier versions that are known to have run have the same settings.
     OnlyRestarts,
@@ -48,14 +48,17 @@ impl ServiceRecord {
         if self.declared() != target {
             return Rollback::Keeps(target);
         }
-        if rollout.goes_back {
+        let history = self.history_until(target);
+        // A version that was dropped while it waited has left no trace in the rollout.
+        let is_at_rest = rollout.phase == Phase::Done || rollout.from.is_none();
+        if rollout.goes_back || is_at_rest && !history.contains(&self.newest()) {
             return Rollback::MadeAlready;
         }
         let Some(from) = rollout.from else {
             return self.earlier_version().map_or(Rollback::NoEarlier, Rollback::Returns);
         };
         let is_halted = rollout.is_held() || rollout.paused && rollout.phase != Phase::Done;
-        if !is_halted && !self.history_until(target).contains(&from) {
+        if !is_halted && !history.contains(&from) {
             Rollback::MadeAlready
         } else if rollout.phase != Phase::Done || !self.is_same(from, target) {
             // Until a restart is done, the version before it still has the earlier values of its secrets.
@@ -68,7 +71,7 @@ impl ServiceRecord {
     /// Return the verb for the log that makes [`ServiceRecord::rollback`] happen. Servers of every release apply it alike.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] after a return to a named version: every verb would change something.
+    /// [`ServiceError::Invalid`] for a second rollback, unless the rollout goes back: every verb would change something.
     pub(crate) fn rollback_verb(&self) -> Result<ServiceVerb, ServiceError> {
         let to = match self.rollback() {
             Rollback::MadeAlready if !self.rollout.goes_back => {

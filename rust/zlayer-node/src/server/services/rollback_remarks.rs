@@ -82,7 +82,8 @@ fn differing_keys(one: &Spec, other: &Spec) -> BTreeSet<String> {
 fn settings(spec: &Spec) -> BTreeMap<(String, String), Value> {
     let Ok(Value::Object(keys)) = serde_json::to_value(spec) else { return BTreeMap::new() };
     let mut all = BTreeMap::new();
-    for (key, value) in keys {
+    // The leader sets that one, and no file has it.
+    for (key, value) in keys.into_iter().filter(|(key, _)| key != "reachable_route") {
         if let Value::Object(inner) = value {
             all.extend(inner.into_iter().map(|(name, value)| ((key.clone(), name), value)));
         } else {
@@ -99,6 +100,7 @@ fn file_key(key: &str, inner: &str) -> String {
         ("run", _) | ("place", "ports") => inner,
         ("place", "cpu_millicores" | "memory_bytes" | "devices") => "resources",
         ("place", "selector") => "select",
+        ("files_at", _) => return format!("files.{inner}"),
         ("stop_signal", _) => "stop",
         ("exact_requirements", _) => "requirements",
         _ => key,
