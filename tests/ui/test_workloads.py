@@ -202,8 +202,11 @@ def release(fleet, number, *, project="default", migration="true"):
     site |= {"stop": {"unready_first": "0s"}}
     body = {"declarations": [migrate, site], "message": f"{number} {MARKUP}", "commit": "ab" * 20}
     fleet.change("POST", f"applications/shop/releases?project={project}", body)
-    path = f"applications/shop?project={project}"
-    eventually(lambda: fleet.get(path)["is_settled"], within=PATIENCE, what="it has settled")
+
+    def is_settled():
+        return fleet.leader.get("/api/v1/applications/shop", project=project)["is_settled"]
+
+    eventually(is_settled, within=PATIENCE, what=f"release {number} has settled")
 
 
 def test_an_application_shows_its_releases_and_parts_and_is_rolled_back(fleet, tab):

@@ -6,7 +6,7 @@ import { servicesChanged, useResource } from "../lib/resource.js";
 import { link, project, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, caller, canOperate } from "../parts/action.js";
-import { Advice, Card, Heading, Health, Loaded, Note, Notice, Reason, SameInCli, Sentence, State, When, toneOf } from "../parts/basics.js";
+import { Advice, Card, Heading, Health, Loaded, Note, Notice, Reason, SameInCli, State, When, toneOf } from "../parts/basics.js";
 import { Pager, Search, Table, pageOf } from "../parts/table.js";
 import { RouteTable } from "./routes.js";
 import { VolumeTable } from "./volumes.js";
@@ -60,8 +60,8 @@ const logsOf = (name, { kind, run }, text, previous) => html`<a href=${link([`${
 /** What became of a release. A failed one leads to the output of the service that failed, and of the jobs that ran for it. */
 function Outcome({ state, reason, failed, parts, rollback_of, returned_to }) {
   const suspects = state === "failed" ? parts.filter(({ name, run, changed }) => name === failed || (run && changed)) : [];
-  const words = [rollback_of && `rollback to release ${rollback_of}`, reason, returned_to && `returned to release ${returned_to}`];
-  return html`<${Sentence} text=${words.filter(Boolean).join("; ")} />
+  const words = [rollback_of && `Rollback to release ${rollback_of}`, reason, returned_to && `returned to release ${returned_to}`];
+  return html`${words.filter(Boolean).join("; ")}
     <div class="row">${suspects.map((part) => logsOf(part.name, part, html`<u>Logs of ${part.name}</u>`, part.run ? null : true))}</div>`;
 }
 
