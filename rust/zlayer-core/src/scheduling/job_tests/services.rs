@@ -185,6 +185,8 @@ fn an_update_that_waits_for_a_silent_worker_is_seldom_looked_at() {
     rig.shift(node, Liveness::Suspect, Reason::ConnectionLost);
     declare(&mut rig, "new", 1);
     rig.pass(11_000);
+    // Count from a look on.
+    until_decision(&mut rig, 1);
     assert_eq!(until_decision(&mut rig, 1_000_000), (1_000_000, 100));
 
     // A node with new room is no reason for a look.
