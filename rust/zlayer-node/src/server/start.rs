@@ -59,6 +59,9 @@ use crate::{accept, client_verifier};
 /// Log size at which a snapshot is taken, bytes. Chosen: a second to replay.
 const SNAPSHOT_BYTES: u64 = 16 * 1024 * 1024;
 
+/// The same for a replicated log, which keeps the entries of two snapshots in memory. Small entries take half as much again there.
+const REPLICATED_SNAPSHOT_BYTES: u64 = SNAPSHOT_BYTES / 2;
+
 /// A server that has been started.
 pub(super) struct Started {
     pub(super) parts: ServerParts,
@@ -431,7 +434,7 @@ fn open_replicated(
         node_id: options.node_id,
         raft_addr,
         api_addr: raft.api_addr.clone(),
-        snapshot_bytes: SNAPSHOT_BYTES,
+        snapshot_bytes: REPLICATED_SNAPSHOT_BYTES,
         timers: timers(raft.heartbeat_ms),
         limits: ReplicatedLimits::default(),
     };
