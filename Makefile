@@ -358,6 +358,10 @@ bench-growth: build-release ## Commits, beats, memory, failover and snapshots by
 bench-fleet: build-release ## 100,000 mTLS workers (or WORKERS) on seven servers, through the death of the leader and of a follower; needs root
 	$(BIN)/python -m tests.cluster.long_runs.fleet $(if $(WORKERS),--workers $(WORKERS))
 
+.PHONY: bench-scale
+bench-scale: build-release ## Two million reported replicas on 6,100 mTLS workers: declared, updated, and through failures; options in ARGS
+	$(BIN)/python -m benches.scale.run $(ARGS)
+
 .PHONY: bench-processes-compare
 bench-processes-compare: build-release $(VENV)/.bench-installed ## Many small processes under the guard and under supervisord, in one run
 	$(BIN)/python benches/peers/processes.py
@@ -380,8 +384,8 @@ bench-streams: build-release ## logs -f, exec, cp and run beside polling and Ope
 	$(BIN)/python benches/streams.py
 
 .PHONY: bench-many-runs
-bench-many-runs: build-release ## The cost of the last of 20,000 runs (or RUNS) over the first, and what stays of them
-	$(BIN)/python benches/many_runs.py $(if $(RUNS),--runs $(RUNS))
+bench-many-runs: build-release ## The cost of the last of 20,000 runs (or RUNS) over the first, and what stays of them; with KEEP, only so many stay listed
+	$(BIN)/python benches/many_runs.py $(if $(RUNS),--runs $(RUNS)) $(if $(KEEP),--keep $(KEEP))
 
 .PHONY: performance
 performance: build ## Write the figures and charts of docs/performance.md from the newest result files

@@ -31,7 +31,9 @@ impl AssignedReplicas {
                 self.set(&snapshot.assignments, &before);
             }
             Some(Kind::Delta(delta)) => {
-                self.fences.retain(|fence| !delta.removed.contains(fence));
+                for fence in &delta.removed {
+                    self.fences.remove(fence);
+                }
                 self.set(&delta.set, &BTreeSet::new());
             }
             Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_) | Kind::Stream(_)) | None => {

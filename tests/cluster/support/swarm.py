@@ -84,12 +84,16 @@ class Swarm:
         assert self._popen.returncode == 0, self._errors.read_text()
         return dict(json.loads(said))
 
+    def kill(self) -> None:
+        """Ends all workers at once, without a word to the servers."""
+        if self._popen.poll() is None:
+            self._popen.kill()
+
     def __enter__(self) -> Swarm:
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
-        if self._popen.poll() is None:
-            self._popen.kill()
+        self.kill()
         self._popen.communicate()

@@ -1,0 +1,1 @@
+"""`make bench-scale`: two million replicas, declared, updated and taken through failures."""
