@@ -24,6 +24,8 @@ PAGES = {
 }
 #: Its commands need GPUs: `cluster/jobs/test_queue.py` runs them.
 _WITH_GPUS = "docs/queue.md"
+#: Lines of a page that may stand above its first example.
+_INTRODUCTION_LINES_MAX = 12
 
 
 def _marked(mark: str) -> dict[str, list[Block]]:
@@ -49,6 +51,26 @@ def test_each_block_is_run_or_says_why_not(name: str) -> None:
         if block.mark != "not run" and not has_situation:
             as_root = [command.text for command in block.commands if command.prompt == "#"]
             assert not as_root, "put `<!-- not run: REASON -->` above what root types"
+
+
+def _listed_under(row: str) -> list[str]:
+    """The pages in one row of the manual's table of contents."""
+    (line,) = re.findall(rf"^\| {row} \|.*", PAGES["docs/README.md"], re.MULTILINE)
+    return [f"docs/{page}" for page in re.findall(r"\]\(([^)#]+)", line)]
+
+
+@pytest.mark.parametrize(
+    "name", [*_listed_under("Run programs"), *_listed_under("Share a cluster")]
+)
+def test_a_page_starts_with_a_tested_example(name: str) -> None:
+    introduction, _, rest = PAGES[name].partition("```")
+    assert rest.startswith("console\n"), "the first block must show what a reader types"
+    assert introduction.count("\n") <= _INTRODUCTION_LINES_MAX, "it is not on the first screen"
+    first = blocks(PAGES[name])[0]
+    assert not first.mark, "the gate must run it"
+    assert any("zlayerd " in command.text for command in first.commands)
+    results = [each.printed for each in first.commands if not each.text.startswith("cat ")]
+    assert any(results), "it shows no result"
 
 
 @pytest.fixture(scope="session")
