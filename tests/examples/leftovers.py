@@ -13,7 +13,7 @@ from zlayer_native import blocking
 
 @contextlib.contextmanager
 def emptied_afterwards(cluster: Cluster) -> Iterator[None]:
-    """Removes all workloads, volumes, secrets and projects at its end, and the new API tokens."""
+    """Removes all that runs, all volumes, secrets and projects, and new API tokens, at its end."""
     with _connect(cluster) as admin:
         tokens = {token.name for token in admin.api_tokens.list()}
         try:
@@ -38,7 +38,8 @@ def _empty(cluster: Cluster, project: str) -> None:
 
         def is_empty() -> bool:
             # In this order: a volume or a secret can't be removed while something uses it.
-            for group in (within.jobs, within.services, within.volumes, within.secrets):
+            groups = (within.apps, within.jobs, within.services, within.volumes, within.secrets)
+            for group in groups:
                 found = group.list()
                 for one in found:
                     try:
