@@ -233,8 +233,9 @@ def run(
     The exit code is 3 if somebody else cancelled the run or if output is missing, and 141 if the
     reader of the output has gone, as under `| head`.
 
-    --like takes a service's artifact, image, requirements, variables, secrets, files, account,
-    workdir, umask, os and arch. Its ports get free numbers, and other options override it.
+    --like takes a service's artifact, image, requirements, variables, secrets, files, shared
+    volumes, account, workdir, umask, os and arch. Its ports get free numbers, and other options
+    override it.
 
     Examples:
         zlayerd run -- hostname
