@@ -133,7 +133,8 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"ports": {"http": "auto"}, "route": {"host": "shop.example.com"}}
     later |= {"certificates": {"a": "a"}}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
-    for contained in ({"image": "docker.io/library/nginx:1"}, {"sandbox": True}):
+    placed = {"sandbox": True, "files": {"a": {"text": "", "at": "/etc/a"}}}
+    for contained in ({"image": "docker.io/library/nginx:1", "init": False}, placed):
         spec = to_spec(parse_service({"name": "web", "exec": ["web"], **contained})) | spec
     of_job = job_to_spec(Job(name="batch", exec=["batch"]))
     assert of_job.keys() - spec.keys() == {"job"}
@@ -149,4 +150,5 @@ def test_the_spec_has_every_field_of_the_core() -> None:
         known = set(re.findall(r"^    pub (\w+):", body, re.MULTILINE))
         # The core fills these in itself.
         own = {"attached", "feature_level", "exact_requirements", "project", "owner", "container"}
+        own |= {"reachable_route"}
         assert known - own == set(fields), struct
