@@ -1,29 +1,27 @@
 //! The fleet as the leader sees it: nodes, what is placed on them, and what their workers report.
 
-use std::cmp::Reverse;
+mod reports;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::assignment::Assignment;
 use crate::event_record::{EventKind, EventRecord};
-use crate::job::{HISTORY_LEVEL, Lane, TaskOutcome};
+use crate::job::HISTORY_LEVEL;
 use crate::liveness::LivenessLimits;
 use crate::node_names::NodeNames;
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 use crate::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
-use crate::rollout::{Cause, Exits, Stage};
-use crate::service::{Hold, ReplicaRecord, ServiceRecord, Spec, VOLUME_IDENTITY_LEVEL};
+use crate::rollout::Stage;
+use crate::service::{Hold, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
 
-use super::cause::{cause_of, exit_count, lacks_program};
 use super::crashes::Crashes;
 use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
-use super::report::{NodeReport, ReplicaState, ReplicaStatus};
+use super::report::ReplicaStatus;
 use super::steady::Steady;
-use super::stopped_tasks::doubt_last_success;
 
 /// Events read from the control state at once. Chosen.
 const EVENTS_MAX: usize = 1_000;
@@ -294,27 +292,6 @@ impl FleetState {
         }
     }
 
-    /// Note if a report shows that nothing from before a restore is left on a node.
-    fn confirm(&mut self, state: &State, node: NodeId, report: &NodeReport) {
-        if self.view.first_service_since_restore == 0 || self.confirmed.contains(&node) {
-            return;
-        }
-        let assigned = state.assignments(node);
-        let items = assigned.iter().flat_map(|assigned| assigned.items());
-        let fences: BTreeSet<u64> = items.map(|item| item.fence).collect();
-        let is_stray =
-            |one: &ReplicaStatus| one.state != ReplicaState::Ended && !fences.contains(&one.fence);
-        // With any other revision the worker may still start what the lost servers assigned.
-        let is_current = report.revision == assigned.map_or(0, |assigned| assigned.revision());
-        if is_current
-            && !report.replicas.iter().any(is_stray)
-            && report.healthy.iter().all(|fence| fences.contains(fence))
-        {
-            self.confirmed.insert(node);
-            self.view.unconfirmed.remove(&node);
-        }
-    }
-
     /// Forget what replicas of a node did that is lost: they may be gone, until its worker reports again.
     fn doubt(&mut self, state: &State, node: NodeId, now: MonoMs) {
         self.awaited.insert(node, (now, state.last_fence()));
@@ -329,248 +306,11 @@ impl FleetState {
         }
     }
 
-    /// Take a worker's report; return the services for which it has news, and the replicas that failed.
-    pub(super) fn take_report(
-        &mut self,
-        state: &State,
-        node: NodeId,
-        report: &NodeReport,
-        now: MonoMs,
-    ) -> (BTreeSet<String>, Vec<Failed>) {
-        if self.is_unheard(node) {
-            self.restart_deadlines(state, node, now);
-        }
-        let mut concerns_all = self.awaited.remove(&node).is_some();
-        concerns_all |= self.carried_out.insert(node, report.revision).is_none();
-        concerns_all |= self.reachability.note_report(node, report.restarting, now);
-        self.confirm(state, node, report);
-        let was_leaving = self.view.shutting_down.contains(&node);
-        if report.draining {
-            self.view.shutting_down.insert(node);
-        } else {
-            self.view.shutting_down.remove(&node);
-        }
-        if was_leaving != report.draining {
-            self.is_room_new |= self.refresh(state, node, now);
-            concerns_all = true;
-        }
-        let mut failed = Vec::new();
-        let Some(assigned) = state.assignments(node) else { return (BTreeSet::new(), failed) };
-        let statuses: BTreeMap<u64, &ReplicaStatus> =
-            report.replicas.iter().map(|status| (status.fence, status)).collect();
-        let mut outcomes: BTreeMap<u64, Vec<TaskOutcome>> = BTreeMap::new();
-        for outcome in &report.outcomes {
-            outcomes.entry(outcome.fence).or_default().push(outcome.clone());
-        }
-        let (healthy, mut concerned) = (report.all_healthy(), BTreeSet::new());
-        let others = self.steady.others(node, assigned.fences(), &healthy);
-        for item in others.into_iter().filter_map(|fence| assigned.get(fence)) {
-            let packed = healthy.binary_search(&item.fence).ok();
-            let packed = packed.map(|_| ReplicaStatus::healthy(item.fence));
-            let status = statuses.get(&item.fence).copied().or(packed.as_ref());
-            self.unsteady(node, item.fence);
-            let before = self.known_of(item.fence);
-            let is_repeated = status.is_none_or(|new| self.statuses.get(&item.fence) == Some(new));
-            if let (Some(lane), Some(new)) = (&item.lane, outcomes.remove(&item.fence)) {
-                let is_doubtful = status.is_none_or(|status| status.state == ReplicaState::Ended)
-                    && state.node(node).is_some_and(is_below_history_level);
-                self.note_outcomes(item.fence, lane, new, is_doubtful);
-            }
-            let is_current = report.revision >= assigned.revision();
-            let has_ended = match status.map(|status| status.state) {
-                // What the worker should have and does not know has ended.
-                None => is_current,
-                // The worker has to know that it must not start a singleton again.
-                Some(ReplicaState::Ended) => {
-                    is_current || !item.stopping || !is_singleton(state, item)
-                }
-                Some(_) => false,
-            };
-            if !self.view.ended.contains(&item.fence) {
-                self.note_cause(state, item, status, has_ended);
-            }
-            if has_ended && self.view.ended.insert(item.fence) && !item.stopping {
-                failed.push(Failed {
-                    service: item.service,
-                    slot: item.slot,
-                    fence: item.fence,
-                    node,
-                });
-            }
-            if let Some(status) = status {
-                self.note_exits(state, item, status, now);
-                self.observe(status, item.stopping, now);
-            }
-            if item.lane.is_some() || !is_repeated || before != self.known_of(item.fence) {
-                concerned.insert(item.service);
-            }
-            if item.lane.is_none()
-                && status.is_some_and(ReplicaStatus::is_just_healthy)
-                && self.may_be_steady(item.fence)
-            {
-                self.statuses.remove(&item.fence);
-                self.steady.insert(node, item.fence);
-            }
-        }
-        (if concerns_all { services_on(state, node) } else { names_of(state, concerned) }, failed)
-    }
-
-    /// Return what a report can change of a replica, even if its status is the same as before or missing.
-    fn known_of(&self, fence: u64) -> (Option<Observed>, bool, Option<Cause>) {
-        let View { replicas, ended, causes, .. } = &self.view;
-        (replicas.get(&fence).cloned(), ended.contains(&fence), causes.get(&fence).copied())
-    }
-
-    /// Whether a report that a replica is healthy would change nothing in the view.
-    fn may_be_steady(&self, fence: u64) -> bool {
-        let (seen, has_ended, cause) = self.known_of(fence);
-        seen.is_some_and(|seen| matches!(seen.stage, Stage::Healthy { .. }))
-            && !has_ended
-            && cause.is_none()
-            && !self.view.preparing.contains(&fence)
-            && !self.view.successors.contains_key(&fence)
-    }
-
-    /// Have the next report on a replica read in full. That is due before anything that is known of it changes.
-    fn unsteady(&mut self, node: NodeId, fence: u64) {
-        if self.steady.remove(node, fence) {
-            self.statuses.insert(fence, ReplicaStatus::healthy(fence));
-        }
-    }
-
-    /// Check that no report which would change something is passed over.
-    pub(super) fn check_steady(&self) -> Result<(), String> {
-        let is_wrong = |fence| !self.may_be_steady(fence) || self.statuses.contains_key(&fence);
-        self.steady.all().find(|(_, fence)| is_wrong(*fence)).map_or(Ok(()), |(node, fence)| {
-            Err(format!("replica {fence} on {node} counts as steady: {:?}", self.known_of(fence)))
-        })
-    }
-
-    /// Add reported outcomes to those that are known. A report that comes late must not take any away: the task would run again.
-    fn note_outcomes(
-        &mut self,
-        fence: u64,
-        lane: &Lane,
-        mut new: Vec<TaskOutcome>,
-        is_doubtful: bool,
-    ) {
-        let known = self.view.outcomes.entry(fence).or_default();
-        if is_doubtful {
-            doubt_last_success(known, &mut new);
-        }
-        known.extend(new);
-        known.retain(|outcome| lane.awaits(outcome));
-        known.sort_by_key(|outcome| (outcome.seq, Reverse(outcome.count)));
-        known.dedup_by_key(|outcome| outcome.seq);
-    }
-
-    /// Note what is to blame if a replica does not run.
-    fn note_cause(
-        &mut self,
-        state: &State,
-        item: &Assignment,
-        status: Option<&ReplicaStatus>,
-        has_ended: bool,
-    ) {
-        let cause = match status {
-            // It went with its guard or its machine.
-            None if has_ended => Cause::Node,
-            Some(status) if status.cause.is_some() || !status.detail.is_empty() => {
-                spec_of(state, item).map_or(Cause::Version, |spec| cause_of(status, &spec.place))
-            }
-            _ => Cause::Version,
-        };
-        if cause == Cause::Version {
-            self.view.causes.remove(&item.fence);
-        } else {
-            self.view.causes.insert(item.fence, cause);
-        }
-    }
-
-    /// Note the exits that a report shows beyond the one before it.
-    fn note_exits(
-        &mut self,
-        state: &State,
-        item: &Assignment,
-        status: &ReplicaStatus,
-        now: MonoMs,
-    ) {
-        let new = match self.statuses.get(&item.fence) {
-            Some(before) => exit_count(status).saturating_sub(exit_count(before)),
-            None if status.state == ReplicaState::Healthy => 0,
-            // A new leader does not know when they happened, so it waits for one more.
-            None => exit_count(status).min(2),
-        };
-        if new == 0 || item.lane.is_some() {
-            return;
-        }
-        let earlier =
-            spec_of(state, item).and_then(|spec| self.view.exits_of(item.fence, spec, now));
-        let (count, first) = earlier.map_or((0, now), |exits| (exits.count, exits.first));
-        let (count, lacks_program) = (count.saturating_add(new), lacks_program(status));
-        self.view.exits.insert(item.fence, Exits { count, first, last: now, lacks_program });
-        // It has not been healthy throughout, even if it is again by now.
-        if let Some(Observed { stage: Stage::Healthy { since }, .. }) =
-            self.view.replicas.get_mut(&item.fence)
-        {
-            *since = now;
-        }
-    }
-
     /// Note for how long nodes had been lost when this leader took over, by the cluster's `time`.
     pub(super) fn date_losses(&mut self, state: &State, now: MonoMs, time: UnixMs) {
         for (id, loss) in &mut self.view.lost {
             let lost_ms = state.node(*id).map_or(0, |node| time.0.saturating_sub(node.since_ms.0));
             loss.earlier_ms = lost_ms.saturating_sub(now.since(loss.since));
-        }
-    }
-
-    /// Take what a worker says of a replica, which was told to stop or not.
-    fn observe(&mut self, status: &ReplicaStatus, is_told: bool, now: MonoMs) {
-        let seen = self.view.replicas.entry(status.fence);
-        let seen = seen.or_insert(Observed { placed: now, stage: Stage::Starting });
-        seen.stage = match (status.state, seen.stage) {
-            // What was told to stop is not taken for anything else again.
-            (_, stage @ Stage::Stopping { .. }) if is_told => stage,
-            (ReplicaState::Stopping, stage @ Stage::Stopping { .. })
-            | (ReplicaState::Healthy, stage @ Stage::Healthy { .. })
-            | (ReplicaState::Unhealthy, stage @ Stage::Unhealthy { .. }) => stage,
-            (ReplicaState::Fetching | ReplicaState::Installing | ReplicaState::Starting, _) => {
-                Stage::Starting
-            }
-            (ReplicaState::Healthy, _) => Stage::Healthy { since: now },
-            (ReplicaState::Unhealthy, _) => Stage::Unhealthy { since: now },
-            (ReplicaState::Stopping, _) => Stage::Stopping { since: now },
-            (ReplicaState::Ended, _) => Stage::Failed,
-        };
-        if self.view.preparing.remove(&status.fence) {
-            seen.placed = now;
-        }
-        let is_preparing =
-            matches!(status.state, ReplicaState::Fetching | ReplicaState::Installing);
-        if is_preparing && status.cause.is_none() {
-            self.view.preparing.insert(status.fence);
-        }
-        match status.successor {
-            Some(next) => self.view.successors.insert(status.fence, (next.version, next.state)),
-            None => self.view.successors.remove(&status.fence),
-        };
-        if let Some(before) = self.statuses.insert(status.fence, status.clone()) {
-            // A machine that was restarted counts from 0 again.
-            let is_anew = before.state == ReplicaState::Healthy && seen.stage == Stage::Starting;
-            let restarts = status.restarts.saturating_sub(before.restarts);
-            self.crashes.note(status.fence, restarts.max(is_anew.into()), now);
-        }
-    }
-
-    /// Note that a replica is to run. If it was told to stop, another leader has decided otherwise.
-    fn keep(&mut self, fence: u64, now: MonoMs) {
-        let Some(seen) = self.view.replicas.get_mut(&fence) else { return };
-        if matches!(seen.stage, Stage::Stopping { .. }) {
-            seen.stage = Stage::Starting;
-            if let Some(status) = self.statuses.get(&fence).cloned() {
-                self.observe(&status, false, now);
-            }
         }
     }
 
@@ -704,14 +444,6 @@ fn restart_deadline(seen: &mut Observed, now: MonoMs) {
 
 fn is_below_history_level(node: &NodeRecord) -> bool {
     node.inventory.as_ref().is_some_and(|inventory| inventory.feature_level < Some(HISTORY_LEVEL))
-}
-
-fn is_singleton(state: &State, item: &Assignment) -> bool {
-    spec_of(state, item).is_some_and(|spec| spec.singleton)
-}
-
-fn spec_of<'a>(state: &'a State, item: &Assignment) -> Option<&'a Spec> {
-    state.service_by_id(item.service)?.spec(item.version).ok()
 }
 
 /// Names of the services that have replicas on a node.
