@@ -12,7 +12,7 @@ use crate::record::Value;
 use crate::rollout::OnFailure;
 use crate::scheduling::{ApplicationRequest, ApplicationVerb, Declaration, Undecided};
 use crate::secret::SealedSecret;
-use crate::service::{Artifact, Run, ServiceVerb, Spec, VersionNote};
+use crate::service::{Artifact, Run, ServiceVerb, Spec, VersionNote, Volume};
 use crate::time::MonoMs;
 use crate::verdict::{HealthState, MemberFacts, ServiceFacts};
 
@@ -444,6 +444,23 @@ fn no_member_rolls_back_to_what_ran_as_another_account() {
     ask(&mut rig, "red..shop", back()).unwrap();
     rig.pass(1_000);
     assert_eq!(running(&rig), "red..old=1");
+}
+
+#[test]
+fn no_rollback_takes_a_shared_volume_from_another_account() {
+    let sharing = |user: &str| {
+        let mut spec = Spec { user: Some(user.into()), ..service("1") };
+        spec.volumes.insert("media".into(), Volume { shared: true, ..Volume::default() });
+        spec
+    };
+    let mut rig = cluster();
+    release(&mut rig, &[("api", sharing("ada"))]);
+    release(&mut rig, &[("api", service("2"))]);
+    rig.apply("gallery", sharing("bob"));
+    rig.pass(1_000);
+    let refusal = roll_back(&mut rig, None).unwrap_err();
+    assert!(refusal.contains("api: volumes.media: gallery has it as the account bob"), "{refusal}");
+    assert_eq!(running(&rig), "api=2 gallery=1");
 }
 
 #[test]

@@ -16,6 +16,7 @@ use crate::scheduling::application_request::{
     ApplicationDecision, ApplicationRequest, ApplicationVerb, Declaration,
 };
 use crate::scheduling::decision::{Draft, Undecided};
+use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::project_rules;
 use crate::service::{ServiceRecord, ServiceVerb, VersionNote};
 use crate::state::{State, check_release_names};
@@ -85,7 +86,7 @@ impl Planner {
             self.draft(&trial, &asked, now).map_err(|why| about(local_name(&member.name), why))?;
         }
         if let ApplicationChange::RollBack { to, .. } = change {
-            check_rollback(state, &decision.after, request, to)?;
+            check_rollback(&self.fleet, state, &decision.after, request, to)?;
         }
         Ok(decision)
     }
@@ -212,8 +213,9 @@ fn check_unneeded(after: &State, app: &str, prune: &[String]) -> Result<(), Unde
     Ok(())
 }
 
-/// Hold each service that a rollback changes to the rules of its project, and refuse one that changes nothing.
+/// Hold each service that a rollback changes to the rules of its project and its shared volumes, and refuse one that changes nothing.
 fn check_rollback(
+    fleet: &FleetState,
     state: &State,
     after: &State,
     request: &ApplicationRequest,
@@ -228,7 +230,8 @@ fn check_rollback(
         let asked = request.about(name, ServiceVerb::RollBack { to: None });
         // What is made again was not applied by this caller either, and may run as another's account.
         let known = if state.service(&member.name).is_some() { state } else { after };
-        let checked = project_rules::check(known, &asked, member);
+        let checked = project_rules::check(known, &asked, member)
+            .and_then(|()| fleet.check_shared(after, member, &asked.verb));
         checked.map_err(|refusal| about(name, refusal.into()))?;
         has_effect = true;
     }
