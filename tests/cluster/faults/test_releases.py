@@ -43,7 +43,7 @@ def test_the_next_leader_undoes_a_release(tmp_path: Path):
             cluster.apply(file, app="shop", wait=True, timeout=LONG_PATIENCE)
             cluster.apply(file, app="shop", vars={"tag": "broken", "healthy_for": "4m"})
             eventually(lambda: tag() == "broken", within=LONG_PATIENCE, what="the new worker")
-            leader.process.kill()
+            leader.kill()
             crash.touch()
             with pytest.raises(RolloutFailed, match="release 2 failed, back to release 1: api was"):
                 cluster.apps.wait("shop", 2, LONG_PATIENCE)

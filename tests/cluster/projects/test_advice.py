@@ -34,6 +34,7 @@ SUBJECTS = {
     "service": "web",
     "service stop": "spare",
     "service start": "spare",
+    "service rm": "idle",
     "app": "shop",
     "exec": "web",
     "cp": "web",

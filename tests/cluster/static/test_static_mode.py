@@ -67,6 +67,7 @@ def test_services_outlive_the_leader_and_it_leads_again_with_what_was_changed(
 ) -> None:
     declare(nodes, through=nodes[3])
     assert healthy(nodes[2]) == {1, 2, 3}
+    assert "mode static has no applications" in nodes[2].cli("app", "rm", "shop", "--yes").stderr
     nodes[1].kill()
     assert nodes.leader().node_id == 2
     eventually(lambda: healthy(nodes[3]) == {2, 3}, within=PATIENCE, what="its replica moved")

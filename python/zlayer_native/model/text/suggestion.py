@@ -15,7 +15,8 @@ _LOCAL = (
 )
 #: The commands whose names mean something else in each project.
 _IN_PROJECT = (
-    r"zlayerd (?:apply|cp|events|exec|job|port-forward|queue|run|secret|service|top|usage|volume)"
+    r"zlayerd (?:app|apply|cp|events|exec|job"
+    r"|port-forward|queue|run|secret|service|top|usage|volume)"
     r"(?: |$)"
 )
 _NAMES_PROJECT = r" (?:--project|--all-projects|--all|-A)(?: |$)"
