@@ -180,9 +180,9 @@ async def _copy_and_switch(
             is_in_use = await _tidy(slot, target, number, volumes[slot])
             stay = await _delete_sources(slot, source, marked) if is_in_use else marked
             left += map(slot.name_of, stay)
+    project, where = slots[0].project, slots[0].label(source)
     for name in left:
-        remove = f"`zlayerd volume rm {name} --node {source} --project {slots[0].project}`"
-        where = slots[0].label(source)
+        remove = f"`zlayerd volume rm {name} --node {source} --project {project}`"
         await tell({"note": f"the old copy is still on {where}: {remove} deletes it"})
 
 
