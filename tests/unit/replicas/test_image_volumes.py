@@ -73,6 +73,15 @@ def test_a_version_without_an_image_opens_no_volume_to_other_accounts(layer: Pat
     assert (mode(path.parent), mode(path)) == (0o711, 0o700)
 
 
+def test_an_images_volume_that_arrives_in_an_open_slot_is_closed_off(layer: Path) -> None:
+    path = start(layer, in_image=False)
+    path.chmod(0o1777)  # As a move or an import leaves it.
+    start(layer)
+    assert (mode(path.parent), mode(path)) == (0o700, 0o1777)
+    start(layer, in_image=False)
+    assert (mode(path.parent), mode(path)) == (0o711, 0o700)
+
+
 def test_seed_is_not_ignored_for_a_prepared_folder(layer: Path) -> None:
     (layer.parent / "work/volumes/db.0/data").mkdir(parents=True)
     with pytest.raises(CannotStart, match="seed, which fills no folder that exists"):

@@ -139,6 +139,9 @@ def _claim_named(
             with changing:
                 _claim(volume, assigned, fill if image else None)
                 if image:
+                    # A move keeps the image's mode, and may end in a slot's folder that is open.
+                    if not is_shared and volume.path.stat().st_mode & 0o077:
+                        volume.close_parent()
                     volume.note_image()
                 elif not is_shared or (ids is not None and ids.uid != 0):
                     volume.open_parent()  # That would close a shared one to the users of images.
