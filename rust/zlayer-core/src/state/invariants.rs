@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::commands::api_tokens::API_TOKENS_MAX;
 use super::commands::locks::LOCKS_MAX;
+use super::commands::shared_volumes::sharers_of;
 use super::commands::tokens::TOKENS_MAX;
 use super::control_state::State;
 use super::events::EVENTS_KEPT_MAX;
@@ -28,6 +29,7 @@ impl State {
         self.check_values();
         self.check_events();
         self.check_services();
+        assert_eq!(self.sharers, sharers_of(self.services.values()), "users of shared volumes");
         let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
         assert!(
             self.ledger.held().eq(counted.held()),

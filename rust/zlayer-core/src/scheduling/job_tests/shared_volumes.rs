@@ -6,8 +6,9 @@ use super::rig::{Rig, array, job};
 use crate::command::{Command, Outcome};
 use crate::job::RunState;
 use crate::placement::PortDemand;
-use crate::record::NodeId;
+use crate::record::{NodeId, Value};
 use crate::scheduling::Announced;
+use crate::secret::SealedSecret;
 use crate::service::{Kind, Run, ServiceVerb, SlotCopies, Spec, Volume, VolumeChange};
 use crate::state::VolumeUse;
 use crate::time::MonoMs;
@@ -198,4 +199,39 @@ fn a_worker_of_an_earlier_release_gets_no_user() {
     assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     let node = rig.add_node(4, Some(6));
     assert_eq!(settled(&mut rig), [node]);
+}
+
+#[test]
+fn a_service_is_no_user_once_new_secrets_have_pushed_out_its_version() {
+    let put = |rig: &mut Rig, number: u8| {
+        let (id, key_id) = (format!("{number:032x}"), "0".repeat(32));
+        let sealed = Value(vec![number]);
+        let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed };
+        rig.commit(Command::PutSecret { name: "db".into(), value });
+    };
+    let mut rig = cluster(0);
+    put(&mut rig, 1);
+    let env_from_secret = [("PASSWORD".to_owned(), "db".to_owned())].into();
+    let last = Spec { env_from_secret, ..service("", &[]) };
+    for spec in [service("", &["media"]), service("", &[]), last] {
+        rig.ask("web", apply(1, spec)).unwrap();
+        rig.pass(1_000);
+    }
+    assert_eq!(rig.state.users_of("_media").count(), 1);
+    (2..20).for_each(|number| put(&mut rig, number));
+    assert_eq!(rig.state.users_of("_media").count(), 0);
+}
+
+#[test]
+fn a_service_is_no_user_once_its_version_has_gone_with_a_node() {
+    let mut rig = cluster(0);
+    rig.ask("web", apply(1, service("n=0", &["media"]))).unwrap();
+    // No worker reports meanwhile, so the first replica stays.
+    for number in 10..30 {
+        rig.ask("web", apply(1, service(&format!("n={number}"), &[]))).unwrap();
+    }
+    assert_eq!(rig.state.users_of("_media").count(), 1);
+    rig.lose(1_000);
+    assert_eq!(rig.commit(Command::RemoveNode { node_id: 1_000, force: true }), Outcome::Done);
+    assert_eq!(rig.state.users_of("_media").count(), 0);
 }

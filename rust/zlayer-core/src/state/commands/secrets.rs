@@ -402,6 +402,7 @@ impl State {
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
             self.record_event_of_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());
+            self.note_sharer(Some(before.as_ref()), Some(&service));
             self.services.insert(service.id, Arc::new(service));
         }
         self.drop_unused_values(&released);

@@ -272,6 +272,8 @@ impl State {
         let Some(assigned) = self.assignments.of(node).cloned() else { return };
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
+            // Its last replica may take a version along, and with that a shared volume.
+            let before = (!service.shared_keys().is_empty()).then(|| Arc::clone(service));
             let service = Arc::make_mut(service);
             self.ledger.replace(Some(service), None, self.now);
             // It was assigned, so it is there.
@@ -279,6 +281,10 @@ impl State {
             self.ledger.replace(None, Some(service), self.now);
             service.revision = self.applied_index;
             self.digest.fold(&(item.service, item.fence));
+            if let Some(before) = before {
+                let after = self.services.get(&item.service).cloned();
+                self.note_sharer(Some(before.as_ref()), after.as_deref());
+            }
         }
         self.assignments.remove_node(node);
     }
