@@ -168,10 +168,13 @@ impl FleetState {
                 self.disks.forget_given_up(*node, &before, state.volumes());
             }
         }
+        let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
         let is_room_new = std::mem::take(&mut self.is_room_new);
-        let mut touched = Touched { is_room_new, ..Touched::default() };
+        // The volumes that workers have reported before get their identities now.
+        let all = self.identifies && !identified;
+        let mut touched = Touched { all, is_room_new, ..Touched::default() };
         for node in self.reachability.end_graces(now) {
             touched.names.extend(services_on(state, node));
         }

@@ -158,6 +158,15 @@ fn the_removal_of_a_node_concerns_only_its_services() {
 }
 
 #[test]
+fn all_services_are_looked_at_once_when_volumes_get_identities() {
+    let mut rig = settled(2, 4);
+    assert!(looks(&mut rig, usize::MAX).is_empty());
+    assert_eq!(rig.commit(Command::RaiseFeatureLevel { to: 6 }), Outcome::Done);
+    assert_eq!(looks(&mut rig, usize::MAX), ["a", "b", "c"]);
+    assert!(looks(&mut rig, usize::MAX).is_empty());
+}
+
+#[test]
 fn a_tally_is_kept_until_its_service_changes() {
     let (mut rig, mut tallies) = (settled(2, 4), Tallies::default());
     let mut counted = |rig: &Rig| {
