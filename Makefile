@@ -58,10 +58,8 @@ test-application-setup: test-programs-setup $(VENV)/.run-installed ## Also get P
 	@tools/unpack_program.sh prometheus prometheus
 	@tools/conda_program.sh traefik 'traefik>=3,<4'
 	$(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: \
-	  --dest target/programs/wheels -r examples/own-proxy/app/requirements.txt -r examples/application/shop/api/requirements.txt
+	  --dest target/programs/wheels -r examples/own-proxy/app/requirements.txt -r examples/application/shop/requirements.txt
 	@tools/system_packages.sh application
-	mkdir -p target/programs/npm && cp examples/application/shop/front/package*.json target/programs/npm
-	cd target/programs/npm && npm ci --silent --no-audit --no-update-notifier --cache cache && npm config get registry > registry
 
 # Only tests/programs/test_windows.py needs these. Dask needs the same minor version of Python at both ends.
 .PHONY: test-windows-setup

@@ -83,7 +83,7 @@ programs)
   id postgres >/dev/null 2>&1 || account=postgres
   ;;
 application)
-  command_needs npm npm
+  command_needs setpriv util-linux
   need python3 test -x /usr/bin/python3
   ;;
 machines)

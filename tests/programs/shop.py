@@ -1,14 +1,14 @@
-"""The three machines of docs/tutorial-application.md, and visitors on a fourth."""
+"""The three machines of docs/tutorial-application.md, and a registry and visitors on a fourth."""
 
 from __future__ import annotations
 
 import collections
 import contextlib
 import http.client
+import shlex
 import shutil
 import socket
 import ssl
-import subprocess
 import threading
 import time
 import uuid
@@ -26,16 +26,16 @@ from tests.patience import LONG_PATIENCE, PATIENCE
 PAGE = "tutorial-application.md"
 FILES = Path(__file__).parents[2] / "examples" / "application"
 DOWNLOADS = Path(__file__).parents[2] / "target" / "programs"
-_ACCOUNTS = {"staging": 64101, "production": 64102}
 _HOST = "shop.example.com"
 _PER_SECOND = 100
 _VISITORS = 20
 #: Of each ten requests: the method, the path, the form, and words of a good answer.
 _REQUESTS = [
-    ("POST", "/api/orders", "item=cake", b"cake"),
-    *[("GET", "/api/orders", None, b"orders")] * 4,
-    *[("GET", "/", None, b"<title>Shop")] * 5,
+    ("POST", "/", "item=cake", b"cake"),
+    *[("GET", "/", None, b"orders")] * 9,
 ]
+#: Sends the nodes to the test's registry for every image of the page.
+_MIRROR = '[[registry]]\nprefix = "{}"\nlocation = "{}"\ninsecure = true\n'
 
 
 def commands(heading: str, block: int = 0) -> list[str]:
@@ -45,31 +45,31 @@ def commands(heading: str, block: int = 0) -> list[str]:
 class Shop:
     """The machines, prepared as the page says in its prose."""
 
-    def __init__(self, network: Network, root: Path) -> None:
+    def __init__(self, network: Network, root: Path, registry: str) -> None:
         self._network = network
         self.machines = {number: Machine(network, number, root) for number in (1, 2, 3)}
         self.main = self.machines[1]
         #: How many of the visitors' orders were acknowledged.
         self.ordered = 0
         self._results: list[str] = []
-        wheels = shutil.copytree(DOWNLOADS / "wheels", root / "wheels")
         for machine in self.machines.values():
-            _prepare(machine, wheels)
+            _prepare(machine, registry)
 
     def follow(self, heading: str, block: int = 0) -> None:
         """Runs a block on machine 1. Where the page shows output, it must be that."""
         for command in Section(PAGE, heading).blocks[block].commands:
-            printed = self.main.run(command.text.strip()).stdout
+            printed = self.main.run(f"env sh -c {shlex.quote(command.text.strip())}").stdout
             assert not command.printed or printed.strip() == command.printed.strip()
 
     def boot(self, machine: Machine) -> None:
-        """Starts the daemon, which sees its machine's accounts, and the id of a new boot."""
+        """Starts the daemon, which sees its machine's mirrors, and the id of a new boot."""
         machine.path("etc/boot_id").write_text(f"{uuid.uuid4()}\n")
         server = commands("Start the cluster")[-1].removesuffix(" &")
         machine.start(
-            "sh -ec 'mount --bind etc/passwd /etc/passwd;"
+            "sh -ec 'mount --bind etc/registries.conf /etc/containers/registries.conf;"
+            " mount -t tmpfs none /sys/fs/cgroup;"  # crun needs it, and `ip netns` hides it.
             " mount --bind etc/boot_id /proc/sys/kernel/random/boot_id;"
-            f" UV_PYTHON=/usr/bin/python3 exec {server}'"
+            f" exec {server}'"
         )
         eventually(lambda: machine.get("/health"), within=LONG_PATIENCE, what=f"{machine} answers")
 
@@ -94,7 +94,7 @@ class Shop:
         eventually(lambda: len(self._results) >= wanted, within=LONG_PATIENCE, what="requests")
 
     def sql(self, query: str) -> str:
-        line = f"zlayerd exec db --project production -- psql -Atc '{query}'"
+        line = f"zlayerd exec db -- psql -U shop -Atc '{query}'"
         return self.main.run(line).stdout.strip()
 
     @contextlib.contextmanager
@@ -154,23 +154,12 @@ class _Browser(http.client.HTTPConnection):
         return f"{method} {path}: {answer.status} {body[:40]!r}"
 
 
-def _prepare(machine: Machine, wheels: Path) -> None:
-    """Gives a machine the files, names and accounts, and packages in place of the registries."""
+def _prepare(machine: Machine, registry: str) -> None:
+    """Gives a machine the files, and the names of the site and the registries."""
     shutil.copytree(FILES, machine.home, dirs_exist_ok=True)
     node = machine.path("node.yaml")
     text = node.read_text().replace("10.0.0.", address(0).removesuffix("0"))
     node.write_text(text.replace("node_id: 1", f"node_id: {machine.number}"))
     machine.path(".curlrc").write_text(f'connect-to = "::{address(1)}:"\n')
-    index = machine.path(".config/uv/uv.toml")
-    index.parent.mkdir(parents=True)
-    index.write_text(f'no-index = true\nfind-links = ["{wheels}"]\n')
-    accounts = Path("/etc/passwd").read_text()
-    registry = (DOWNLOADS / "npm" / "registry").read_text()  # It is in the keys of npm's cache.
-    for name, uid in _ACCOUNTS.items():
-        home = machine.path(f"home/{name}")
-        shutil.copytree(DOWNLOADS / "npm" / "cache", home / ".npm")
-        settings = f"offline=true\naudit=false\nupdate-notifier=false\nregistry={registry}"
-        (home / ".npmrc").write_text(settings)
-        subprocess.run(["chown", "-R", f"{uid}:{uid}", home], check=True)
-        accounts += f"{name}:x:{uid}:{uid}::{home}:/bin/sh\n"
-    machine.path("etc/passwd").write_text(accounts)
+    mirrors = (_MIRROR.format(name, registry) for name in ("docker.io", "registry.example.com"))
+    machine.path("etc/registries.conf").write_text("".join(mirrors))

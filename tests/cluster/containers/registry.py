@@ -83,8 +83,10 @@ def _digest(content: bytes) -> str:
 class Registry:
     """Debian's `docker-registry`. All that share a folder have the same images."""
 
-    def __init__(self, folder: Path, port: int, *, is_private: bool = False) -> None:
-        self.folder, self.host, self._config = folder, f"127.0.0.1:{port}", folder / f"{port}.yml"
+    def __init__(
+        self, folder: Path, port: int, *, is_private: bool = False, address: str = "127.0.0.1"
+    ) -> None:
+        self.folder, self.host, self._config = folder, f"{address}:{port}", folder / f"{port}.yml"
         #: Of the first architecture, by `NAME:TAG`.
         self.digests: dict[str, str] = {}
         (folder / "htpasswd").write_text(_HTPASSWD)

@@ -1,1 +1,0 @@
-"""The Django application of docs/tutorial-application.md."""

@@ -1,1 +1,0 @@
-"""Changes of the schema, which the job `migrate` applies."""
