@@ -70,6 +70,7 @@ pub use requests::{
     NodesQuery, QueueQuery, ServiceQuery, ServiceRequest, ServicesQuery, StreamQuery, TokensQuery,
     VolumesQuery,
 };
+pub use requests::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};
 pub use server::{ServerNode, Within};

@@ -96,8 +96,13 @@ impl Schemas {
             .takes::<requests::AccountingQuery>()
             .gives::<crate::answers::queue::QueueView>()
             .gives::<crate::answers::queue::UsageReport>();
-        all.module("server_options", "Start options of a server.").takes::<ServerOptions>();
-        all.module("views", "What a server shows of the control state and of itself.")
+        all.add_those_of_servers();
+        all
+    }
+
+    fn add_those_of_servers(&mut self) {
+        self.module("server_options", "Start options of a server.").takes::<ServerOptions>();
+        self.module("views", "What a server shows of the control state and of itself.")
             .takes::<requests::NodesQuery>()
             .takes::<requests::TokensQuery>()
             .takes::<EventsQuery>()
@@ -120,7 +125,7 @@ impl Schemas {
             .gives::<coordination::ValuesPage>()
             .gives::<coordination::LocksPage>()
             .gives::<status::StatusView>();
-        all.module("admin", "Administrative requests to the servers, and their answers.")
+        self.module("admin", "Administrative requests to the servers, and their answers.")
             .takes::<requests::AdminRequest>()
             .gives::<members::MembersView>()
             .gives::<zlayer_core::verdict::ClusterHealth>()
@@ -134,14 +139,13 @@ impl Schemas {
             .takes::<zlayer_core::secret::SecretRecord>()
             .gives::<coordination::LocksRenewed>()
             .gives::<BackupHeader>();
-        all.module("client", "Options, requests and watches of a client, and their answers.")
+        self.module("client", "Options, requests and watches of a client, and their answers.")
             .takes::<ClientOptions>()
             .takes::<ClientRequest>()
             .takes::<Watched>()
             .gives::<client::NodeDocuments>()
             .gives::<client::UnlistedLanes>()
             .gives::<client::EventsNews>();
-        all
     }
 
     /// Begin a Python module: it gets the types that are added next.

@@ -10,7 +10,7 @@ use crate::application::APPLICATIONS_LEVEL;
 use crate::job::{OWNERS_LEVEL, RESULTS_LEVEL};
 use crate::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
 use crate::placement::Affinity;
-use crate::record::{Liveness, NodeRecord};
+use crate::record::Liveness;
 use crate::service::{ServiceVerb, VersionNote};
 use crate::state::State;
 

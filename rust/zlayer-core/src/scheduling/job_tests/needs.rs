@@ -220,7 +220,9 @@ fn a_move_restarts_a_container_that_knows_the_service_only_by_its_name() {
     let mut rig = cluster();
     for id in rig.state.nodes().map(|node| node.id).collect::<Vec<_>>() {
         let mut inventory = rig.state.node(id).unwrap().inventory.clone();
-        inventory.iter_mut().for_each(|one| one.containers = ContainerSupport::Images);
+        if let Some(inventory) = &mut inventory {
+            inventory.containers = ContainerSupport::Images;
+        }
         rig.commit(Command::NoteInventory { node_id: id, inventory });
     }
     release(&mut rig, 1);
