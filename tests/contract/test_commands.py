@@ -39,6 +39,9 @@ async def tell(propose: Propose) -> list[str]:
             answer: Any = {"outcome": await propose(filled(step["command"]))}
         except Refused as error:
             more = {k: v for k, v in vars(error).items() if k not in ("code", "hint")}
+            # The message of an invalid field starts with its name.
+            if error.code == "invalid" and not str(error).startswith(f"{more.pop('field')}: "):
+                wrong.append(f"{number}: the field of {error} is {error.field}")
             answer = {"refusal": {"code": error.code, "message": str(error), **more}}
             if type(error) is not REFUSALS[error.code]:
                 wrong.append(f"{number}: {type(error)} for {error.code}")

@@ -19,12 +19,13 @@ import pytest
 import yaml
 
 from tests.cluster.support.operating import Operator
-from tests.cluster.support.routed import make_certificate, site
+from tests.cluster.support.routed import site
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.ports import free_port
 from tests.programs.proxies import fetch, load
 from tests.requirements import require
+from tests.site_certificates import make_certificate
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

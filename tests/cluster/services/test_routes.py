@@ -9,9 +9,10 @@ import pytest
 import yaml
 
 from tests.cluster.support.operating import Operator
-from tests.cluster.support.routed import make_certificate, site
+from tests.cluster.support.routed import site
 from tests.harness import eventually
 from tests.patience import PATIENCE
+from tests.site_certificates import make_certificate
 from zlayer_native import blocking
 from zlayer_native.errors import ApiError
 from zlayer_native.model.services import Service

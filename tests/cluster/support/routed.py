@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
 import sys
-from pathlib import Path
 from typing import Any
 
 _PROGRAM = """
@@ -30,11 +28,3 @@ def site(host: str, path: str = "/") -> dict[str, Any]:
         "health": {"http": "/", "every": "1s", "timeout": "30s"},
         "route": {"host": host, "path": path},
     }
-
-
-def make_certificate(folder: Path, number: int) -> None:
-    """Writes NUMBER.crt for shop.test, and NUMBER.key."""
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-    request += f" -keyout {number}.key -out {number}.crt -subj /CN=shop-{number}"
-    request += " -addext subjectAltName=DNS:shop.test"
-    subprocess.run(request.split(), cwd=folder, check=True, capture_output=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.support.routed import make_certificate
+from tests.site_certificates import make_certificate
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.supplying.certificates import check_certificates
 

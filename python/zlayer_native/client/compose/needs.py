@@ -132,7 +132,8 @@ class _Mentions:
 
     def _needs(self, one: Draft, other: Draft) -> bool:
         """Whether `one` needs `other`, directly or not."""
-        seen, todo = set(), [one.name]
+        seen: set[str] = set()
+        todo = [one.name]
         while todo:
             new = {*self._hosts[todo.pop()].document["needs"]} - seen
             seen |= new

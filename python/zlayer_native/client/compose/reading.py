@@ -77,8 +77,9 @@ def read_project(
     written, _ = _config(what, with_files, "--no-interpolate")
     uses = [one for one in VARIABLE.finditer(json.dumps(written)) if one["name"]]
     sources = [*written.get("secrets", {}).values(), *written.get("configs", {}).values()]
-    names = {one["name"] for one in uses} | {(one or {}).get("environment") for one in sources}
-    variables = _values(what, [*compose, f"--project-directory={folder}"], names - {None})
+    names = {one["name"] for one in uses}
+    names |= {name for one in sources if (name := (one or {}).get("environment"))}
+    variables = _values(what, [*compose, f"--project-directory={folder}"], names)
     required = {one["name"] for one in uses if not one["default"]}
     hidden = sorted(
         name

@@ -56,7 +56,7 @@ def entries_with_targets(
                 found[name], wanted[goal] = link, goal
         names = {name: real for name, real in wanted.items() if name not in found}
     for name, goal in goals.items():
-        if (link := found.get(name)) and link.target:
+        if name in found and (link := found[name]).target:
             above = posixpath.dirname(name)
             # The next attempt has another folder, and none of the links that are not stored.
             if posixpath.normpath(posixpath.join(above, link.target)) not in found:

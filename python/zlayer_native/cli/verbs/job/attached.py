@@ -247,7 +247,7 @@ class InteractiveRun(AttachedRun):
         self, api: Api, name: str, new: Submitted, *, has_input: bool, has_terminal: bool
     ) -> None:
         super().__init__(api, name, new, count=1, label=False)
-        self._how = {"has_input": has_input, "has_terminal": has_terminal}
+        self._how: dict[str, Any] = {"has_input": has_input, "has_terminal": has_terminal}
 
     def _print_output(self) -> None:
         from zlayer_native.cli.verbs.inside.terminal import converse
