@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use rustix::process::{WaitOptions, getpid, set_child_subreaper, setsid, wait};
 
+use crate::guard::directory::watched_cgroup;
 use crate::guard::eprintln_line;
 use crate::sys::cgroup::Subtree;
 use crate::sys::clock::now;
@@ -113,7 +114,7 @@ fn guard_ended(guard: i32) -> Option<u8> {
 fn clean(dir: &Path) {
     let own = std::process::id() as i32;
     let until = now().boot + CLEAN_MS;
-    let cgroup = fs::read_to_string(dir.join("cgroup")).unwrap_or_default();
+    let cgroup = watched_cgroup(dir);
     loop {
         // Without a child there is no descendant at all: each orphan becomes a child of this process.
         let childless = loop {
@@ -123,7 +124,7 @@ fn clean(dir: &Path) {
                 Err(_) => break true,
             }
         };
-        let gone = cgroup.is_empty() || Subtree::destroy(Path::new(cgroup.trim()));
+        let gone = cgroup.is_empty() || Subtree::destroy(Path::new(&cgroup));
         let table = process_table::all();
         let left: Vec<_> = process_table::descendants(&table, own)
             .into_iter()

@@ -25,6 +25,9 @@ const SWEEP_MS: u64 = 10_000;
 
 const SOCKET: &str = "guard.sock";
 
+/// Has the id of the process that watches the directory's guard. It is written before `cgroup`.
+const WATCHER: &str = "watcher";
+
 /// The longest path that a socket's address holds.
 const MAX_SOCKET_PATH: usize = 107;
 
@@ -41,6 +44,8 @@ impl Guard {
         let lock = lock(&dir.join("guard.lock"))?;
         sweep(&dir)?;
         super::journal::sweep(&dir);
+        let parent = std::os::unix::process::parent_id().to_string();
+        write_private(&dir.join(WATCHER), parent.as_bytes()).map_err(failed(&dir))?;
         let instance = new_instance(&dir).map_err(failed(&dir))?;
         let (subtree, isolation) = isolate(&settings, &instance);
         if let Some(subtree) = &subtree {
@@ -71,6 +76,14 @@ impl Guard {
         };
         Self::new(parts).map_err(|error| error.to_string())
     }
+}
+
+/// Returns the cgroup of the guard that this process has watched. It is empty if there is none, or if the directory is another
+/// guard's: that one may have refused ours, or have followed it.
+pub(crate) fn watched_cgroup(dir: &Path) -> String {
+    let cgroup = read(&dir.join("cgroup"));
+    let is_own = read(&dir.join(WATCHER)) == std::process::id().to_string();
+    if is_own { cgroup } else { String::new() }
 }
 
 /// Binds the socket of a directory. A path that is too long for an address is reached through a descriptor.

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Guarded, file, is_alive, kill, pid_in, script, until, with};
+use crate::harness::{Guarded, PROGRAM, file, is_alive, kill, pid_in, script, until, with};
 
 /// A replica with a grandchild far away: `(main, grandchild)`.
 fn family(guarded: &Guarded, fence: u64) -> (i32, i32) {
@@ -29,6 +29,19 @@ fn a_dead_guard_leaves_none() {
         until("all are gone", || !is_alive(main) && !is_alive(grandchild));
         until("the watching process ends itself", || !is_alive(guarded.watcher));
         assert!(guarded.own_log().contains("what it ran is killed"));
+    });
+}
+
+#[test]
+fn a_guard_that_is_refused_leaves_the_replicas_of_the_running_one() {
+    both(|guarded, options| {
+        let (main, grandchild) = family(&guarded, 1);
+        // Unlike `start`, this returns only when it has cleaned up.
+        let mut second = std::process::Command::new(PROGRAM);
+        second.args(["watch", "--dir"]).arg(guarded.dir.path()).args(options);
+        let said = second.output().expect("it starts").stdout;
+        assert!(String::from_utf8_lossy(&said).contains("locked by another guard"));
+        assert!(is_alive(main) && is_alive(grandchild));
     });
 }
 
