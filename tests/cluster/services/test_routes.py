@@ -118,15 +118,36 @@ def test_routes_are_listed_with_the_middlewares_that_an_ingress_lacks(operator: 
 
     eventually(lacks_staff, within=PATIENCE, what="the missing middleware")
     assert not is_alarm("default")
+    front = {"name": "front", **site("guarded.test"), "replicas": 0}
+    release = {"declarations": [front, {"name": "admin", **keys}]}
+    assert operator.call("POST", "applications/shop/releases", token, json=release).is_success
+
+    def is_degraded() -> bool:
+        poll("cluster")
+        found = [
+            operator.call("GET", "applications/shop", token).json(),
+            *operator.call("GET", "applications", token).json()["items"],
+            *operator.call("GET", "applications?all_projects=true").json()["items"],
+        ]
+        why = "admin: its route answers 503: the ingress does not define staff"
+        healths = [one["verdict"]["health"] for one in found if why in one["verdict"]["reason"]]
+        return healths == ["degraded"] * 3
+
+    eventually(is_degraded, within=PATIENCE, what="the application's dead route")
     poll("cluster,staff")
     assert not is_alarm("guarded")
+    assert not operator.call("GET", "applications/shop", token).json()["verdict"]["alarm"]
     assert "guarded/admin" in operator.zlayerd("route", "ls", "-A")
     with blocking.connect(operator.env["ZLAYER_ADDR"], token=token) as cluster:
-        (route,) = cluster.routes.list()
+        _, route = cluster.routes.list()
     assert (route.service, route.project, route.endpoints) == ("admin", "guarded", 0)
     assert (route.middlewares, route.missing_middlewares) == (("staff", "other@docker"), ())
     items = operator.call("GET", "routes").json()["items"]
     assert {one["project"] for one in items} <= {"default"}
+    for dry_run in (True, False):
+        release_of_front = {"declarations": [front], "prune": True, "dry_run": dry_run}
+        done = operator.call("POST", "applications/shop/releases", token, json=release_of_front)
+        assert "guarded.test/admin go to front, and no longer pass staff, other@docker" in done.text
 
 
 def test_half_a_certificate_stops_no_replica(operator: Operator, tmp_path: Path) -> None:

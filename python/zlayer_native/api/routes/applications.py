@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Annotated, Any
 
 from starlette.requests import Request
 
+from zlayer_native._bridge.documents import parse
+from zlayer_native.api.application_routes import dead_routes, mark_dead_routes, unguarded_paths
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.messages.workloads import Forcing, read_workload
 from zlayer_native.api.operations.applications import ApplicationOperations
 from zlayer_native.api.security import access, accounts, actor
+from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.limits import PARTS_MAX
 from zlayer_native.model.generated.applications import (
     ApplicationChanged,
@@ -21,6 +25,7 @@ from zlayer_native.model.generated.applications import (
 )
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.model.services import Service
 from zlayer_native.model.workload.workload import Workload
 
@@ -60,11 +65,21 @@ class Applications:
     ) -> Json[ApplicationsPage]:
         """List the applications, each with its health and its newest release."""
         is_all = access.lists_all(request, query)
-        return Json(await _as_caller(request).listing(all_projects=is_all))
+        caller, dead = _as_caller(request), _dead_routes(request)
+        page, projects = await caller.listing(all_projects=is_all), {*map(project_of, dead)}
+        for item in page["items"]:
+            if (project := _project_of(request, item["name"])) in projects:
+                with contextlib.suppress(ZLayerError):  # It may have been removed since.
+                    found = await caller.show(item["name"])  # Only this has the members.
+                    mark_dead_routes(found, project, dead)
+                    item["verdict"] = found["verdict"]
+        return Json(page)
 
     async def show(self, request: Request) -> Json[ApplicationView]:
         """Get an application with its kept releases, and its services and jobs."""
-        return Json(await _as_caller(request).show(_name(request)))
+        found = await _as_caller(request).show(_name(request))
+        mark_dead_routes(found, _project_of(request, found["name"]), _dead_routes(request))
+        return Json(found)
 
     async def release(self, request: Request, body: NewRelease) -> Json[ApplicationChanged]:
         """Make a release, and the application if it is new. All of it is applied, or nothing.
@@ -77,14 +92,19 @@ class Applications:
         if not 1 <= (count := len(body.declarations)) <= PARTS_MAX:
             why = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
             raise parsing.invalid_field("declarations", why)
+        declared = [*map(_declared, body.declarations)]
+        # Read first: a release that changes nothing else prunes at once.
+        core = access.core(request)
+        routes = parse(core.within(core.project).routes())["items"] if body.prune else []
         done = await _as_caller(request).release(
             name,
-            [*map(_declared, body.declarations)],
+            declared,
             {"message": body.message, "commit": body.commit},
             prune=body.prune,
             force=access.may_force(request, body.force),
             dry_run=body.dry_run,
         )
+        done["notes"] += dict.fromkeys(unguarded_paths(routes, declared, done["prune"]))
         return Json(done)
 
     async def roll_back(self, request: Request, body: EarlierRelease) -> Json[ApplicationChanged]:
@@ -107,6 +127,16 @@ class Applications:
 def _as_caller(request: Request) -> ApplicationOperations:
     caller = actor.name(request)
     return ApplicationOperations(access.core(request), caller, accounts.member(request))
+
+
+def _dead_routes(request: Request) -> dict[str, str]:
+    routes = parse(access.core(request).routes())["items"]
+    return dead_routes(routes, request.app.state.proxy_middlewares)
+
+
+def _project_of(request: Request, name: str) -> str:
+    """Return the project of a name in the core's answer, which is local within a project."""
+    return access.named(request) or project_of(name)
 
 
 def _name(request: Request) -> str:
