@@ -99,6 +99,7 @@ class Ports:
                     text = f"this port was private, and is now open on the node: {advice}"
                     draft.notes.add("expose", f"{draft.name}:{number}", text)
             _check_replicas(draft)
+            _note_downtime(draft)
         groups = _tied_together(drafts)
         for number, same in users.items():
             for one, other in itertools.combinations(same, 2):
@@ -133,6 +134,22 @@ def _check_replicas(draft: Draft) -> None:
         draft.note("deploy.replicas", f"a shared volume and a fixed port allow only one; {advice}")
     else:
         draft.note("deploy.replicas", f"with a fixed port, each needs a node of its own; {advice}")
+
+
+def _note_downtime(draft: Draft) -> None:
+    document = draft.document
+    if "route" not in document or "kind" in document or document.get("replicas", 1) != 1:
+        return
+    advice = (
+        "set `ports: {http: auto}` and `route.port: http`, and pass `${PORT_HTTP}` to the program"
+    )
+    volumes = draft.block("volumes").values()
+    if any("host" not in one and not one.get("shared") for one in volumes):
+        advice = f"give its volumes `shared: true`, {advice}"
+    elif not _shared_volumes(draft):
+        advice += "; or run two replicas, on a node each"
+    effect = "its route answers 503 for some seconds at each release"
+    draft.note("ports", f"with one replica and a fixed port, {effect}: {advice}")
 
 
 def _tied_together(drafts: Sequence[Draft]) -> dict[str, set[str]]:

@@ -40,8 +40,11 @@ def test_the_sample():
         "container_name (db)",
         "expose (cache:6379, db:5432)",
         "ports (web 80:8000)",
+        "ports (web)",
         "profiles (debug)",
     }
+    (downtime,) = (one for one in result.notes if "answers 503" in one)
+    assert downtime.endswith("pass `${PORT_HTTP}` to the program")  # Its volume is shared.
 
 
 def test_texts_are_read_back_as_they_were(tmp_path: Path):
