@@ -78,7 +78,7 @@ def administer() -> None:
     saved, notes = zlayerd("raft", "snapshot", "save", "backup.zlb", "-o", "json")
     assert json.loads(saved)["nodes"] == 1
     assert "does not contain the data of 1 volume (web.0.data)" in notes
-    zlayerd("volume", "export", "web.0.data", "--file", "data.tar")
+    assert "exported to" in zlayerd("volume", "export", "web.0.data", "--file", "data.tar")[1]
     zlayerd("api-token", "create", "ada", "--scope", "read", "--out", "ada.token")
     link = zlayerd("ui", "--no-open")[0].decode()
     zlayerd("context", "add", "lab", link.partition("/ui/")[0], "--token-file", "ada.token")

@@ -110,6 +110,8 @@ def export(
 
         complete(volumes.export(name, write, tell_of(name), stop=stop))
         archive.flush()
+    if file:
+        output.note(f"{name}: exported to {file}")
 
 
 def import_(
