@@ -75,6 +75,7 @@ def test_the_ingress_does_not_start_beside_a_file_that_would_override_it(tmp_pat
         ("cluster: {retry: {}}", "choose another"),
         ("a: {retry: {}, compress: {}}", "expected one type"),
         ("a: &x {retry: [*x]}", "aliases"),
+        ("a: {basicAuth: {users: ['ada:{{hunter2}}']}}", "a: Traefik would run .* as a template"),
     ],
 )
 def test_a_bad_file_of_middlewares_is_refused(tmp_path: Path, text: str, said: str) -> None:
