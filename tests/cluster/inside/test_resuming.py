@@ -131,6 +131,20 @@ def test_a_retry_goes_on_from_the_checkpoint_and_through_the_pipeline(
     caller.api.jobs.fetch("show", tmp_path, 0, run=1)
     assert tree(tmp_path) == {"m": "0\n1\n"}
 
+    # `job apply --wait` does not send the steps after one that fails.
+    flaky = {"name": "flaky", "kind": "job", "exec": ["test", "-e", str(tmp_path / "fixed")]}
+    report = {"name": "report", "kind": "job", "needs": ["flaky"], "exec": ["true"]}
+    (tmp_path / "pipe.yaml").write_text(f"{json.dumps(flaky)}\n---\n{json.dumps(report)}")
+    apply = ("job", "apply", "-f", tmp_path / "pipe.yaml", "--wait")
+    code, _, err = caller.cli(*apply)
+    advice = "not applied: report; once flaky has succeeded, apply the file again to run the rest"
+    assert (code, err.endswith(advice)) == (3, True), err
+    (tmp_path / "fixed").touch()
+    caller.shown("job", "retry", "flaky", "--wait")
+    code, _, err = caller.cli(*apply)
+    assert (code, "flaky: unchanged" in err) == (0, True), err
+    assert caller.ended("report")["run"]["state"] == "succeeded"
+
 
 def test_only_the_chosen_tasks_run_with_the_new_code(caller: Caller, tmp_path: Path) -> None:
     job = {"name": "sweep", "kind": "job", "count": 3, "artifact": ".", "outputs": ["out"]}

@@ -35,6 +35,14 @@ def released(api: Api, app: str, parts: Sequence[Part], how: How, *, prune: bool
     return complete(release(backend_of(api), app, parts, how, prune=prune))
 
 
+def _left_after(failed: Outcome) -> str:
+    """Name the parts that are left. They were never sent, so `job retry` can't start them."""
+    left, name = not_applied(failed.left), failed.part.name
+    if failed.part.kind != "jobs":
+        return left
+    return f"{left}; once {name} has succeeded, apply the file again to run the rest"
+
+
 def one_after_another(
     api: Api, parts: Sequence[Part], how: How, form: Format, follow_up: Callable[[Outcome], None]
 ) -> None:
@@ -58,7 +66,7 @@ def one_after_another(
                     follow_up(outcome)
                 except (ZLayerError, typer.Exit):
                     if outcome.left and not how.dry_run:
-                        output.note(not_applied(outcome.left))
+                        output.note(_left_after(outcome))
                     raise
     finally:
         if output.is_document(form) and answers:
