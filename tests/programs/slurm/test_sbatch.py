@@ -81,6 +81,13 @@ def test_a_members_variables_are_sealed_and_go_with_the_job(admin: Person, root:
     eventually(lambda: not stored(ada), within=PATIENCE, what=lambda: f"{stored(ada)} are gone")
 
 
+def test_the_queue_shows_the_name_in_place_of_the_launcher(admin: Person) -> None:
+    number = submitted(admin, "-J", "longsim", "--wrap", "sleep 900")
+    shown = admin.cli("queue")[1]
+    admin.api.jobs.remove(number)
+    assert " sbatch longsim " in shown
+
+
 def test_a_script_that_is_refused_stores_nothing(admin: Person) -> None:
     Path("job.sh").write_text("#!/bin/sh\n#SBATCH -d afterok:999999999\ntrue\n")
     before = stored(admin)

@@ -17,6 +17,7 @@ from zlayer_native.client.http.paths import JOBS, secret_path, value_path, workl
 from zlayer_native.client.slurm.placement import depends_on_nodes, placement
 from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
+from zlayer_native.model.jobs.queue import SBATCH_LAUNCHER
 
 #: How long a job and its variables are kept: over a weekend, unless its caller has seen it end.
 _KEEP_FOR, _KEEP_AWAITED_FOR = "3d", "1h"
@@ -44,7 +45,7 @@ class Submission:
         label = re.sub(r"[^\w.-]", "_", request.name)
         self._job: dict[str, Any] = {
             # The last word is only for people who read the queue or a list of processes.
-            "exec": ["python3", "-ISXutf8", "${REPLICA_FILES}/sbatch", label],
+            "exec": [*SBATCH_LAUNCHER, label],
             "files": {
                 "sbatch": {"text": Path(__file__).with_name("launcher.py").read_text("utf-8")}
             },

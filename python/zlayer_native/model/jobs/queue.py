@@ -7,6 +7,14 @@ from typing import Any
 
 #: Entries of one answer at most, as in the core.
 PAGE_MAX = 1_000
+#: How the command of a job of `zlayerd sbatch` begins. Its name in Slurm's sense follows.
+SBATCH_LAUNCHER = ("python3", "-ISXutf8", "${REPLICA_FILES}/sbatch")
+
+
+def shown_command(command: str) -> str:
+    """Return an entry's command for a table, with `sbatch` in place of that verb's launcher."""
+    name = command.removeprefix(f"{' '.join(SBATCH_LAUNCHER)} ")
+    return command if name == command else f"sbatch {name}"
 
 
 def amounts(of_core: Mapping[str, Any], *, keeps_zero: bool = False) -> dict[str, float]:

@@ -12,7 +12,7 @@ from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, resources, watching
 from zlayer_native.cli.output.health import advice_cell
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.model.jobs.queue import joined, page_windows
+from zlayer_native.model.jobs.queue import joined, page_windows, shown_command
 from zlayer_native.model.text import text
 
 app = options.new_app()
@@ -32,7 +32,7 @@ def _row(one: Mapping[str, Any], now_ms: int, wide: bool) -> list[Cell]:
         Cell(text.span(max(0, now_ms - one["created_ms"]))),
         *(Cell(one[key]) for key in ("run", "preemptible") * wide),
         Cell(_nodes(one.get("nodes", ()), wide)),
-        Cell(_cut(one.get("command", ""), wide)),
+        Cell(_cut(shown_command(one.get("command", "")), wide)),
         advice_cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
     ]
 
