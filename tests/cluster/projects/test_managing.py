@@ -36,6 +36,7 @@ def test_an_update_changes_only_what_it_names(admin):
     options = "--quota gpu=8,cpu=none --select a=b"
     code, told = admin.cli("project", "update", "vision", *options.split())
     assert (code, told.endswith("applied again: web")) == (0, True), told
+    assert "with earlier settings or by a token that is now revoked" in told
     shown = json.loads(ada.cli("project", "inspect", "vision", "-o", "json")[1])
     assert shown["quota"] == {"gpu": 8, "memory": 1 << 30}
     assert (shown["weight"], shown["max_priority"], shown["allow_paths"]) == (2, 10, ["/data"])

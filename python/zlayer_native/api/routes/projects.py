@@ -228,6 +228,7 @@ def _notes(view: ProjectView) -> Iterator[str]:
     if view["outdated"]:
         names = ", ".join(view["outdated"])
         yield (
-            "these keep the earlier settings, and their schedules start no runs, until they are"
-            f" applied again: {names}"
+            "these were applied with earlier settings or by a token that is now revoked; they stay"
+            " as they are, and their schedules start no runs, until they are applied again:"
+            f" {names}"
         )
