@@ -114,7 +114,9 @@ def problem(response: httpx.Response, status: int) -> str:
     assert response.status_code == status, response.text
     assert response.headers["content-type"] == "application/problem+json"
     document = response.json()
-    assert document.keys() == {"type", "title", "status", "detail", "code", "hint", "error"}
+    keys = {"type", "title", "status", "detail", "code", "hint", "error"}
+    assert document.keys() - {"field"} == keys
+    assert "field" not in document or document["detail"].startswith(f"{document['field']}: ")
     old = {"code": document["code"], "message": document["detail"], "hint": document["hint"]}
     assert document["error"] == old
     assert (document["type"], document["status"]) == ("about:blank", status)

@@ -92,6 +92,8 @@ class ServiceVersion:
         by: who declared it: the name of an API token, or `host:pid` of a program.
         message: why it was made; may be empty.
         commit: the git commit of its file, with `-dirty` if the work tree differed; may be empty.
+        proven: whether it has been rolled out in full, and not undone; None if the leader's release
+            does not say.
     """
 
     version: int
@@ -99,6 +101,7 @@ class ServiceVersion:
     by: str
     message: str = ""
     commit: str = ""
+    proven: bool | None = None
 
 
 @public
@@ -184,15 +187,18 @@ class ServiceView(ServiceSummary):
         return cls(
             **_summary_of(view),
             declared=parse_service(spec),
-            versions=tuple(
-                ServiceVersion(one["version"], one["at_ms"], one["by"], **(one.get("note") or {}))
-                for one in view["versions"]
-            ),
+            versions=tuple(map(_version_of, view["versions"])),
             replicas=tuple(map(Replica.of, view["replicas"])),
             waits=tuple(view["waits"]),
             changes_waiting=view["changes_waiting"],
             reasons=reasons_of(view["reasons"]),
         )
+
+
+def _version_of(view: Mapping[str, Any]) -> ServiceVersion:
+    note = view.get("note") or {}
+    why = note.get("message", ""), note.get("commit", "")
+    return ServiceVersion(view["version"], view["at_ms"], view["by"], *why, view.get("proven"))
 
 
 def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:

@@ -289,5 +289,6 @@ def test_no_field_of_the_core_is_missing() -> None:
         (PlacementReason, bridge.ReasonCount),
     ):
         assert {one.name for one in fields(ours)} == get_type_hints(cores).keys()
+    of_requests = {"application", "source"}
     flat = get_type_hints(bridge.VersionView) | get_type_hints(VersionNote)
-    assert {one.name for one in fields(ServiceVersion)} == flat.keys() - {"note"}
+    assert {one.name for one in fields(ServiceVersion)} == flat.keys() - of_requests - {"note"}
