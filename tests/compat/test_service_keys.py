@@ -37,7 +37,10 @@ def values(value: Any, key: str = "") -> Iterator[tuple[str, str]]:
     yield key, json.dumps(value)
     if isinstance(value, dict):
         for name, inner in value.items():
-            yield from values(inner, f"{key}.{name}")
+            # The names of volumes are the user's own; the keys of each one are not.
+            is_volume = key == ".volumes"
+            for part, one in inner.items() if is_volume else [(name, inner)]:
+                yield from values(one, f"{key}.{part}")
     elif isinstance(value, list):
         for inner in value:
             yield from values(inner, key)

@@ -25,7 +25,7 @@ if [ "$(id -u)" = 0 ]; then
   exec /usr/local/bin/setpriv --reuid 999 --regid 999 --clear-groups "$0" "$@"
 fi
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
-  echo "${POSTGRES_PASSWORD:?}" | initdb --no-sync -U "$POSTGRES_USER" --pwfile /dev/stdin
+  echo "${POSTGRES_PASSWORD:?}" | initdb --no-sync -E UTF8 -U "$POSTGRES_USER" --pwfile /dev/stdin
   echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
   echo "listen_addresses = '*'" >> "$PGDATA/postgresql.conf"
   pg_ctl -o "-c listen_addresses=" -t 300 -w start
