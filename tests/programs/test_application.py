@@ -53,7 +53,7 @@ def shop(root: Path) -> Iterator[Shop]:
 def test_the_tutorial(shop: Shop) -> None:
     _deploy(shop)
     untouched = shop.processes("postgres", "traefik")
-    steps = (_release, _crash, _roll_back, _change_the_password, _kill_the_leader)
+    steps = (_release, _roll_back, _crash, _change_the_password, _kill_the_leader)
     for step in (*steps, _fail_a_migration, _drain):
         with shop.visited(during=step.__name__):
             step(shop)
@@ -108,7 +108,7 @@ def _crash(shop: Shop) -> None:
     assert shop.main.attempt(_apply(shop, 3)).returncode != 0
     release = _newest(shop.main)
     assert (release["state"], release["failed"]) == ("failed", "worker")
-    assert _images(shop) == {"2"}
+    assert _images(shop) == {"1"}
 
 
 def _roll_back(shop: Shop) -> None:

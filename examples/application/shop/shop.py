@@ -37,8 +37,9 @@ def application(request: WSGIEnvironment, respond: StartResponse) -> Iterable[by
                 sql("INSERT INTO orders (item) VALUES (%s)", item)
         latest = sql("SELECT item FROM orders ORDER BY id DESC LIMIT 10")
         answer["orders"] = [item for (item,) in latest]
-    respond("200 OK", [("Content-Type", "application/json")])
-    return [json.dumps(answer).encode(), b"\n"]
+    body = f"{json.dumps(answer)}\n".encode()
+    respond("200 OK", [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
+    return [body]
 
 
 def migrate() -> None:
