@@ -51,9 +51,9 @@ inside() { env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 chroot "$tree" "$@"; }
 # The machines reach no index, so the host's pip fetches the packages for their Python.
 python=$(inside python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
 "$root/${VENV:-.venv}/bin/python" -m pip download --quiet --disable-pip-version-check --no-deps --only-binary :all: \
-  --python-version "$python" --dest "$tree/root/wheels" -r "$lock"
+  --python-version "$python" --dest "$tree/srv/wheels" -r "$lock"
 inside python3 -m venv /opt/zlayer
-inside sh -c '/opt/zlayer/bin/pip install --quiet --no-index --no-deps /root/wheels/*.whl && rm -r /root/wheels'
+inside sh -c '/opt/zlayer/bin/pip install --quiet --no-index --no-deps /srv/wheels/*.whl && rm -r /srv/wheels'
 
 # The kernel's command line names the machine and gives it its address in the cluster. eth0 only serves ssh.
 rm -f "$tree/etc/hostname" "$tree/etc/resolv.conf"

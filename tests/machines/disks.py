@@ -95,9 +95,9 @@ def disk(system: str, wheel: Path) -> Path:
     with tempfile.TemporaryDirectory(dir=folder) as work:
         tree, made = Path(work, "tree"), Path(work, "disk")
         subprocess.run(["cp", "--archive", "--link", folder / "tree", tree], check=True)
-        shutil.copy(wheel, tree / "root")
+        shutil.copy(wheel, tree / "srv")
         install = (
-            f"/opt/zlayer/bin/pip install --quiet --no-index /root/{wheel.name}"
+            f"/opt/zlayer/bin/pip install --quiet --no-index /srv/{wheel.name}"
             " && ln -s /opt/zlayer/bin/zlayerd /usr/local/bin/"
         )
         env = {"PATH": "/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}

@@ -108,9 +108,9 @@ def test_an_upgrade_from_the_last_release_leaves_the_programs_running(system: st
         before = workload.database_start(), workload.task_log()
 
         wheel = new_wheel()
-        guest.write(f"/root/{wheel.name}", wheel.read_bytes())
+        guest.write(f"/srv/{wheel.name}", wheel.read_bytes())
         with workload.writing(GENTLY):
-            guest.sh(f"/opt/zlayer/bin/pip install --quiet --no-index -U /root/{wheel.name}")
+            guest.sh(f"/opt/zlayer/bin/pip install --quiet --no-index -U /srv/{wheel.name}")
             guest.sh(RESTART)
             workload.wait_running()
         workload.check_nothing_is_lost()
