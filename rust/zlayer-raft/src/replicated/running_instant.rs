@@ -2,6 +2,7 @@
 //!
 //! openraft reads the time through a function without arguments, so all engines of a process share one clock.
 
+use std::cell::Cell;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -9,6 +10,11 @@ use std::time::{Duration, Instant};
 use zlayer_core::running_time::RunningClock;
 
 static CLOCK: Mutex<RunningClock> = Mutex::new(RunningClock::START);
+
+thread_local! {
+    /// The moment that this thread reads instead of the clock, within [`RunningInstant::as_of`].
+    static AS_OF: Cell<Option<RunningInstant>> = const { Cell::new(None) };
+}
 
 /// Lock the clock, and then read the real time, so that it sees real times in their order.
 fn clock() -> (MutexGuard<'static, RunningClock>, Instant, Duration) {
@@ -37,10 +43,26 @@ impl RunningInstant {
     pub(crate) fn real_elapsed(&self) -> Duration {
         self.real.elapsed()
     }
+
+    /// Call `work`, which reads `moment` as the present one. With `None` it reads the clock.
+    pub(crate) fn as_of<T>(moment: Option<Self>, work: impl FnOnce() -> T) -> T {
+        /// Also undoes it after a panic: the thread goes on with other tasks.
+        struct Restore(Option<RunningInstant>);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                AS_OF.set(self.0);
+            }
+        }
+        let _restore = Restore(AS_OF.replace(moment));
+        work()
+    }
 }
 
 impl openraft::Instant for RunningInstant {
     fn now() -> Self {
+        if let Some(moment) = AS_OF.get() {
+            return moment;
+        }
         let (clock, origin, real) = clock();
         Self { running: origin + clock.now(real), real: origin + real }
     }

@@ -10,6 +10,7 @@
 //! | `acknowledged` | what the other servers have acknowledged while this one leads |
 //! | `network` | openraft's network, over `peer_client` |
 //! | `commit_carrier` | tells followers what is committed along with the next entries |
+//! | `unanswered` | the requests that wait for answers, so that a late answer confirms no later time |
 //! | `catch_up` | the pace of entries to a server that is far behind |
 //! | `retry` | delays between attempts to reach a server that does not answer |
 //! | `rpc_server` | checks and answers the requests of other servers |
@@ -29,3 +30,4 @@ pub(crate) mod retry;
 pub(crate) mod rpc_server;
 pub(crate) mod snapshot_receiver;
 pub(crate) mod transport;
+mod unanswered;

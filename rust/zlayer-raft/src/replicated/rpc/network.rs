@@ -2,7 +2,6 @@
 
 use std::future::ready;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,6 +30,7 @@ use crate::replicated::rpc::retry::retry_delays;
 use crate::replicated::rpc::transport::{
     AppendAnswers, AppendRequests, RequestKind, TransportError,
 };
+use crate::replicated::rpc::unanswered::Unanswered;
 use crate::replicated::storage::snapshot_store::SnapshotHandle;
 use crate::replicated::types::{RaftLeaderId, Types, Vote};
 
@@ -190,13 +190,13 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         }
         Box::pin(async move {
             let envelope = self.peer_client.envelope(RequestKind::Append, self.to, self.peer.store);
-            let sent = Arc::new(AtomicU64::new(0));
-            let counter = Arc::clone(&sent);
+            let unanswered = Unanswered::default();
+            let sent = unanswered.clone();
             let vote = Arc::new(OnceLock::new());
             let of_stream = Arc::clone(&vote);
             let client = Arc::clone(&self.peer_client);
             let (membership, to) = (Arc::clone(&client.membership), self.to);
-            let paced = carry_commits(input).then(move |request| {
+            let paced = carry_commits(unanswered.backdate(input)).then(move |request| {
                 let delay =
                     catch_up::delay(&request, || membership.read().members.voters.contains(&to));
                 async move {
@@ -210,7 +210,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                 of_stream.get_or_init(|| request.vote);
                 let known = client.acknowledged.committed();
                 let sealed = envelope.seal(|put| messages::put_append(put, &request, &known));
-                counter.fetch_add(1, Ordering::AcqRel);
+                sent.note_request();
                 ready(sealed.inspect_err(|why| tracing::error!(why, "entries can't be sent")).ok())
             });
             let reading = AppendStream {
@@ -218,8 +218,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                 requests: Some(Box::pin(requests)),
                 answers: None,
                 vote,
-                sent,
-                answered: 0,
+                unanswered,
             };
             let results: BoxStream<'s, _> = Box::pin(stream::unfold(reading, AppendStream::next));
             Ok(results)
@@ -290,8 +289,7 @@ struct AppendStream<'s> {
     answers: Option<AppendAnswers>,
     /// Vote of the leadership in which the requests are sent; known from the first request on.
     vote: Arc<OnceLock<Vote>>,
-    sent: Arc<AtomicU64>,
-    answered: u64,
+    unanswered: Unanswered,
 }
 
 impl AppendStream<'_> {
@@ -313,6 +311,10 @@ impl AppendStream<'_> {
     }
 
     async fn next(mut self) -> Option<(Result<StreamAppendResult<Types>, Failure>, Self)> {
+        if self.answers.is_some() {
+            // openraft asks for an answer when it is done with the one before.
+            self.unanswered.note_answer();
+        }
         if let Some(requests) = self.requests.take()
             && let Err(error) = self.open(requests).await?
         {
@@ -325,15 +327,14 @@ impl AppendStream<'_> {
         let answers = self.answers.as_mut()?;
         let limit = self.network.peer_client.append_timeout;
         let answer = loop {
-            let waiting_for = self.sent.load(Ordering::Acquire);
+            let oldest = self.unanswered.oldest();
             match timeout(limit, pin!(answers.next())).await {
                 Ok(answer) => break answer?,
                 // No request has waited that long.
-                Err(_) if waiting_for <= self.answered => {}
+                Err(_) if oldest.is_none() => {}
                 Err(_) => break Err(TransportError::TimedOut),
             }
         };
-        self.answered += 1;
         let network = self.network;
         let result = answer
             .map_err(PeerError::Transport)

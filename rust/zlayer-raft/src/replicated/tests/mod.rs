@@ -8,6 +8,7 @@ mod dead_peer;
 mod gated_fs;
 mod golden;
 mod history;
+mod late_answers;
 mod leader_loss;
 mod levels;
 mod life;
