@@ -120,7 +120,7 @@ def build_editable(
 def _profile(config_settings: dict[str, Any] | None) -> str:
     """Return the cargo profile that maturin builds the core with."""
     parser = ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument("--profile", default="release")
+    parser.add_argument("--profile", default="source")
     asked, _ = parser.parse_known_args(maturin.get_maturin_pep517_args(config_settings))
     return str(asked.profile)
 
