@@ -14,7 +14,7 @@ from zlayer_native.node.enroll.rpc_status import status_for
 
 NAMES = load("names")
 COMMAND, RECORD = "zlayer-core/src/command.rs", "zlayer-core/src/record.rs"
-REFUSAL = "zlayer-core/src/command/refusal.rs"
+OUTCOME, REFUSAL = "zlayer-core/src/command/outcome.rs", "zlayer-core/src/command/refusal.rs"
 EVENT = "zlayer-core/src/event_record.rs"
 
 #: Refusals of commands that no machine causes by joining.
@@ -107,7 +107,7 @@ def test_a_refusal_is_foreseen_by_enrolment(code: str) -> None:
 
 def test_the_reader_of_rust_sees_every_kind_of_variant() -> None:
     """Unit variants, those with fields, and nothing of their fields and comments."""
-    assert rust_names(COMMAND, "Outcome") == [
+    assert rust_names(OUTCOME, "Outcome") == [
         "done",
         "redeemed",
         "identity_copied",

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use zlayer_node::session::Control;
 use zlayer_wire::v1::watch_assignments_response::Kind;
-use zlayer_wire::v1::{
-    Assignment, Inventory, ReplicaReport, ReplicaState, ReplicaStatus, WatchAssignmentsResponse,
-};
+use zlayer_wire::v1::{Assignment, Inventory, ReplicaReport, WatchAssignmentsResponse};
 
 /// What a worker is assigned, which it reports through its session.
 pub(crate) struct AssignedReplicas {
@@ -43,16 +41,11 @@ impl AssignedReplicas {
         if response.more {
             return None;
         }
-        let healthy = |fence: &u64| ReplicaStatus {
-            fence: *fence,
-            state: ReplicaState::Healthy.into(),
-            ..ReplicaStatus::default()
-        };
         // What is assigned and not listed has ended.
-        let replicas = self.fences.iter().map(healthy).collect();
+        let healthy = self.fences.iter().copied().collect();
         self.control.set_replicas(ReplicaReport {
             revision: response.revision,
-            replicas,
+            healthy,
             ..ReplicaReport::default()
         });
         Some(std::mem::take(&mut self.started))

@@ -2,6 +2,7 @@
 //!
 //! A command becomes an [`Entry`] when the leader stamps it. Entries are what the log holds.
 
+mod outcome;
 mod refusal;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,7 @@ use crate::secret::SealedSecret;
 use crate::service::{ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
 use crate::time::UnixMs;
 
+pub use outcome::Outcome;
 pub use refusal::Refusal;
 
 /// An entry of the log: a command with the leader's stamp.
@@ -592,89 +594,4 @@ pub struct Transition {
     /// The node's own end has closed or reset its connection. Of feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
-}
-
-/// Outcome of applying a command. JSON form: `{"type": "redeemed", …}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(tag = "type", rename_all = "snake_case")]
-pub enum Outcome {
-    /// The command was applied; there is no result.
-    Done,
-    /// Outcome of `Redeem` and `RedeemServer`.
-    Redeemed {
-        /// The allotted id, or the one that the same key got before.
-        node_id: NodeId,
-        /// The recorded name.
-        name: String,
-        /// The recorded labels.
-        labels: Labels,
-        /// False for a repeat.
-        first: bool,
-    },
-    /// Outcome of `RenewCertificate` for a certificate that was renewed before, with another key: its identity was copied.
-    /// No certificate was recorded; an event was, at most once an hour for each node.
-    IdentityCopied,
-    /// Outcome of `Transition`: one answer for each item, in order.
-    Transitioned {
-        /// `Some(new epoch)`, or `None` where the condition did not hold and nothing was done.
-        epochs: Vec<Option<u64>>,
-    },
-    /// Outcome of `Put`, `Delete`, `Transact` and `ChangeService`.
-    Written {
-        /// Revision of the key, or of the service.
-        revision: u64,
-    },
-    /// Outcome of `Batch`.
-    #[cfg_attr(feature = "schema", schemars(skip))]
-    Batch {
-        /// One for each write, in order.
-        outcomes: Vec<Outcome>,
-    },
-    /// Outcome of `PutSecret`.
-    SecretWritten {
-        /// Number of values that the secret has had.
-        version: u64,
-        /// False if it had this value already.
-        changed: bool,
-        /// Names of the services that got a new version.
-        restarted: Vec<String>,
-        /// Names of those that keep the old value, because their project no longer allows them as they are.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        outdated: Vec<String>,
-    },
-    /// Outcome of `PutSecrets`.
-    SecretsWritten {
-        /// Number of values that each secret has had, by name.
-        versions: std::collections::BTreeMap<String, u64>,
-        /// Names of the secrets that had another value, or none.
-        changed: Vec<String>,
-        /// Names of the services that got a new version.
-        restarted: Vec<String>,
-        /// Names of those that keep the old values, because their project no longer allows them as they are.
-        outdated: Vec<String>,
-    },
-    /// Outcome of `AcquireLock`.
-    Locked {
-        /// Fencing number. It grows from holder to holder: what a lock protects refuses a smaller one than it has seen.
-        fence: u64,
-    },
-    /// Outcome of `AcquireLock` for a lock that another holder has: the caller is in the queue.
-    Queued {
-        /// Fence under which the lock will be held.
-        fence: u64,
-        /// Number of waiters that come before.
-        ahead: u64,
-    },
-    /// Outcome of `ReleaseLocks`.
-    Released {
-        /// Number of locks that were still held, and of waiters that left.
-        count: u64,
-    },
-    /// The command was refused; nothing was changed.
-    #[cfg_attr(feature = "schema", schemars(skip))]
-    Refused {
-        /// Reason of the refusal.
-        refusal: Refusal,
-    },
 }

@@ -116,6 +116,9 @@ pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
     }
 }
 
+/// Most fences in the short form. A message has room for as many in the long form, in which an older leader needs them.
+const HEALTHY_MAX: usize = 32_768;
+
 /// Read a worker's report; texts are cut, and replicas in a state that is not known are taken as starting.
 pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
     let replicas = wire.replicas.iter().map(|replica| ReplicaStatus {
@@ -147,7 +150,7 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
     NodeReport {
         revision: wire.revision,
         replicas: replicas.collect(),
-        healthy: Vec::new(),
+        healthy: wire.healthy[..wire.healthy.len().min(HEALTHY_MAX)].to_vec(),
         draining: wire.draining,
         restarting: wire.restarting,
         outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
@@ -201,7 +204,9 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         REPORT_BYTES.saturating_sub(report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES));
     let (volumes, taken) = disk_to_wire(&report.volumes, room);
     let detail_bytes = detail_bytes_max(report, taken);
-    let replicas = report.replicas.iter().map(|replica| v1::ReplicaStatus {
+    let (healthy, others): (Vec<&ReplicaStatus>, Vec<_>) =
+        report.replicas.iter().partition(|replica| replica.is_just_healthy());
+    let replicas = others.into_iter().map(|replica| v1::ReplicaStatus {
         fence: replica.fence,
         state: match replica.state {
             ReplicaState::Fetching => v1::ReplicaState::Fetching,
@@ -243,6 +248,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
     let mut wire = v1::ReplicaReport {
         revision: report.revision,
         replicas: replicas.collect(),
+        healthy: healthy.into_iter().map(|replica| replica.fence).collect(),
         draining: report.draining,
         restarting: report.restarting,
         outcomes: Vec::new(),
@@ -251,6 +257,14 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
     };
     add_outcomes(&mut wire, &report.outcomes);
     wire
+}
+
+/// Return a report without its short form, for a server that may not read that.
+pub(crate) fn in_long_form(mut report: v1::ReplicaReport) -> v1::ReplicaReport {
+    let state = v1::ReplicaState::Healthy.into();
+    let status = |fence| v1::ReplicaStatus { fence, state, ..v1::ReplicaStatus::default() };
+    report.replicas.extend(report.healthy.drain(..).map(status));
+    report
 }
 
 fn port(number: u32) -> u16 {
@@ -344,6 +358,12 @@ mod tests {
             }],
         };
         assert_eq!(report_of(&report_to_wire(&report)), report);
+        let mut report = report;
+        report.replicas.push(ReplicaStatus::healthy(8));
+        let short = report_to_wire(&report);
+        assert_eq!((short.replicas.len(), &*short.healthy), (7, &[8][..]));
+        assert_eq!(report_of(&short), report.clone().packed());
+        assert_eq!(report_of(&in_long_form(short)), report);
     }
 
     #[test]

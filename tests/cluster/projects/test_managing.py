@@ -9,11 +9,20 @@ import pytest
 
 from tests.cluster.projects.team import team
 from tests.cluster.support.static_nodes import StaticNodes
+from tests.patience import LONG_PATIENCE
 from zlayer_native import InvalidRequest, NotOwner, ProjectNotFound, blocking
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 
 WAITING = {"name": "train", "exec": ["true"], "resources": {"cpu": 999}}
+SHOP = """
+name: api
+vars: {tag: one}
+exec: [sh, -c, 'echo ${var.tag} >> $VOLUME_MEDIA/tags; exec sleep 3600']
+health: {exec: [sh, -c, 'tail -n1 $VOLUME_MEDIA/tags | grep -q ${var.tag}'], every: 200ms}
+volumes: {media: {shared: true}}
+update: {healthy_for: 0s, order: stop_first}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -160,6 +169,9 @@ def test_a_project_is_whole_after_a_restore(site, tmp_path):
     kim.api.secrets.put("db", b"plum")
     script, keys = "echo $ZLAYERD_PROJECT $JOB_NAME $DB", {"env_from_secret": {"DB": "db"}}
     assert kim.run("job", script, **keys) == ["kept job plum"]
+    (shop := tmp_path / "shop.yaml").write_text(SHOP)
+    for tag in ("one", "two"):
+        kim.api.apply(shop, app="shop", vars={"tag": tag}, wait=True, timeout=LONG_PATIENCE)
     before, backup = kim.ask("GET", "projects"), str(tmp_path / "backup")
     cluster.zlayerd("raft", "snapshot", "save", backup)
     kim.api.secrets.put("db", b"pear")
@@ -175,6 +187,12 @@ def test_a_project_is_whole_after_a_restore(site, tmp_path):
     cluster.restart("server")
     assert kim.ask("GET", "projects") == before
     assert kim.run("later", script, **keys) == ["kept later plum"]
+    code, said = kim.cli("app", "rollback", "shop", "--wait")
+    assert code == 0, said
+    assert "release 3 began, as a rollback to 1" in said
+    media = {"volumes": {"media": {"shared": True}}}
+    tags = kim.run("reader", "cat $VOLUME_MEDIA/tags", **media)
+    assert (tags[:2], tags[-1]) == (["one", "two"], "one")
 
 
 def test_mode_static_has_only_the_project_default(tmp_path):

@@ -422,11 +422,11 @@ class Announced(TypedDict):
     """A service or job that is about to be applied."""
 
     name: str
-    """Its qualified name."""
+    """Name of the service or job, qualified by its project."""
     replicas: int
     """Its number of replicas; 0 for a job."""
     spec: Spec
-    """Its declaration."""
+    """The declaration that will be applied."""
 
 
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "reserve", "replicate"]

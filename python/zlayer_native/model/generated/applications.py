@@ -71,7 +71,7 @@ class ApplicationMember(TypedDict):
     """A service or job of an application, as it is now."""
 
     name: str
-    """Its name."""
+    """Name of the service or job, within the project."""
     kind: PartKind
     """What it is."""
     version: int | None
@@ -79,14 +79,14 @@ class ApplicationMember(TypedDict):
     standing: MemberStanding
     """How it stands to the release that is in force."""
     verdict: Verdict
-    """Its own health."""
+    """Health of the service or job itself."""
 
 
 class PartChanged(TypedDict):
     """A service or job that a request about its application concerned."""
 
     name: str
-    """Its name."""
+    """Name of the service or job, within the project."""
     kind: PartKind
     """What it is."""
     action: PartAction
@@ -94,7 +94,7 @@ class PartChanged(TypedDict):
     version: int
     """The version that is declared now."""
     revision: int
-    """Its revision."""
+    """Revision of the service or job after the request."""
     run: int | None
     """Of a job without a schedule, its newest run; otherwise null."""
 
@@ -103,7 +103,7 @@ class Sourced(TypedDict):
     """A service or job with the file that it was last applied from."""
 
     name: str
-    """Its name."""
+    """Name of the service or job, within the project."""
     kind: PartKind
     """What it is."""
     source: str
@@ -120,7 +120,7 @@ class ReleasePart(TypedDict):
     """A service or job of a release."""
 
     name: str
-    """Its name."""
+    """Name of the service or job, within the project."""
     kind: PartKind
     """What it is."""
     version: int
@@ -135,7 +135,7 @@ class ApplicationVerbReleaseFields(TypedDict):
     declarations: list[PartDeclaration]
     """Its services and jobs, in the order of their needs."""
     note: VersionNote
-    """Its message and commit."""
+    """Message and commit of the release."""
     prune: bool
     """Remove the other members once it has succeeded."""
 
@@ -144,7 +144,7 @@ class ApplicationChanged(TypedDict):
     """What a request has done to an application, or would do."""
 
     name: str
-    """Its name."""
+    """Name of the application."""
     release: int | None
     """Number of the new release; null after a removal."""
     rollback_of: int | None
@@ -172,7 +172,7 @@ class ReleaseView(TypedDict):
     number: int
     """Its number, from 1."""
     state: ReleaseStatus
-    """How it stands."""
+    """Whether the release is rolling out, or how it has ended."""
     reason: str
     """Why it failed; otherwise empty."""
     failed: str
@@ -186,7 +186,7 @@ class ReleaseView(TypedDict):
     owner: str
     """Name of the token that made it."""
     at_ms: int
-    """When it began."""
+    """Time at which the release began."""
     ended_ms: int | None
     """When it ended; null while it rolls out."""
     rollback_of: int | None
@@ -207,11 +207,11 @@ class ApplicationView(TypedDict):
     """An application with its releases and members."""
 
     name: str
-    """Its name."""
+    """Name of the application."""
     verdict: Verdict
     """Its health: that of its newest release, or of its worst member."""
     release: ReleaseView
-    """Its newest release."""
+    """The application's newest release."""
     current: int | None
     """Number of the newest release that has succeeded; null if none has."""
     rollback_to: int | None
@@ -236,11 +236,11 @@ class ApplicationSummary(TypedDict):
     """An application in a line."""
 
     name: str
-    """Its name."""
+    """Name of the application."""
     verdict: Verdict
     """Its health: that of its newest release, or of its worst member."""
     release: ReleaseView
-    """Its newest release."""
+    """The application's newest release."""
     current: int | None
     """Number of the newest release that has succeeded; null if none has."""
     rollback_to: int | None

@@ -13,7 +13,7 @@ pub enum ApplicationChange {
     Release {
         /// Its services and jobs, in the order of their needs.
         parts: Vec<NewPart>,
-        /// Its message and commit.
+        /// Message and commit of the release.
         note: VersionNote,
         /// Members to remove once it has succeeded.
         prune: Vec<String>,
@@ -42,7 +42,7 @@ pub enum ApplicationChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewPart {
-    /// Its name.
+    /// Name of the service or job, within the project.
     pub name: String,
     /// Replicas that are wanted; none keeps the number.
     pub replicas: Option<u32>,

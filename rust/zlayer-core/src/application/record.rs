@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::level_range::FeatureLevel;
 use crate::placement::ServiceId;
 use crate::qualified_name::local_name;
-use crate::service::{Spec, VersionNote};
+use crate::service::{ServiceRecord, Spec, VersionNote};
 use crate::time::UnixMs;
 
 /// Level that brought applications.
@@ -36,7 +36,7 @@ pub const APPLICATIONS_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApplicationRecord {
-    /// Its qualified name.
+    /// Name of the application, qualified by its project.
     pub name: String,
     /// Index of the log entry that changed it last.
     pub revision: u64,
@@ -66,15 +66,15 @@ pub struct Before {
 pub struct Release {
     /// Its number, from 1.
     pub number: u64,
-    /// How it stands.
+    /// Whether the release is rolling out, or how it has ended.
     pub state: ReleaseState,
-    /// Its message and commit.
+    /// Message and commit of the release.
     pub note: VersionNote,
     /// Name of the token that made it.
     pub owner: String,
-    /// When it began.
+    /// Time at which the release began.
     pub at_ms: UnixMs,
-    /// When it ended.
+    /// Time at which the release ended.
     pub ended_ms: Option<UnixMs>,
     /// If it is a rollback: the release that first had these declarations.
     pub rollback_of: Option<u64>,
@@ -88,7 +88,7 @@ pub struct Release {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
-    /// Its name.
+    /// Name of the service or job, within the project.
     pub name: String,
     /// What was declared.
     pub spec: Arc<Spec>,
@@ -191,6 +191,15 @@ impl ApplicationRecord {
             ReleaseState::Rolling => true,
             ReleaseState::Failed(failure) => failure.returned_to.is_none(),
             ReleaseState::Succeeded | ReleaseState::Superseded => false,
+        })
+    }
+
+    /// Whether the version that a member has turned back from is that of a release which another member has failed.
+    pub(crate) fn took_back(&self, member: &ServiceRecord) -> bool {
+        let name = local_name(&member.name);
+        self.newest().is_some_and(|release| {
+            matches!(&release.state, ReleaseState::Failed(failure) if failure.service != name)
+                && release.part(name).is_some_and(|part| part.version == member.rollout.to)
         })
     }
 

@@ -123,6 +123,35 @@ impl Fleet {
         true
     }
 
+    /// [`Fleet::hold`] all grants, in a fleet that holds none yet. It goes node by node and builds the counts of each service in one
+    /// go, which takes about a third of the time.
+    ///
+    /// # Arguments
+    /// * `granted` - returns the grants on a node, each with the position of its service in `services`.
+    pub fn hold_all<'a, Grants>(
+        &mut self,
+        services: &[ServiceId],
+        granted: impl Fn(NodeId) -> Grants,
+    ) where
+        Grants: Iterator<Item = (usize, &'a Demand, &'a Allocation)>,
+    {
+        let mut counts = vec![Vec::<(u32, u32)>::new(); services.len()];
+        for index in self.indexes().collect::<Vec<_>>() {
+            let slot = &mut self.slots[index as usize];
+            for (service, demand, grant) in granted(slot.id) {
+                slot.room.hold(demand, grant);
+                slot.services.push(services[service]);
+                match counts[service].last_mut() {
+                    Some((last, count)) if *last == index => *count += 1,
+                    _ => counts[service].push((index, 1)),
+                }
+            }
+            self.refresh(index);
+        }
+        let held = services.iter().zip(counts).filter(|(_, counts)| !counts.is_empty());
+        self.services = held.map(|(id, counts)| (*id, counts.into_iter().collect())).collect();
+    }
+
     /// Free a grant. The demand is the one that it was made for. Returns whether it was held.
     pub fn release(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };

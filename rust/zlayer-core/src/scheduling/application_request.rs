@@ -43,7 +43,7 @@ pub enum ApplicationVerb {
     Release {
         /// Its services and jobs, in the order of their needs.
         declarations: Vec<Declaration>,
-        /// Its message and commit.
+        /// Message and commit of the release.
         note: VersionNote,
         /// Remove the other members once it has succeeded.
         prune: bool,

@@ -132,19 +132,15 @@ impl FleetState {
         // A new leader has nothing to forget, and requests wait for this.
         let is_new = self.carried_out.is_empty() && self.view.replicas.is_empty();
         let mut fences = BTreeSet::new();
-        for service in state.services_after("") {
-            for (_, replica) in service.replicas() {
-                if !is_new {
-                    fences.insert(replica.fence);
-                    if !replica.stopping {
-                        self.keep(replica.fence, now);
-                    }
-                }
-                if let Ok(spec) = service.spec(replica.version) {
-                    self.fleet.hold(service.id, &spec.place, &replica.grant);
+        if !is_new {
+            for (_, replica) in state.services_after("").flat_map(|service| service.replicas()) {
+                fences.insert(replica.fence);
+                if !replica.stopping {
+                    self.keep(replica.fence, now);
                 }
             }
         }
+        self.hold_all(state);
         self.view.replicas.retain(|fence, _| fences.contains(fence));
         self.view.ended.retain(|fence| fences.contains(fence));
         self.view.causes.retain(|fence, _| fences.contains(fence));
@@ -154,6 +150,19 @@ impl FleetState {
         self.view.outcomes.retain(|fence, _| fences.contains(fence));
         self.statuses.retain(|fence, _| fences.contains(fence));
         self.crashes.retain(|fence| fences.contains(fence));
+    }
+
+    /// Hold what all replicas are granted. A node's assignments lie together in memory, and the replicas of a service do not.
+    fn hold_all(&mut self, state: &State) {
+        let (ids, records): (Vec<ServiceId>, Vec<&Arc<ServiceRecord>>) =
+            self.records.iter().unzip();
+        self.fleet.hold_all(&ids, |node| {
+            let items = state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+            items.filter_map(|item| {
+                let at = ids.binary_search(&item.service).ok()?;
+                Some((at, &records[at].spec(item.version).ok()?.place, &item.grant))
+            })
+        });
     }
 
     /// Follow the events since the last call, as far as they are kept; return the services that they concern.

@@ -22,7 +22,7 @@ pub struct NodeReport {
     pub revision: u64,
     /// What it runs. What is assigned at `revision` or before and not listed has ended.
     pub replicas: Vec<ReplicaStatus>,
-    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. Only between servers, from [`PACKED_LEVEL`] on.
+    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. A leader reads them from [`PACKED_LEVEL`] on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(skip))]
     pub healthy: Vec<u64>,
@@ -114,7 +114,7 @@ impl ReplicaStatus {
     }
 
     /// Whether it is [`ReplicaStatus::healthy`].
-    pub(super) fn is_just_healthy(&self) -> bool {
+    pub fn is_just_healthy(&self) -> bool {
         *self == Self::healthy(self.fence)
     }
 }

@@ -32,11 +32,11 @@ const REMEMBERED_MAX: usize = 1_000;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Announced {
-    /// Its qualified name.
+    /// Name of the service or job, qualified by its project.
     pub name: String,
     /// Its number of replicas; 0 for a job.
     pub replicas: u32,
-    /// Its declaration.
+    /// The declaration that will be applied.
     pub spec: Spec,
 }
 

@@ -31,9 +31,9 @@ pub enum MemberStanding {
 pub struct MemberFacts {
     /// Its name within the project.
     pub name: String,
-    /// How it stands to the release.
+    /// Whether it has the release's declaration.
     pub standing: MemberStanding,
-    /// Its own verdict.
+    /// Health of the service or job itself.
     pub verdict: Verdict,
     /// It is being rolled out, rolled back or removed.
     pub is_moving: bool,

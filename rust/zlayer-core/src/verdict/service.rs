@@ -7,6 +7,7 @@ use crate::record::NodeId;
 use crate::rollout::{Phase, Stage};
 use crate::scheduling::{FleetState, Planner};
 use crate::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
+use crate::state::State;
 use crate::time::MonoMs;
 
 /// Time for which a replica has to be healthy outside an update, milliseconds. Chosen: most programs that can't start fail
@@ -118,6 +119,15 @@ impl ServiceFacts {
         let has_waits = memory.is_some_and(|memory| !memory.waits.is_empty());
         facts.done_in_ms = facts.time_until_done(fleet, service, has_waits, now);
         facts
+    }
+
+    /// Hold no rollback against a service that has only returned with its application: the release has failed, and says so.
+    pub fn excuse_return(&mut self, state: &State, service: &ServiceRecord) {
+        if self.phase == Phase::RolledBack
+            && state.application_of(service).is_some_and(|app| app.took_back(service))
+        {
+            (self.phase, self.abandoned) = (Phase::Done, None);
+        }
     }
 
     /// Find out whether it can ever fit. That may look at every node, and changes only the reason.

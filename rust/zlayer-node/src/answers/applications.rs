@@ -18,11 +18,11 @@ pub(crate) struct ApplicationsPage {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApplicationSummary {
-    /// Its name.
+    /// Name of the application.
     pub(crate) name: String,
     /// Its health: that of its newest release, or of its worst member.
     pub(crate) verdict: Verdict,
-    /// Its newest release.
+    /// The application's newest release.
     pub(crate) release: ReleaseView,
     /// Number of the newest release that has succeeded; null if none has.
     pub(crate) current: Option<u64>,
@@ -69,7 +69,7 @@ pub(crate) enum ReleaseStatus {
 pub(crate) struct ReleaseView {
     /// Its number, from 1.
     pub(crate) number: u64,
-    /// How it stands.
+    /// Whether the release is rolling out, or how it has ended.
     pub(crate) state: ReleaseStatus,
     /// Why it failed; otherwise empty.
     pub(crate) reason: String,
@@ -83,7 +83,7 @@ pub(crate) struct ReleaseView {
     pub(crate) commit: String,
     /// Name of the token that made it.
     pub(crate) owner: String,
-    /// When it began.
+    /// Time at which the release began.
     pub(crate) at_ms: UnixMs,
     /// When it ended; null while it rolls out.
     pub(crate) ended_ms: Option<UnixMs>,
@@ -110,7 +110,7 @@ pub(crate) enum PartKind {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReleasePart {
-    /// Its name.
+    /// Name of the service or job, within the project.
     pub(crate) name: String,
     /// What it is.
     pub(crate) kind: PartKind,
@@ -126,7 +126,7 @@ pub(crate) struct ReleasePart {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApplicationMember {
-    /// Its name.
+    /// Name of the service or job, within the project.
     pub(crate) name: String,
     /// What it is.
     pub(crate) kind: PartKind,
@@ -134,7 +134,7 @@ pub(crate) struct ApplicationMember {
     pub(crate) version: Option<u64>,
     /// How it stands to the release that is in force.
     pub(crate) standing: MemberStanding,
-    /// Its own health.
+    /// Health of the service or job itself.
     pub(crate) verdict: Verdict,
 }
 
@@ -142,7 +142,7 @@ pub(crate) struct ApplicationMember {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApplicationChanged {
-    /// Its name.
+    /// Name of the application.
     pub(crate) name: String,
     /// Number of the new release; null after a removal.
     pub(crate) release: Option<u64>,
@@ -181,7 +181,7 @@ pub(crate) enum PartAction {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct PartChanged {
-    /// Its name.
+    /// Name of the service or job, within the project.
     pub(crate) name: String,
     /// What it is.
     pub(crate) kind: PartKind,
@@ -189,7 +189,7 @@ pub(crate) struct PartChanged {
     pub(crate) action: PartAction,
     /// The version that is declared now.
     pub(crate) version: u64,
-    /// Its revision.
+    /// Revision of the service or job after the request.
     pub(crate) revision: u64,
     /// Of a job without a schedule, its newest run; otherwise null.
     pub(crate) run: Option<u64>,
@@ -207,7 +207,7 @@ pub(crate) struct SourcesPage {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Sourced {
-    /// Its name.
+    /// Name of the service or job, within the project.
     pub(crate) name: String,
     /// What it is.
     pub(crate) kind: PartKind,

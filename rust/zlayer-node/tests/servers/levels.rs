@@ -3,11 +3,14 @@
 use serde_json::{Value, json as document};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::MAX;
+use zlayer_core::placement::Affinity;
 use zlayer_core::record::Value as Bytes;
+use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::EventsQuery;
-use zlayer_node::{AdminRequest, ServerNode, TokensQuery};
+use zlayer_node::{AdminRequest, JobQuery, ServerNode, TokensQuery};
 
 use crate::fleet::{Fleet, json, until};
+use crate::services::{ask, spec};
 
 /// The highest level of the version before.
 const OLD: u32 = MAX - 1;
@@ -110,4 +113,27 @@ fn the_level_waits_for_the_last_server_and_rises_by_itself() {
     until("the level is what all speak", || levels(&fleet, 0)["level"] == OLD);
     replace(&mut fleet, 2, MAX);
     until("the level rises everywhere", || (0..3).all(|at| levels(&fleet, at)["level"] == MAX));
+}
+
+#[test]
+fn a_job_keeps_its_optional_keys_at_a_server_that_has_not_seen_the_first_raise() {
+    let mut fleet = Fleet::new(3);
+    fleet.kill(2);
+    fleet.options[2].feature_level_max = 1;
+    fleet.start(2);
+    let mut fleet = fleet.form();
+    assert_eq!(fleet.propose(&Command::HoldFeatureLevel { held: true }), Outcome::Done);
+    replace(&mut fleet, 2, MAX);
+    fleet.kill(2);
+    assert_eq!(fleet.propose(&Command::HoldFeatureLevel { held: false }), Outcome::Done);
+    until("the level rises", || (0..2).all(|at| levels(&fleet, at)["level"] == MAX));
+    let mut job = spec("train");
+    job.job = Some(Box::default());
+    job.place.affinity = Affinity::Auto;
+    fleet.start(2);
+    let apply = ask(ServiceVerb::Apply { replicas: None, spec: Box::new(job) });
+    until("the job is taken", || fleet.admin_document(2, apply.clone()).is_ok());
+    let query = AdminRequest::Job(JobQuery { name: "web".into(), ..JobQuery::default() });
+    let stored = fleet.admin_document(2, query).unwrap();
+    assert_eq!(stored["spec"]["place"]["affinity"], "auto");
 }

@@ -156,6 +156,7 @@ impl State {
             draining: false,
             move_to: String::new(),
             may_report_at_once: false,
+            reads_healthy: false,
         }))
     }
 }

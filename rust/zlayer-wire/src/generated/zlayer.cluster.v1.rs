@@ -51,6 +51,10 @@ pub struct ReplicaReport {
     /// and repeat it while the lane is assigned, and for a minute after files were deleted.
     #[prost(message, repeated, tag = "65")]
     pub left: ::prost::alloc::vec::Vec<LeftFiles>,
+    /// A short form for entries of `replicas` that have only a fence and REPLICA_STATE_HEALTHY: their fences, at most
+    /// 32,768. Use it only in a stream whose first response had `reads_healthy`. Other servers take these replicas as ended.
+    #[prost(uint64, repeated, tag = "70")]
+    pub healthy: ::prost::alloc::vec::Vec<u64>,
 }
 /// The files that the tasks of one lane have left, other than their stored outputs. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -315,6 +319,9 @@ pub struct ReportStatusResponse {
     /// The rate limit has room for another report at once. Otherwise the worker keeps to ten a second.
     #[prost(bool, tag = "8")]
     pub may_report_at_once: bool,
+    /// In the first response of a stream: this server reads `ReplicaReport.healthy`.
+    #[prost(bool, tag = "9")]
+    pub reads_healthy: bool,
 }
 /// Where a watch begins. Sent by the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

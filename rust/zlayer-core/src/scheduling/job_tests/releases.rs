@@ -146,6 +146,22 @@ fn all_return_when_one_fails_through_an_election_at_any_moment() {
 }
 
 #[test]
+fn a_service_that_returns_for_the_failure_of_another_is_ok() {
+    let mut rig = cluster();
+    both(&mut rig, "1", "1");
+    both(&mut rig, "broken", "2");
+    let of = |name| {
+        let service = rig.state.service(name).unwrap();
+        let mut facts = ServiceFacts::of(&rig.planner, service, MonoMs(rig.now));
+        let alone = facts.verdict().health;
+        facts.excuse_return(&rig.state, service);
+        (alone, facts.verdict().health)
+    };
+    assert_eq!(of("api"), (HealthState::Failed, HealthState::Failed));
+    assert_eq!(of("worker"), (HealthState::Failed, HealthState::Ok));
+}
+
+#[test]
 fn a_failed_first_release_stays_and_the_next_one_is_not_blocked() {
     let mut rig = cluster();
     both(&mut rig, "broken", "1");
@@ -370,12 +386,19 @@ fn bad_input_changes_nothing() {
     let mut rig = cluster();
     release(&mut rig, &[("db", service("1")), ("api", tagged(service("1"), "1", &["db"]))]);
     let mut secret = service("2");
-    secret.env_from_secret.insert("KEY".into(), "none".into());
+    for (variable, name) in [("KEY", "none"), ("SAME", "none"), ("TOKEN", "ci"), ("USER", "a")] {
+        secret.env_from_secret.insert(variable.into(), name.into());
+    }
     let (new, needy) = (|name| (name, service("2")), ("api", tagged(service("2"), "2", &["db"])));
     let names: Vec<String> = (0..=PARTS_MAX).map(|number| format!("s{number}")).collect();
     let cases = [
         ("blog", vec![new("blog"), new("api")], "api belongs to application shop"),
-        (SHOP, vec![new("db"), ("api", secret)], "api: env_from_secret.KEY: there is no secret"),
+        (
+            SHOP,
+            vec![new("db"), ("api", secret.clone())],
+            "api: env_from_secret.KEY: there is no secret",
+        ),
+        (SHOP, vec![("api", secret), new("db")], "first; also missing: a, ci"),
         (SHOP, vec![needy], "db would be removed, but api needs it"),
         (SHOP, vec![new("db"), new("db")], "db is declared twice"),
         (SHOP, vec![], "1 to 100 services and jobs"),

@@ -63,7 +63,7 @@ impl Planner {
             }
             ApplicationVerb::RollBack { to } => {
                 let app = state.existing_application(name)?;
-                let old = app.rollback_target(*to).map_err(|why| invalid("to", why))?;
+                let old = app.rollback_target(*to).map_err(|why| invalid("rollback", why))?;
                 ApplicationChange::RollBack {
                     to: old.number,
                     prune: created_since(state, app, old),
@@ -237,7 +237,7 @@ fn check_rollback(
     }
     let name = local_name(&request.name);
     let why = format!("the services of {name} are as in release {to} already");
-    if has_effect { Ok(()) } else { Err(invalid("to", why)) }
+    if has_effect { Ok(()) } else { Err(invalid("rollback", why)) }
 }
 
 fn invalid(field: &str, why: String) -> Undecided {

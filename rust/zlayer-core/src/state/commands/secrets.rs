@@ -161,7 +161,21 @@ impl State {
                     // The digest has the words of a refusal, so all members must use the same.
                     let is_mixed = self.feature_level() < 6;
                     let put = if is_mixed { put.without_project() } else { put.to_string() };
-                    format!("there is no secret {name}: run {put} first")
+                    let uses = declared.into_iter().flat_map(|version| version.spec.secret_uses());
+                    let is_missing = |other: &&str| {
+                        *other != name && self.secret(&sibling(&service.name, other)).is_none()
+                    };
+                    let others: BTreeSet<_> =
+                        uses.map(|one| one.secret).filter(is_missing).collect();
+                    let also = if is_mixed || others.is_empty() {
+                        String::new()
+                    } else {
+                        format!(
+                            "; also missing: {}",
+                            others.into_iter().collect::<Vec<_>>().join(", ")
+                        )
+                    };
+                    format!("there is no secret {name}: run {put} first{also}")
                 }
                 Some(secret) if used.is_variable && !secret.value.is_text => {
                     format!("secret {name} is not UTF-8 text, or has a NUL byte: pass it as a file")

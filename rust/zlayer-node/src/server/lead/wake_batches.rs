@@ -9,11 +9,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zlayer_core::record::NodeId;
 
-/// Nodes from which on a change is large. Chosen: fewer are told within some tens of milliseconds.
-const LARGE: usize = 1_000;
+/// Nodes from which on a change is large. Fewer are woken within some tens of milliseconds.
+const LARGE: usize = 200;
 
-/// Least time between two large batches. Chosen: several entries of a service of 100,000 replicas.
-const INTERVAL: Duration = Duration::from_millis(500);
+/// Time that the next large batch waits for each node of the last one: about twice what its message and its report cost.
+///
+/// With a fixed interval, the messages take so much CPU time that too few entries arrive within it to give any node two replicas.
+const WAIT_PER_NODE: Duration = Duration::from_micros(250);
+
+/// Longest time between two large batches.
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Nodes that have yet to be woken. A small change never waits, nor does the first large one.
 #[derive(Debug, Default)]
@@ -30,7 +35,7 @@ impl WakeBatches {
             self.held.append(&mut nodes);
         }
         if !self.held.is_empty() && self.next.is_none_or(|next| next <= now) {
-            self.next = Some(now + INTERVAL);
+            self.next = Some(now + WAIT_MAX.min(WAIT_PER_NODE * self.held.len() as u32));
             nodes.append(&mut self.held);
         }
         nodes
@@ -54,8 +59,19 @@ mod tests {
         assert!(batches.take((0..1_000).collect(), now).is_empty());
         assert!(batches.take((500..1_500).collect(), now).is_empty());
         assert_eq!(batches.take(BTreeSet::from([7]), now), BTreeSet::from([7]));
-        assert_eq!(batches.due(), Some(now + INTERVAL));
-        assert_eq!(batches.take(BTreeSet::new(), now + INTERVAL), (0..1_500).collect());
+        let due = now + Duration::from_millis(250);
+        assert_eq!(batches.due(), Some(due));
+        assert_eq!(batches.take(BTreeSet::new(), due), (0..1_500).collect());
         assert_eq!(batches.due(), None);
+    }
+
+    #[test]
+    fn a_larger_batch_is_followed_by_a_longer_wait_of_at_most_two_seconds() {
+        for (nodes, wait_ms) in [(200, 50), (6_000, 1_500), (100_000, 2_000)] {
+            let (mut batches, now) = (WakeBatches::default(), Instant::now());
+            batches.take((0..nodes).collect(), now);
+            batches.take((0..200).collect(), now);
+            assert_eq!(batches.due(), Some(now + Duration::from_millis(wait_ms)));
+        }
     }
 }

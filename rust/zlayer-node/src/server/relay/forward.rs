@@ -13,6 +13,8 @@ use zlayer_core::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::record::NodeId;
+use zlayer_core::scheduling::ServiceRequest;
+use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
 
@@ -36,6 +38,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for a former leader's answer, once another server leads. Chosen: one that has handed over answers long before, also on
 /// a busy machine.
 const REPLACED_WAIT: Duration = Duration::from_millis(500);
+
+/// Level that brought services.
+const SERVICES_FROM: FeatureLevel = 2;
 
 /// Level that brought jobs, and the first new keys of services.
 const JOBS_FROM: FeatureLevel = 4;
@@ -88,8 +93,10 @@ impl Forwarder {
         &self,
         mut request: ControlRequest,
     ) -> Result<AdminResponse, AdminError> {
-        if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
-            change.suit_leader(self.admin.sessions.mode.level_of_leader(&self.admin.common));
+        if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request
+            && let Some(refusal) = self.suit_leader(change).await?
+        {
+            return Ok(Outcome::Refused { refusal }.into());
         }
         if let ControlRequest::Admin(request) = &request
             && let Some(answer) = self.admin.artifacts.intercept(request).await?
@@ -107,6 +114,30 @@ impl Forwarder {
             return news::service_watch(&self.admin.services, query).await;
         }
         self.route(request).await
+    }
+
+    /// Leave out the optional keys that the leader does not know; return a refusal if the cluster has no services yet.
+    ///
+    /// A new cluster leaves its first level within a second. A version that was adapted to that level would be stored at
+    /// the next one, and lack those keys for life.
+    async fn suit_leader(
+        &self,
+        change: &mut ServiceRequest,
+    ) -> Result<Option<Refusal>, AdminError> {
+        let Admin { common, sessions, .. } = &*self.admin;
+        let active = || common.state.with_state(State::feature_level);
+        if active() < SERVICES_FROM {
+            self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
+        }
+        let level = active();
+        change.suit_leader(sessions.mode.level_of_leader(common));
+        Ok(match &change.verb {
+            ServiceVerb::Apply { spec, .. } if level < SERVICES_FROM => {
+                let (command, needed) = ("change_service".into(), spec.min_level());
+                Some(Refusal::FeatureLevelTooLow { command, needed, level })
+            }
+            _ => None,
+        })
     }
 
     /// Bring a request to the server that carries it out.

@@ -21,7 +21,7 @@ use super::job_document::JobDocument;
 use super::quota::ServiceQuota;
 use super::remarks;
 use super::table::ServiceItems;
-use super::verdicts::Judge;
+use super::verdicts::{Judge, excuse_return};
 use crate::answers::jobs::{JobView, JobsPage};
 use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::cluster_clock::ClusterClock;
@@ -381,7 +381,8 @@ impl SharedPlanner {
                 survey.job(&one.name, &job);
                 return one.weight();
             }
-            let (tally, is_counted) = tallies.get(planner, one, now);
+            let (mut tally, is_counted) = tallies.get(planner, one, now);
+            excuse_return(state, one, &mut tally.facts);
             survey.service(&one.name, &tally.facts);
             if is_counted { one.weight() } else { 1 }
         });

@@ -18,6 +18,13 @@ use super::job_document::JobDocument;
 /// Nodes whose reasons one answer may look at, summed over its services. Chosen: some milliseconds.
 pub(super) const EXPLAINED_MAX: usize = 200_000;
 
+/// [`ServiceFacts::excuse_return`], which locks the state only for the few services that it may concern.
+pub(super) fn excuse_return(state: &StateView, service: &ServiceRecord, facts: &mut ServiceFacts) {
+    if facts.abandoned.is_some() {
+        state.with_state(|state| facts.excuse_return(state, service));
+    }
+}
+
 /// Gives the verdicts of one answer.
 pub(super) struct Judge<'a> {
     planner: &'a Planner,
@@ -39,6 +46,7 @@ impl<'a> Judge<'a> {
     /// The same, if its replicas have been counted.
     pub(super) fn tallied(&self, service: &ServiceRecord, mut tally: Tally) -> Judged {
         let facts = &mut tally.facts;
+        excuse_return(self.state, service, facts);
         if self.explained.get() <= EXPLAINED_MAX {
             facts.check_fit(self.planner.fleet(), service);
         }

@@ -335,8 +335,9 @@ impl<I> ReportStream<I> {
     }
 
     fn message(&mut self, seq: u64, ack: Ack) -> ReportStatusResponse {
+        let is_first = self.last.replace(ack).is_none();
         // A worker that has just come is not sent away.
-        let move_to = if self.last.replace(ack).is_some() { self.move_to() } else { String::new() };
+        let move_to = if is_first { String::new() } else { self.move_to() };
         // For the next leader, whoever answers now.
         let now = self.sessions.common.clock.now();
         self.caller.connection.note_ack(now, &ack);
@@ -349,6 +350,7 @@ impl<I> ReportStream<I> {
             draining: self.caller.connection.draining.load(Ordering::Relaxed),
             move_to,
             may_report_at_once: self.may_report_at_once(now),
+            reads_healthy: is_first,
         }
     }
 

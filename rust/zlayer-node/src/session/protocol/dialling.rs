@@ -12,6 +12,7 @@ use super::state_machine::Protocol;
 use crate::session::backoff::{Backoff, Jitter};
 use crate::session::event::SessionState;
 use crate::session::failure::{Failure, FailureKind};
+use crate::wire_records::in_long_form;
 
 /// Shortest time limit of a dial, however near the lease's end is. Chosen: a handshake over a slow network.
 const DIAL_MIN_MS: u64 = 1_000;
@@ -125,7 +126,7 @@ impl Protocol {
             // The driver knows the socket.
             local_address: String::new(),
         };
-        let replicas = self.replicas.1.clone();
+        let replicas = self.replicas.1.clone().map(in_long_form);
         let hello = Some(hello);
         let report =
             ReportStatusRequest { seq: 1, node_id: 0, hello, resources, leaving, replicas };
@@ -158,6 +159,7 @@ impl Protocol {
             replicas: hello_sent.replicas,
             sent: hello_sent.sent,
             may_report_at_once: ack.may_report_at_once,
+            reads_healthy: ack.reads_healthy,
             leaving: hello_sent.leaving,
             watch_at: Some(now),
             watch_backoff: Backoff::new(Jitter::new(self.jitter.upto(u64::MAX))),

@@ -20,6 +20,7 @@ const OUTCOMES_GAP_MS: u64 = 2;
 
 /// The link that carries the session.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub(super) struct Primary {
     pub(super) link: LinkId,
     pub(super) server: Arc<str>,
@@ -36,6 +37,8 @@ pub(super) struct Primary {
     pub(super) sent: MonoMs,
     /// The last answer allowed the next report at once.
     pub(super) may_report_at_once: bool,
+    /// The server reads the short form of healthy replicas.
+    pub(super) reads_healthy: bool,
     /// The last report said that the worker leaves.
     pub(super) leaving: bool,
     /// When to open the watch; None while it is open.

@@ -12,6 +12,7 @@ use crate::session::backoff::{Backoff, Jitter};
 use crate::session::event::{SessionEvent, SessionState, SessionStatus};
 use crate::session::failure::{Failure, FailureKind};
 use crate::session::servers::Servers;
+use crate::wire_records::in_long_form;
 
 /// One session: its state, and the decisions about it.
 #[derive(Debug)]
@@ -168,6 +169,7 @@ impl Protocol {
         }
         let is_news = std::mem::replace(&mut primary.replicas, self.replicas.0) != self.replicas.0;
         let replicas = is_news.then(|| self.replicas.1.clone()).flatten();
+        let replicas = if primary.reads_healthy { replicas } else { replicas.map(in_long_form) };
         primary.sent = now;
         primary.seq += 1;
         primary.leaving = leaving;

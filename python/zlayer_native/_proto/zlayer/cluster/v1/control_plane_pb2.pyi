@@ -254,6 +254,7 @@ class ReplicaReport(_message.Message):
     OUTCOMES_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
+    HEALTHY_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
     tried to start the new ones, successfully or not.
@@ -286,6 +287,12 @@ class ReplicaReport(_message.Message):
         and repeat it while the lane is assigned, and for a minute after files were deleted.
         """
 
+    @_builtins.property
+    def healthy(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """A short form for entries of `replicas` that have only a fence and REPLICA_STATE_HEALTHY: their fences, at most
+        32,768. Use it only in a stream whose first response had `reads_healthy`. Other servers take these replicas as ended.
+        """
+
     def __init__(
         self,
         *,
@@ -296,10 +303,11 @@ class ReplicaReport(_message.Message):
         outcomes: _abc.Iterable[Global___TaskOutcome] | None = ...,
         volumes: _abc.Iterable[Global___DiskVolume] | None = ...,
         left: _abc.Iterable[Global___LeftFiles] | None = ...,
+        healthy: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "healthy", b"healthy", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -762,6 +770,7 @@ class ReportStatusResponse(_message.Message):
     DRAINING_FIELD_NUMBER: _builtins.int
     MOVE_TO_FIELD_NUMBER: _builtins.int
     MAY_REPORT_AT_ONCE_FIELD_NUMBER: _builtins.int
+    READS_HEALTHY_FIELD_NUMBER: _builtins.int
     seq: _builtins.int
     """`seq` of the request that is answered."""
     ttl_ms: _builtins.int
@@ -786,6 +795,8 @@ class ReportStatusResponse(_message.Message):
     """
     may_report_at_once: _builtins.bool
     """The rate limit has room for another report at once. Otherwise the worker keeps to ten a second."""
+    reads_healthy: _builtins.bool
+    """In the first response of a stream: this server reads `ReplicaReport.healthy`."""
     def __init__(
         self,
         *,
@@ -797,10 +808,11 @@ class ReportStatusResponse(_message.Message):
         draining: _builtins.bool = ...,
         move_to: _builtins.str = ...,
         may_report_at_once: _builtins.bool = ...,
+        reads_healthy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "grace_ms", b"grace_ms", "may_report_at_once", b"may_report_at_once", "move_to", b"move_to", "next_beat_in_ms", b"next_beat_in_ms", "reconnect_spread_ms", b"reconnect_spread_ms", "seq", b"seq", "ttl_ms", b"ttl_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "grace_ms", b"grace_ms", "may_report_at_once", b"may_report_at_once", "move_to", b"move_to", "next_beat_in_ms", b"next_beat_in_ms", "reads_healthy", b"reads_healthy", "reconnect_spread_ms", b"reconnect_spread_ms", "seq", b"seq", "ttl_ms", b"ttl_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

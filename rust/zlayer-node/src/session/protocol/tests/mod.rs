@@ -153,6 +153,7 @@ fn ack(seq: u64, next_beat_in_ms: u64) -> ReportStatusResponse {
         draining: false,
         move_to: String::new(),
         may_report_at_once: false,
+        reads_healthy: false,
     }
 }
 

@@ -1,5 +1,7 @@
 //! A session that goes well: hello, beats at the server's pace, what each report carries, new identities, age.
 
+use zlayer_wire::v1::{ReplicaReport, TaskOutcome};
+
 use super::*;
 
 #[test]
@@ -38,7 +40,6 @@ fn beats_at_the_time_that_the_server_gave_and_not_before() {
 
 #[test]
 fn outcomes_of_tasks_are_reported_at_once_only_while_the_server_allows_it() {
-    use zlayer_wire::v1::{ReplicaReport, TaskOutcome};
     let (mut bench, link, _) = Bench::connected(1, 1, 9_000);
     let mut gaps = |outcomes: usize, may_report_at_once: bool| -> Vec<u64> {
         bench.sleep(5_000);
@@ -57,6 +58,30 @@ fn outcomes_of_tasks_are_reported_at_once_only_while_the_server_allows_it() {
     assert_eq!(gaps(0, true)[1..], [110; 11]);
     assert_eq!(gaps(1, true)[1..], [2; 11]);
     assert_eq!(gaps(1, false)[1..], [110; 11]);
+}
+
+#[test]
+fn only_a_server_that_has_offered_it_gets_the_short_form_of_healthy_replicas() {
+    let mut bench = Bench::new(1, 1);
+    let news = || Input::Replicas(ReplicaReport { healthy: vec![7], ..ReplicaReport::default() });
+    let forms = |report: Option<ReplicaReport>| {
+        report.map(|report| (report.replicas.len(), report.healthy.len()))
+    };
+    bench.give(news());
+    for reads_healthy in [true, false] {
+        let (link, _) = bench.take_dial();
+        bench.give(Input::Opened(link));
+        assert_eq!(forms(bench.take_report().1.replicas), Some((1, 0)), "the hello");
+        bench.give(Input::Acked(link, ReportStatusResponse { reads_healthy, ..ack(1, 9_000) }));
+        bench.take();
+        bench.give(news());
+        bench.sleep_until_asked(1_000).unwrap();
+        let expected = if reads_healthy { (0, 1) } else { (1, 0) };
+        assert_eq!(forms(bench.take_report().1.replicas), Some(expected));
+        bench.ack(link, 2, 9_000);
+        bench.give(Input::NewIdentity);
+        bench.sleep_until_asked(5_000);
+    }
 }
 
 #[test]

@@ -1,0 +1,272 @@
+//! The way from a request or a look at one service to its entry in the log.
+
+use std::sync::Arc;
+
+use super::Planner;
+use crate::advice::{Advice, AdviceVerb};
+use crate::command::{Command, Refusal};
+use crate::job::JobVerb;
+use crate::placement::Failures;
+use crate::qualified_name::local_name;
+use crate::reconcile::{Change, PlanBug, rebalance, reconcile, reconcile_unheard, release};
+use crate::rollout::{Phase, Preparation, WaitFor};
+use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
+use crate::scheduling::fleet_state::FleetState;
+use crate::scheduling::needs::{NeedsLook, mark_retried};
+use crate::scheduling::next_look::{next_look, pause_ms};
+use crate::scheduling::{optional_keys, project_rules};
+use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
+use crate::state::{State, service_refusal};
+use crate::time::MonoMs;
+
+impl Planner {
+    /// Return the service as it is once a request is carried out.
+    ///
+    /// # Errors
+    /// [`Undecided`], of both kinds.
+    pub fn draft(
+        &self,
+        state: &State,
+        request: &ServiceRequest,
+        now: MonoMs,
+    ) -> Result<Draft, Undecided> {
+        if self.must_load || self.is_in_flight(&request.name) {
+            return Err(Undecided::Busy);
+        }
+        let request = project_rules::admitted(state, request).map_err(Undecided::Refused)?;
+        let mut request = optional_keys::decided(state, request);
+        if let (ServiceVerb::RollBack { to: None }, Some(known)) =
+            (&request.verb, state.service(&request.name))
+        {
+            let refused = |error| Undecided::Refused(service_refusal(&known.name, error));
+            request.verb = known.rollback_verb().map_err(refused)?;
+        }
+        let ServiceRequest { name, verb, actor, .. } = &request;
+        let known = state.service(name);
+        if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {
+            return Err(Undecided::Busy);
+        }
+        let if_revision = known.map_or(0, |known| known.revision);
+        // Earlier command lines take their run for the first of its job. They do not set this key.
+        let reuses_name = matches!(verb, ServiceVerb::Apply { spec, .. } if spec.keeps_results())
+            && known.is_some_and(|known| known.is_only_kept(self.time(now)));
+        let is_met = |wanted| wanted == if_revision || wanted == 0 && reuses_name;
+        if !request.if_revision.is_none_or(is_met) {
+            let key = local_name(name).to_owned();
+            let refusal = Refusal::RevisionMismatch { key, revision: if_revision };
+            return Err(Undecided::Refused(refusal));
+        }
+        let service = match known {
+            Some(known)
+                if known.job.is_some()
+                    && !matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Job(_)) =>
+            {
+                let show = Advice::new(AdviceVerb::JobPs, name);
+                let why = format!("{} is a job: see {show}", local_name(name));
+                Err(Refusal::Invalid { field: "name".into(), why })
+            }
+            Some(known) => {
+                let mut service = ServiceRecord::clone(known);
+                let carried = service.carry_out(verb, state.stamp().max(self.time(now)), actor);
+                carried.map(|()| service).map_err(|error| service_refusal(name, error))
+            }
+            None => state.new_service(name, Some(verb), actor),
+        };
+        let service = Arc::new(service.map_err(Undecided::Refused)?);
+        known.map_or(Ok(()), |known| state.check_member(known, verb))?;
+        project_rules::check(state, &request, &service).map_err(Undecided::Refused)?;
+        state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
+        state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
+        self.fleet.check_shared(state, &service, verb).map_err(Undecided::Refused)?;
+        state.check_routes_of(&service, verb).map_err(Undecided::Refused)?;
+        let wanted_before = known.map_or(0, |known| known.wanted);
+        if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
+            return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));
+        }
+        let retried = match verb {
+            ServiceVerb::Job(JobVerb::Retry { run }) => Some(*run),
+            _ => None,
+        };
+        let draft =
+            self.with_needs(state, service, Some(request), now).map_err(Undecided::Refused)?;
+        let refusal =
+            retried.and_then(|run| crate::scheduling::needs::futile_retry(&draft.service, run));
+        refusal.map_or(Ok(draft), |refusal| Err(Undecided::Refused(refusal)))
+    }
+
+    /// Make the draft of a service, with what follows from its needs.
+    pub(super) fn with_needs(
+        &self,
+        state: &State,
+        mut service: Arc<ServiceRecord>,
+        request: Option<ServiceRequest>,
+        now: MonoMs,
+    ) -> Result<Draft, Refusal> {
+        let applied = request.as_ref().filter(|one| matches!(one.verb, ServiceVerb::Apply { .. }));
+        applied.map_or(Ok(()), |request| state.check_needs(&service, request.dry_run))?;
+        let (time, applied_by) =
+            (state.stamp().max(self.time(now)), applied.map(|one| &*one.actor));
+        let look = NeedsLook { state, fleet: &self.fleet, now, time, applied_by };
+        let verb = request.as_ref().map(|request| &request.verb);
+        let needs = mark_retried(state, &mut service, verb, time)
+            .and_then(|mark| Ok(mark.into_iter().chain(look.decide(&mut service)?).collect()))
+            .map_err(|e| service_refusal(&service.name, e))?;
+        let is_suspended = service.job_spec().is_some_and(|job| job.schedule.is_some())
+            && self.fleet.view.has_owners_level
+            && state.outdated(&service, service.rollout.target()).is_some();
+        let choices = self.fleet.choices(state, &service);
+        Ok(Draft { if_revision: service.revision, service, request, needs, is_suspended, choices })
+    }
+
+    /// Decide on a service; nothing if it is as it should be.
+    ///
+    /// Until it is told what became of the decision ([`Planner::committed`], [`Planner::undone`] or [`Planner::lost`]), the
+    /// planner decides nothing else about the service.
+    pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
+        let Draft { service, if_revision, request, needs, is_suspended, choices } = draft;
+        self.fleet.look_at_shared(&service, choices, now);
+        if !needs.is_empty() {
+            self.services.entry(service.name.clone()).or_default().needs = needs;
+        }
+        let mut service = Arc::unwrap_or_clone(service);
+        if service.job.is_some() {
+            return self.decide_job(service, if_revision, request, is_suspended, now);
+        }
+        let memory = self.services.entry(service.name.clone()).or_default();
+        let mut is_as_planned = !std::mem::take(&mut memory.has_new_failure) && request.is_none();
+        if let Some(rollout) = &memory.rollout {
+            let is_same = rollout.is_same_record(&service.rollout);
+            is_as_planned &= is_same;
+            if is_same {
+                service.rollout = rollout.clone();
+            }
+            if rollout.target() != service.rollout.target() {
+                memory.failures = Failures::default();
+                memory.last_failure = None;
+            }
+        }
+        let later = std::mem::take(&mut memory.later);
+        if is_as_planned && !later.is_empty() {
+            let change = Change::continued(&service, later, &mut self.fleet.fleet);
+            if !change.start.is_empty() {
+                return self.conclude(service, change, if_revision, None);
+            }
+        } else {
+            release(&service, &later, &mut self.fleet.fleet);
+        }
+        memory.failures.forget(now);
+        self.fleet.expect(&service, now);
+        self.fleet.view.avoid = memory.failures.avoided(now);
+        self.fleet.look_at_volumes(&service, now);
+        let leave = match request.as_ref().map(|request| &request.verb) {
+            Some(ServiceVerb::Rebalance { max_moves }) => {
+                let FleetState { fleet, view, .. } = &mut self.fleet;
+                rebalance(&service, fleet, &view.avoid, *max_moves as usize)
+            }
+            _ => Vec::new(),
+        };
+        // A dry run shows the whole plan: nothing follows from it.
+        let is_unheard = request.as_ref().is_some_and(|request| !request.dry_run)
+            && !self.fleet.knows(&service, now);
+        let plan = if is_unheard { reconcile_unheard } else { reconcile };
+        let mut change = plan(&service, &mut self.fleet.fleet, &self.fleet.view, now);
+        // They are this service's alone.
+        self.fleet.view.held.clear();
+        self.fleet.view.withheld.clear();
+        // A phase that is given up takes its count along.
+        let gave_up = change.rollout.phase != service.rollout.phase
+            && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
+            || change.rollout.goes_back && !service.rollout.goes_back;
+        if gave_up || change.culprit.is_some() || change.rollout.failures > service.rollout.failures
+        {
+            let target = service.rollout.target();
+            let is_failed = |(_, replica): &(u32, &ReplicaRecord)| replica.version == target;
+            let is_unprepared = |(_, replica): &(u32, &ReplicaRecord)| {
+                self.fleet.view.successors.get(&replica.fence)
+                    == Some(&(target, Preparation::Failed))
+            };
+            let what = service.replicas_among(&change.culprit).next();
+            let what = what.or_else(|| service.replicas_among(&change.stop).find(is_failed));
+            let what = what.or_else(|| service.replicas().find(is_unprepared));
+            let what = what
+                .and_then(|(slot, one)| self.describe(&service, slot, one.fence, one.grant.node));
+            let memory = self.services.entry(service.name.clone()).or_default();
+            memory.last_failure = what.or(memory.last_failure.take());
+        }
+        let is_applied =
+            request.as_ref().is_some_and(|one| matches!(one.verb, ServiceVerb::Apply { .. }));
+        if is_applied && service.withdraws_update() {
+            change.rollout.withdraw();
+        }
+        let memory = self.services.entry(service.name.clone()).or_default();
+        // They move with the next decisions, as many at a time as an update may change.
+        change.leave = leave.into_iter().filter(|fence| !change.stop.contains(fence)).collect();
+        if !request.as_ref().is_some_and(|request| request.dry_run) {
+            memory.pending = change.pending.len();
+            memory.pending_slots.clone_from(&change.pending);
+            memory.waits.clone_from(&change.waits);
+            // A new service has a wait for each replica.
+            memory.waits.shrink_to_fit();
+            memory.pause_ms = pause_ms(&service, change.waits.len());
+            // Only an update fails at these deadlines; otherwise the wait goes on.
+            let can_fail = change.rollout.is_updating() && change.rollout.from.is_some();
+            for wait in memory.waits.iter_mut().filter(|_| !can_fail) {
+                match wait.what {
+                    WaitFor::Place { .. } => wait.deadline = None,
+                    WaitFor::Health { .. } => wait.deadline = wait.deadline.filter(|at| *at >= now),
+                    _ => {}
+                }
+            }
+            memory.look_at = next_look(&self.fleet, &service, &change, now);
+            self.queue.set(&service, &change, memory, &self.fleet.view);
+        }
+        self.conclude(service, change, if_revision, request)
+    }
+
+    /// Make the entry of a change; none if nobody asked for it and it changes nothing.
+    pub(super) fn conclude(
+        &mut self,
+        service: ServiceRecord,
+        change: Change,
+        if_revision: u64,
+        request: Option<ServiceRequest>,
+    ) -> Option<Decision> {
+        // Only copies of one name are ever compared, and no two of them are made in the same millisecond.
+        let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
+        let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
+        let now = Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|one| one.dry_run));
+        volumes.extend(self.fleet.shared_notes(&service, &change.start, (new_id, now)));
+        let memory = self.services.entry(service.name.clone()).or_default();
+        self.stamp += 1;
+        memory.stamp = self.stamp;
+        self.timed.set(&service.name, memory.look_at);
+        // It wants a replica on a new node, though none of its slots waits for one.
+        let is_per_node = service.current_specs().any(|spec| spec.kind == Kind::PerNode);
+        if memory.pending > 0 || !memory.runs.is_empty() || is_per_node {
+            self.growing.insert(service.name.clone());
+        } else {
+            self.growing.remove(&service.name);
+        }
+        let is_counted = !self.fleet.view.planted.is(PlanBug::ProposalsNotCounted);
+        let lanes = change.job.as_ref().map_or(&[][..], |job| &job.step.lanes);
+        self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted), lanes);
+        let is_gone = service.intent == Intent::Remove && service.slots.is_empty();
+        let needs = std::mem::take(&mut memory.needs);
+        let has_notes = !needs.is_empty() || !volumes.is_empty();
+        if request.is_none() && !has_notes && change.is_empty(&service) && !is_gone {
+            memory.rollout = Some(change.rollout);
+            return None;
+        }
+        memory.in_flight = true;
+        let (verb, actor) =
+            request.map_or((None, String::new()), |asked| (Some(asked.verb), asked.actor));
+        let name = service.name.clone();
+        let step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
+        let command = Command::ChangeService { name, if_revision, verb, step };
+        let command = match actor.as_str() {
+            "" => command,
+            _ => Command::By { actor, command: Box::new(command) },
+        };
+        Some(Decision { command, change, service, is_new: if_revision == 0 })
+    }
+}
