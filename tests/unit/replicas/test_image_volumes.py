@@ -129,3 +129,19 @@ def test_no_user_of_a_shared_volume_takes_it_from_another(layer: Path) -> None:
     assert owner_after(101, made=False, read_only=True) == 0
     assert [owner_after(uid) for uid in (1000, 101, None)] == [1000] * 3
     assert (mode(path.parent), mode(path)) == (0o700, 0o755)
+
+    def start_without_image(user: str | None, uid: int = 2000) -> None:
+        spec = {"user": user, "volumes": {"media": {"shared": True}}}
+        assigned = {"media": {"id": 7, "made": True, "failed_moves": 0}}
+        replica: Any = {"service": "plain", "slot": 0, "spec": spec, "volumes": assigned}
+        volumes.prepare_volumes(replica, layer.parent, Ids(uid, uid, []))
+
+    with pytest.raises(CannotStart, match="would take it from that image: set `image`, or `user`"):
+        start_without_image(None)
+    assert (path.stat().st_uid, mode(path)) == (1000, 0o755)
+    start_without_image("app")  # The leader has checked that no image uses it any more.
+    assert (path.stat().st_uid, mode(path)) == (2000, 0o700)
+    assert owner_after(101) == 2000
+    with pytest.raises(CannotStart):
+        start_without_image(None, 3000)
+    start_without_image(None)  # It takes nothing, because the folder is its own.

@@ -108,10 +108,8 @@ class Service(Workload):
         errors = [*self._contradictions(), *self._shared_errors(), *self._health_errors()]
         if errors:
             raise field_errors(errors)
-        if self.route is not None and "unready_first" not in self.stop.model_fields_set:
-            stop = self.stop.model_copy(update={"unready_first": UNREADY_FIRST})
-            object.__setattr__(self, "stop", stop)
-            self.model_fields_set.add("stop")
+        if self.route is not None:
+            self._default_stop("unready_first", UNREADY_FIRST)
         return self
 
     def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:

@@ -13,6 +13,9 @@ from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.scalars.image_reference import for_podman
 
+#: As in Docker. Each stop of a process 1 that has no handler for its signal takes this long.
+PROCESS_1_STOP_TIMEOUT = "10s"
+
 
 def _reference(value: object) -> str:
     try:

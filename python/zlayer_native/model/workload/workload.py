@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, ClassVar, Literal, TypeAlias, TypeVar
+from typing import Annotated, ClassVar, Literal, Self, TypeAlias, TypeVar
 
-from pydantic import BeforeValidator, Field
+from pydantic import BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from zlayer_native.model.reporting.field_errors import field_error
@@ -35,7 +35,7 @@ from zlayer_native.model.workload.files import (
     SecretVariable,
     file_errors,
 )
-from zlayer_native.model.workload.image import Reference, image_errors
+from zlayer_native.model.workload.image import PROCESS_1_STOP_TIMEOUT, Reference, image_errors
 from zlayer_native.model.workload.requirements import Requirements
 from zlayer_native.model.workload.volumes import Volumes
 
@@ -70,7 +70,8 @@ class Workload(Block):
             `config.json`.
         image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
         init: with `false`, the image's program is process 1, as s6-overlay requires. It then
-            ignores a stop signal that it does not handle, and its end kills all other processes.
+            ignores a stop signal that it does not handle, so `stop.timeout` is 10s by default. Its
+            end kills all other processes.
         pull: `always` looks the image's tag up at each `apply`. `once` keeps the digests while
             `image` is unchanged, until `apply --pull`.
         sandbox: replicas see only the host's system folders, read-only, and their own.
@@ -132,6 +133,18 @@ class Workload(Block):
     stop: Stop = Stop()
     disconnect: Disconnect = Disconnect()
     logs: Logs = Logs()
+
+    @model_validator(mode="after")
+    def _stops_as_in_docker(self) -> Self:
+        if not self.init:
+            self._default_stop("timeout", PROCESS_1_STOP_TIMEOUT)
+        return self
+
+    def _default_stop(self, key: str, value: str) -> None:
+        """Set a key of `stop` whose default depends on other keys, unless it is declared."""
+        if key not in self.stop.model_fields_set:
+            object.__setattr__(self, "stop", self.stop.model_copy(update={key: value}))
+            self.model_fields_set.add("stop")
 
     def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:
         """Yield each command line, with its key."""

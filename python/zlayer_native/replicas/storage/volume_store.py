@@ -140,10 +140,14 @@ class StoredVolume:
         """Keep other accounts out of the slot's folder. A container gets its volumes by mounts."""
         self.path.parent.chmod(0o700)
 
-    def note_image(self) -> None:
-        """Record that it has the mode of an image's folder, if the slot's folder protects it."""
-        if not self.path.parent.stat().st_mode & 0o077:
+    def note_image(self, *, is_shared: bool) -> None:
+        """Record that an image uses it: a shared one, or one that the slot's folder protects."""
+        if is_shared or not self.path.parent.stat().st_mode & 0o077:
             self._in_image.touch(0o600)
+
+    def is_in_image(self) -> bool:
+        """Return whether it is still as a replica with an image has left it."""
+        return self._in_image.exists()
 
     def open_parent(self) -> None:
         """Let other accounts pass through the slot's folder, and close what images left open."""

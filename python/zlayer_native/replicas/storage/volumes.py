@@ -142,9 +142,12 @@ def _claim_named(
                     # A move keeps the image's mode, and may end in a slot's folder that is open.
                     if not is_shared and volume.path.stat().st_mode & 0o077:
                         volume.close_parent()
-                    volume.note_image()
-                elif not is_shared or (ids is not None and ids.uid != 0):
-                    volume.open_parent()  # That would close a shared one to the users of images.
+                    volume.note_image(is_shared=is_shared)
+                elif not is_shared:
+                    volume.open_parent()
+                elif ids is not None and ids.uid != 0:
+                    _check_may_take(replica, volume, ids)
+                    volume.open_parent()  # That closes it to the users of images.
             is_new |= assigned is not None and not assigned["made"]
             # A program that starts as root chooses the owners itself.
             if ids is not None and image is not None:
@@ -165,6 +168,17 @@ def _takes_shared(replica: NewReplica, declared: Mapping[str, Any], volume: Stor
         return True  # All its users have this account.
     status = volume.path.stat()
     return status.st_uid == 0 and not (declared.get("read_only") and status.st_mode & stat.S_IROTH)
+
+
+def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None:
+    """The leader compares a `user` with those of the others, but does not know `services.user`."""
+    spec = replica["spec"]
+    if volume.is_in_image() and not spec["user"] and volume.path.stat().st_uid != ids.uid:
+        other = "give the project an account" if spec.get("project") else "`user`"
+        raise CannotStart(
+            f"an image has used volume {volume.path.name}, and the node's `services.user` would"
+            f" take it from that image: set `image`, or {other}"
+        )
 
 
 def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolume) -> None:

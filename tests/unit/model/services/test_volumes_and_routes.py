@@ -72,6 +72,17 @@ def test_what_is_shown_can_be_declared_again(stop: dict[str, str], delay: int | 
     assert advise(service) == ["volumes.models.read_only is not enforced without image or sandbox"]
 
 
+@pytest.mark.parametrize(
+    ("keys", "timeout"),
+    [({}, "1m"), ({"init": False}, "10s"), ({"init": False, "stop": {"timeout": "1m"}}, "1m")],
+)
+def test_process_1_has_dockers_time_to_stop(keys: dict[str, object], timeout: str) -> None:
+    service = Service(**WEB, image="nginx:1", route={"host": "shop.test"}, **keys)
+    assert (service.stop.timeout, service.stop.unready_first) == (timeout, "5s")
+    assert to_spec(Service(**normalized(service))) == to_spec(service)
+    assert Job(name="a", image="nginx:1", **keys).stop.timeout == timeout
+
+
 def test_a_variable_for_the_bundler_that_the_build_lacks_is_pointed_out() -> None:
     keys = WEB | {"artifact": ARTIFACT, "env": {"VITE_API": "a", "OTHER": "b"}}
     (told,) = advise(Service(**keys, build=["npm", "run", "build"]))
