@@ -70,6 +70,8 @@ async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]
     try:
         with files.judged_as_after_start():
             identity = IdentityStore(cluster.identity_dir).peek()
+        if identity is None:  # A folder that can't be entered looks empty.
+            files.check_usable_dir(cluster.identity_dir)
     except IdentityError:
         return []  # Another check has reported it.
     if identity is None:

@@ -80,8 +80,9 @@ def check_usable_dir(path: Path) -> None:
 
 def behind_link(path: Path) -> Path:
     """Return the directory that a link of this user's, or of root's, leads to; else `path`."""
-    if path.is_symlink() and path.is_dir() and path.lstat().st_uid in (0, os.geteuid()):
-        return path.resolve()
+    with contextlib.suppress(PermissionError):  # Whoever uses the path reports that, by name.
+        if path.is_symlink() and path.is_dir() and path.lstat().st_uid in (0, os.geteuid()):
+            return path.resolve()
     return path
 
 
@@ -140,7 +141,7 @@ def _read(path: Path, *, forbidden: int, wanted: str) -> bytes:
     try:
         descriptor = os.open(path, flags)
     except OSError as error:
-        if path.is_symlink():
+        if exists(path) and path.is_symlink():
             raise IdentityError(f"{path} is a symbolic link") from error
         raise IdentityError(f"{path}: {error.strerror}") from error
     try:

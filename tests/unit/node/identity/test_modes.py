@@ -145,6 +145,19 @@ def test_a_data_folder_may_be_a_link(folder: Path, tmp_path: Path) -> None:
     assert mode(folder) == 0o700
 
 
+@pytest.mark.parametrize("use", [files.check_usable_dir, files.make_private_dir, files.read_public])
+def test_a_path_in_a_folder_that_cannot_be_entered_is_named(folder: Path, use: Callable) -> None:
+    user = os.geteuid()
+    folder.chmod(0)
+    os.seteuid(user or 65534)
+    try:
+        with pytest.raises(IdentityError, match=r"identity: .*Permission denied"):
+            use(folder / "identity")
+    finally:
+        os.seteuid(user)
+        folder.chmod(0o700)
+
+
 def test_a_link_to_nowhere_is_named(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("nowhere")
     with pytest.raises(IdentityError, match="is a symbolic link to nowhere, which does not exist"):
