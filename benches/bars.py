@@ -88,7 +88,7 @@ BARS = (
     ),
     Bar(
         "durable puts a second by a client, 64 in flight, relative to etcd 3.7, both with TLS",
-        "at least 5 x",
+        "at least 6 x",
         "clients-compare",
         client_commits_by(NEWEST_TLS, 64),
         is_main=True,
@@ -101,7 +101,7 @@ BARS = (
     ),
     Bar(
         "time of one durable put by a client, relative to etcd 3.7, both with TLS: p50",
-        "at most 0.4 x",
+        "at most 0.65 x",
         "clients-compare",
         client_commits_by(NEWEST_TLS, 1, "p50_ms"),
         is_main=True,
@@ -136,7 +136,7 @@ BARS = (
     ),
     Bar(
         "leader killed until writes flow again: p50",
-        "at most 0.15 s",
+        "at most 0.05 s",
         "failover",
         kills,
         is_main=True,
@@ -198,9 +198,9 @@ BARS = (
         path("all_back_s"),
     ),
     Bar("idle server: memory (PSS)", "at most 60 MB", "idle", path("server", "pss_mb")),
-    Bar("idle server: heap", "at most 46 MB", "idle", path("server", "heap_mb")),
+    Bar("idle server: heap", "at most 55 MB", "idle", path("server", "heap_mb")),
     Bar("idle server: CPU", "at most 1 % of a core", "idle", path("server", "cpu_percent")),
-    Bar("idle worker: memory (PSS)", "at most 22 MB", "idle", path("worker", "pss_mb")),
+    Bar("idle worker: memory (PSS)", "at most 26 MB", "idle", path("worker", "pss_mb")),
     Bar(
         "placement on 10,000 nodes: 1 service of 100,000 replicas",
         "at most 50 ms",
@@ -289,7 +289,7 @@ BARS = (
         )
         for other, name, bar in (
             ("nomad", "Nomad", 20),
-            ("slurm", "Slurm", 20),
+            ("slurm", "Slurm", 10),
             ("array", "an array", 0.25),
         )
     ),

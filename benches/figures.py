@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from benches.result_files import by_store, command, commit, newest, reports
+from benches.result_files import by_store, newest, reports
 from zlayer_native.bench.stats import quantile
 
 Result = Mapping[str, Any]
@@ -51,9 +51,6 @@ class Seen:
     least: float
     most: float
     runs: int
-    file: str
-    commit: str
-    command: str
 
     def by_limit(self, bar: Bar) -> tuple[float, float, float]:
         """Return figure, least and most so that up to 1 the bar is met."""
@@ -77,9 +74,6 @@ def look(bar: Bar) -> Seen | None:
         least=values[0],
         most=values[-1],
         runs=len(values),
-        file=result["file"],
-        commit=commit(result),
-        command=command(result),
     )
 
 

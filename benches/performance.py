@@ -1,4 +1,4 @@
-"""Writes the figures and charts of the README and of the pages on performance, from result files.
+"""Writes the figures and charts of the README and the manual, from result files.
 
 `make performance` runs it. The pages' text is written by hand; what stands between the markers
 `<!-- results: NAME -->` and `<!-- end of NAME -->` is replaced by what the newest files say.
@@ -31,7 +31,15 @@ from benches.figures import (  # noqa: E402
     paced_costs,
 )
 from benches.peers.turns import ratios, shown  # noqa: E402
-from benches.result_files import by_store, command, commit, newest, reports  # noqa: E402
+from benches.result_files import (  # noqa: E402
+    by_store,
+    command,
+    commit,
+    newest,
+    processor,
+    reports,
+)
+from benches.scale.rows import rows as scale_rows  # noqa: E402
 from zlayer_native.bench.stats import quantile  # noqa: E402
 
 CHARTS = Path("docs/performance")
@@ -73,11 +81,11 @@ def summary(_: Charts) -> str:
 def further(_: Charts) -> str:
     """Return the table of the other figures, and that of all result files."""
     lines = _table(bar for bar in BARS if not bar.is_main)
-    sources = {found.file: found for found in map(look, BARS) if found}
-    lines += ["", "| result file | command | commit |", "|---|---|---|"]
+    sources = filter(None, map(newest, sorted({bar.source for bar in BARS if look(bar)})))
+    lines += ["", "| result file | command | commit | processor |", "|---|---|---|---|"]
     lines += [
-        f"| `{name}` | `{found.command}` | `{found.commit}` |"
-        for name, found in sorted(sources.items())
+        f"| `{one['file']}` | `{command(one)}` | `{commit(one)}` | {processor(one)} |"
+        for one in sources
     ]
     return "\n".join(lines)
 
@@ -233,6 +241,19 @@ def headline(_: Charts) -> str:
     return "\n".join(["| | |", "|---|---|", *(f"| {a} | {b} |" for a, b in rows.items())])
 
 
+def scale(_: Charts) -> str:
+    """Return the figures of two million replicas, beside those of the baseline's servers."""
+    result, baseline = newest("scale"), newest("scale-baseline")
+    if result is None or baseline is None:
+        return _missing("make bench-scale")
+    lines = ["| what | result | target | met |", "|---|---|---|---|"]
+    lines += [
+        f"| {row.what} | {row.seen} | {row.target} | {'yes' if row.is_met else 'no'} |"
+        for row in scale_rows(result["report"], baseline["report"])
+    ]
+    return "\n".join([*lines, "", _source(result), f"The baseline is `{baseline['file']}`."])
+
+
 def growth(charts: Charts) -> str:
     """Return the slopes of each figure, and draw how it grows."""
     if (result := newest("growth")) is None:
@@ -298,7 +319,8 @@ def _image(name: str, title: str) -> str:
 
 
 def _source(result: Mapping[str, Any]) -> str:
-    return f"`{result['file']}`: `{command(result)}`, commit `{commit(result)}`."
+    origin = f"commit `{commit(result)}`, on {processor(result)}"
+    return f"`{result['file']}`: `{command(result)}`, {origin}."
 
 
 def _with_source(name: str, title: str, result: Mapping[str, Any]) -> str:
@@ -313,6 +335,7 @@ def _missing(how: str) -> str:
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("README.md"): [headline],
     Path("docs/performance.md"): [summary, heartbeats],
+    Path("docs/capacity.md"): [scale],
     Path("benches/results/README.md"): [
         further,
         paced,

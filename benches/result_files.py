@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,12 @@ def commit(result: Mapping[str, Any]) -> str:
     """Return the commit that was measured."""
     found = result.get("commit") or result.get("versions", {}).get("commit")
     return str(found) if found and found not in _NOT_IN_HISTORY else "not kept"
+
+
+def processor(result: Mapping[str, Any]) -> str:
+    """Return the kind of processor on which it was measured."""
+    found = result.get("machine", {}).get("cpu", "not kept")
+    return re.sub(r"\(R\)| Processor.*", "", found)
 
 
 def command(result: Mapping[str, Any]) -> str:
