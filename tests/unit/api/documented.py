@@ -47,9 +47,9 @@ def validator(name: str) -> Draft202012Validator:
 
 def operation_of(method: str, path: str) -> dict[str, Any] | None:
     """What the document says of a request; None if there is no such path or method."""
-    found = next((name for regex, name in _PATHS if regex.match(path)), "")
-    operations = {name.upper(): it for name, it in DOCUMENT["paths"].get(found, {}).items()}
-    return operations.get("GET" if method == "HEAD" else method)
+    wanted = "GET" if method == "HEAD" else method  # HTTP has no method `get`.
+    found = (DOCUMENT["paths"][name].items() for regex, name in _PATHS if regex.match(path))
+    return next((it for items in found for key, it in items if key.upper() == wanted), None)
 
 
 def check(method: str, path: str, status: int, media_type: str, body: bytes) -> None:

@@ -8,7 +8,7 @@ from collections.abc import MutableMapping
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.captured_logs import capture_logs
@@ -123,6 +123,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
     body=BODIES,
     scope=st.sampled_from([None, *Scope]),
 )
+@example(method="get", path="/", query=b"", headers=[(b"origin", b"")], body=b"", scope=None)
 def test_no_request_breaks_it(
     authority: Authority,
     method: str,
