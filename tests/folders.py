@@ -17,6 +17,13 @@ def paths_below(folder: Path) -> Iterator[Path]:
         yield from (Path(parent, name) for name in (*folders, *files))
 
 
+def matching(folder: Path, pattern: str) -> list[Path]:
+    """The paths that match, in a folder that a daemon is using. `glob` fails as `rglob` does."""
+    while True:
+        with contextlib.suppress(FileNotFoundError):
+            return sorted(folder.glob(pattern))
+
+
 def files_below(folder: Path) -> Iterator[tuple[Path, bytes]]:
     """The regular files among `paths_below` with their contents, unless they disappear first."""
     for path in paths_below(folder):

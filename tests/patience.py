@@ -24,8 +24,9 @@ def patient(cluster: Mapping[str, Any]) -> dict[str, Any]:
     The block's own values stay. The keys of leases limit each other, so one of them keeps all.
     """
     added: dict[str, Any] = {}
-    if cluster["mode"] in ("raft", "worker-tier") and len(cluster.get("peers", ())) > 1:
+    mode = cluster.get("mode", "worker-tier")  # A server that has joined need not name it.
+    if mode in ("raft", "worker-tier") and len(cluster.get("peers", ())) > 1:
         added["election_timeout"] = ELECTION_TIMEOUT
-    if cluster["mode"] == "worker-tier" and cluster.keys().isdisjoint(_LEASE_KEYS):
+    if mode == "worker-tier" and cluster.keys().isdisjoint(_LEASE_KEYS):
         added["heartbeat_grace"] = int(PATIENCE)
     return added | dict(cluster)

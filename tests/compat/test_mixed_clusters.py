@@ -40,12 +40,14 @@ def form(running: Servers, build: Build) -> Path:
     return token
 
 
-def beating(server: OneServer | Cluster, name: str, worker: Process) -> dict[str, Any]:
+def beating(asked: Servers | OneServer | Cluster, name: str, worker: Process) -> dict[str, Any]:
     """Waits until a node has a session and beats on it; returns the node."""
     seen: list[dict[str, Any]] = []
 
     def has_beaten() -> bool:
         assert worker.popen.poll() is None, worker.text()
+        # Each time: the early releases elect another leader when a busy machine stalls.
+        server = asked.leader() if isinstance(asked, Servers) else asked
         seen.extend(n for n in server.get(NODES)["items"] if n["name"] == name and n["connected"])
         ages = [node["last_beat_ago_ms"] for node in seen[-2:]]
         return len(ages) == 2 and None not in ages and ages[1] < ages[0]
@@ -61,7 +63,7 @@ def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp
         token = form(running, old)
         ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
         worker = running.start_worker("a", token, program=old.zlayerd, more=ports)
-        node = beating(running.leader(), "a", worker)
+        node = beating(running, "a", worker)
 
         pids = tmp_path / "pids"
         pids.touch()
@@ -95,7 +97,7 @@ def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp
         worker.signal(signal.SIGUSR2)  # It makes room for its successor.
         assert worker.wait(PATIENCE) == 0
         worker = running.start_worker("a", None, more=ports)
-        assert beating(running.leader(), "a", worker)["id"] == node["id"]
+        assert beating(running, "a", worker)["id"] == node["id"]
         assert eventually(replicas, within=PATIENCE, what="the replica is reported") == before
         assert process.is_running()
         assert pids.read_text() == f"{process.pid}\n"
@@ -143,7 +145,7 @@ def test_servers_of_the_first_release_are_upgraded_all_at_once(tmp_path: Path):
     with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
         token = form(running, old)
         worker = running.start_worker("a", token, program=old.zlayerd)
-        node = beating(running.leader(), "a", worker)
+        node = beating(running, "a", worker)
         with WriteLoad(running, writers=2, pause=0.1) as load:
             load.ledger.wait_count(20, within=PATIENCE)
         for server in running.all:
@@ -153,8 +155,8 @@ def test_servers_of_the_first_release_are_upgraded_all_at_once(tmp_path: Path):
         for server in running.all:
             server.wait_answering(PATIENCE)
         # The old worker comes back by itself, and the old token admits a new one.
-        assert beating(running.leader(), "a", worker)["id"] == node["id"]
-        beating(running.leader(), "b", running.start_worker("b", token))
+        assert beating(running, "a", worker)["id"] == node["id"]
+        beating(running, "b", running.start_worker("b", token))
         check_trails([Trail(server) for server in running.all], load.ledger)
 
 

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 import psutil
 import yaml
 
+from tests.folders import matching
 from tests.harness import ZLAYERD, Cluster, Process, eventually, guards
 from tests.ports import free_port, free_ports_for_replicas
 
@@ -73,8 +74,8 @@ class Fleet:
     def stored_log(self, replica: Replica) -> bytes:
         """A replica's log files on its worker."""
         folder = self.cluster.root / replica["node_name"]
-        files = folder.glob(f"worker/services/**/logs/*/{replica['fence']:020}/*.log")
-        return b"".join(path.read_bytes() for path in sorted(files))
+        files = matching(folder, f"worker/services/**/logs/*/{replica['fence']:020}/*.log")
+        return b"".join(path.read_bytes() for path in files)
 
     def processes(self) -> list[psutil.Process]:
         """The processes of all replicas and their probes."""

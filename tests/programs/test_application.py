@@ -129,6 +129,13 @@ def _kill_the_leader(shop: Shop) -> None:
         service = shop.main.get("/api/v1/services/api") or {"replicas": []}
         return {one["version"] for one in service["replicas"]}
 
+    def is_done(name: str) -> bool:
+        service = shop.main.get(f"/api/v1/services/{name}")
+        return bool(service) and all(
+            (one["state"], one["version"]) == ("healthy", service["version"])
+            for one in service["replicas"]
+        )
+
     leader = shop.machines[shop.leader(shop.main)]
     witness = next(one for one in shop.machines.values() if one is not leader)
     shop.main.run(_apply(shop, 2).removesuffix(" --wait"))
@@ -148,6 +155,10 @@ def _kill_the_leader(shop: Shop) -> None:
     )
     assert _newest(witness)["state"] == "succeeded"
     shop.main.run("zlayerd status --wait 2m")
+    # The release has passed over the replicas of the dead machine, which are replaced only now.
+    eventually(
+        lambda: all(map(is_done, ("api", "worker"))), within=LONG_PATIENCE, what="all are new"
+    )
     assert _images(shop) == {"2"}
 
 

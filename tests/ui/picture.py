@@ -47,8 +47,8 @@ def main(picture: Path) -> None:
             tab = Tab(browser)
             tab.page.set_viewport_size(_SIZE)
             tab.sign_in(sign_in_link(fleet.leader))
-            expect(tab.row("Needs attention", "embedder")).to_contain_text("No node")
-            expect(tab.row("Needs attention", "worker-6")).to_be_visible()
+            expect(tab.row("Needs attention", "embedder")).to_contain_text("no node for")
+            expect(tab.row("Needs attention", "worker-6").first).to_be_visible()
             expect(tab.main.locator(".plot:not(.blank) canvas")).to_have_count(3)
             tab.page.screenshot(path=picture)
 

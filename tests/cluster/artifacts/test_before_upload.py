@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.folders import matching
 from zlayer_native.pytest_plugin.cluster import TemporaryCluster
 
 pytestmark = pytest.mark.cluster
@@ -46,7 +47,7 @@ def test_a_dry_run_lists_the_files_and_changes_nothing(
     assert f"would send {app} (4 entries" in lines[0]
     files = [["3B", ".env"], ["5B", ".zlayerignore"], ["0B", "b\\n"], ["0B", "empty/"]]
     assert [line.split() for line in lines[1:5]] == files
-    assert not [*cluster.folder.glob("**/artifacts/*")]
+    assert not matching(cluster.folder, "**/artifacts/*")
     assert not cluster.zlayerd("service" if verb == "service" else "job", "ls", "-o", "name")
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.inside.caller import AS_ROOT, Caller, open_folder, tree, write_tree
-from tests.folders import names_in
+from tests.folders import matching, names_in
 from tests.harness import ZLAYERD, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native import connect
@@ -109,7 +109,7 @@ def test_a_folder_is_copied_and_merged_as_cp_does(copy, near: Path, far: Path) -
     write_tree(far / "contents", old)
     copy(f"{source}/.", far / "contents")
     assert tree(far / "contents") == old | files
-    assert not list(far.rglob(".zlayer-*"))
+    assert not matching(far, "**/.zlayer-*")
 
 
 def test_odd_names_are_kept(copy, near: Path, far: Path) -> None:
@@ -315,7 +315,7 @@ def test_a_copy_that_is_cut_leaves_nothing(
     (far / "file").write_text("old")
     ends = [near / "file", f"{stalling}:{far}"] if way == "to" else [f"{stalling}:{near}/file", far]
     with caller.started("cp", *ends) as verb:
-        eventually(lambda: list(far.glob(".zlayer-*/*")), within=PATIENCE, what="it is under way")
+        eventually(lambda: matching(far, ".zlayer-*/*"), within=PATIENCE, what="it is under way")
         verb.send_signal(number)
         assert verb.wait(PATIENCE) == (-number if number == signal.SIGKILL else 128 + number)
     eventually(lambda: names_in(far) == ["file"], within=PATIENCE, what="nothing is left")

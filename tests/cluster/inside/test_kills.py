@@ -10,6 +10,7 @@ import pytest
 
 from tests.cluster.inside.caller import Caller, ServersWithLimits, tree
 from tests.cluster.jobs.test_kills import FAULTS, JOB, Fleet, highest_started, look
+from tests.folders import matching
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 
@@ -86,7 +87,7 @@ def test_each_success_has_the_files_of_its_attempt(tmp_path: Path) -> None:
             live = [one.data for one in cluster.started_workers.values() if one.is_up]
             folders = [one.data / "artifacts" for one in cluster.all]
             folders += [data / "replicas" / one for data in live for one in ("tasks", "work/tasks")]
-            return [path for folder in folders for path in folder.glob("*")]
+            return [path for folder in folders for path in matching(folder, "*")]
 
         eventually(
             lambda: not left(),

@@ -16,6 +16,7 @@ import pytest
 
 import zlayer_native as zl
 from tests.clusters import configs
+from tests.folders import matching
 from tests.harness import ZLAYERD, Cluster, cluster, end_guards, eventually
 from tests.patience import PATIENCE
 
@@ -105,7 +106,7 @@ def test_a_retry_is_told_and_a_removed_job_leaves_nothing(running: Cluster) -> N
 
     assert (Path(first) / "tried").exists()
     running.cli("job", "rm", "twice", "-y")
-    eventually(lambda: not any(kept.glob("*/twice.*")), within=90, what="its files are gone")
+    eventually(lambda: not matching(kept, "*/twice.*"), within=90, what="its files are gone")
 
 
 def test_ctrl_c_cancels_the_run_and_shows_its_last_words(running: Cluster) -> None:

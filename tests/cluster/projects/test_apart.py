@@ -18,6 +18,7 @@ from websockets.sync.client import connect
 
 from tests.cluster.inside.caller import AS_ROOT
 from tests.cluster.projects.team import team
+from tests.folders import matching
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native import InvalidRequest
@@ -261,7 +262,7 @@ def test_a_replica_cannot_read_the_files_of_another_project_or_of_the_daemons(si
     script = "echo $PWD/note $REPLICA_FILES/db $VOLUME_DATA/note"
     theirs = site.red.api.exec(NAMED, ["sh", "-c", script]).stdout.decode().split()
     assert site.red.api.exec(NAMED, ["cat", *theirs]).exit_code == 0
-    files = [path for path in site.cluster.folder.glob("*/**/*") if path.is_file()]
+    files = [path for path in matching(site.cluster.folder, "*/**/*") if path.is_file()]
     marks = (HELD.encode(), b"PRIVATE KEY")
     private = [str(path) for path in files if any(mark in content(path) for mark in marks)]
     assert any("identity" in path for path in private)

@@ -11,6 +11,7 @@ import pytest
 
 from tests import package_index, packages
 from tests.cluster.secrets.using import put
+from tests.folders import matching
 from tests.harness import NO_CAS, cluster, eventually
 from tests.ports import free_port
 from zlayer_native.replicas.preparing.index_settings import IndexSettings
@@ -72,7 +73,7 @@ def test_a_replica_that_has_to_stop_first_runs_until_its_successor_is_prepared(t
         declare(running, requirements=["greeter==1.0"], **keys)
         first = until(running, lambda found: found["phase"] == "done")["replicas"][0]["fence"]
         assert "greeter==1.0" in logs(running)
-        (runs,) = eventually(lambda: [*tmp_path.glob("a/**/app.0/runs")], within=60, what="a run")
+        (runs,) = eventually(lambda: matching(tmp_path, "a/**/app.0/runs"), within=60, what="a run")
 
         declare(running, requirements=["greeter==3.0"], **keys)
         found = until(running, lambda found: found["phase"] == "rolled_back")
@@ -142,7 +143,7 @@ def test_a_worker_that_is_killed_at_each_step_never_uses_a_half_made_folder(tmp_
         worker.kill()
         assert helpers
         eventually(lambda: not any(map(is_alive, helpers)), within=60, what="the helpers' end")
-        assert not [*tmp_path.glob("a/**/app.0/runs")]
+        assert not matching(tmp_path, "a/**/app.0/runs")
         site.release()
         site.stalled.add(wheel)
 
@@ -160,11 +161,11 @@ def test_a_worker_that_is_killed_at_each_step_never_uses_a_half_made_folder(tmp_
         declare(running, artifact=artifact, requirements=["greeter"], update=update)
         until(running, lambda found: any("MiB" in one["detail"] for one in found["replicas"]))
         assert "fetching" in running.cli("service", "ps", "app")
-        (cache,) = tmp_path.glob("a/**/work/cache")
+        (cache,) = matching(tmp_path, "a/**/work/cache")
         kill_and_restart(worker)
 
         worker = running.start_worker("a", None)
-        eventually(lambda: [*cache.glob("entries/*/data/0")], within=60, what="the first file")
+        eventually(lambda: matching(cache, "entries/*/data/0"), within=60, what="the first file")
         kill_and_restart(worker)
         assert not [*cache.glob("entries/*.json")], "it was killed before the last file"
         assert site.asked[1][1] > 0, "the download was resumed"

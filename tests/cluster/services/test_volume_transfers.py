@@ -14,6 +14,7 @@ import pytest
 
 from tests.cluster.services.test_volumes import KEYS, started
 from tests.cluster.support.operating import Operator
+from tests.folders import matching
 from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
 from zlayer_native import blocking
@@ -42,7 +43,7 @@ def api(operator: Operator) -> Iterator[Any]:
 
 def folders(operator: Operator, slot: str) -> list[Path]:
     """Returns all that the workers have of a slot's data."""
-    found = operator.folder.glob(f"*/worker/services/work/volumes/{slot}/*")
+    found = matching(operator.folder, f"*/worker/services/work/volumes/{slot}/*")
     return [one for one in found if one.is_dir()]
 
 

@@ -17,6 +17,7 @@ from typing import Protocol
 import psutil
 import pytest
 
+from tests.folders import matching
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.systemd_units import service_settings
@@ -235,7 +236,7 @@ def _new_cgroup() -> Path:
 
 def _remove_cgroup(path: Path) -> None:
     """Remove a control group with those in it, once their processes are gone."""
-    for folder in sorted([*path.rglob("*/"), path], reverse=True):
+    for folder in sorted([*matching(path, "**/*/"), path], reverse=True):
         eventually(
             lambda folder=folder: _removed(folder), within=PATIENCE, what=f"{folder} is empty"
         )
