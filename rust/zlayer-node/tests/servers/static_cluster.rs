@@ -4,12 +4,14 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
+use zlayer_core::placement::Affinity;
 use zlayer_core::service::ServiceVerb;
 use zlayer_node::{
-    AdminError, AdminRequest, AdminResponse, ProposeError, ServiceQuery, ServiceRequest,
+    AdminError, AdminRequest, AdminResponse, JobQuery, ProposeError, ServiceQuery, ServiceRequest,
 };
 
 use crate::fleet::{PATIENCE, json};
+use crate::services::{ask, spec};
 use crate::static_nodes::{Nodes, apply};
 
 #[test]
@@ -47,6 +49,30 @@ fn a_node_that_stops_says_so_and_the_next_one_leads_at_once() {
     nodes.restart(1);
     nodes.await_leaders(&[1, 1, 1]);
     assert_eq!(nodes.wanted(1), 2);
+}
+
+#[test]
+fn a_job_keeps_its_optional_keys_at_a_node_that_has_not_yet_heard_its_leader() {
+    let mut nodes = Nodes::start_with(2, |options| options.threshold_ms = 600_000);
+    nodes.pass_until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
+    nodes.change(2, apply(1)).unwrap();
+    nodes.kill(2);
+    nodes.cut(1, 2, true);
+    nodes.restart(2);
+    let mut job = spec("train");
+    job.job = Some(Box::default());
+    job.place.affinity = Affinity::Auto;
+    let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(job) };
+    let AdminRequest::ChangeService(change) = ask(verb) else { unreachable!() };
+    let apply = AdminRequest::ChangeService(ServiceRequest { name: "train".into(), ..change });
+    nodes.node(2).admin_request(2, apply);
+    nodes.pass_until("a probe has failed", || nodes.is_silent(2, 1));
+    nodes.cut(1, 2, false);
+    nodes.pass_until("an answer", || {
+        nodes.node(2).drain(usize::MAX).iter().any(|done| done.ticket == 2)
+    });
+    let query = AdminRequest::Job(JobQuery { name: "train".into(), ..JobQuery::default() });
+    assert_eq!(nodes.ask(1, query).unwrap()["spec"]["place"]["affinity"], "auto");
 }
 
 #[test]

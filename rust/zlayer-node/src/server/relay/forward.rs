@@ -124,13 +124,15 @@ impl Forwarder {
         &self,
         change: &mut ServiceRequest,
     ) -> Result<Option<Refusal>, AdminError> {
-        let Admin { common, sessions, .. } = &*self.admin;
-        let active = || common.state.with_state(State::feature_level);
+        let active = || self.admin.common.state.with_state(State::feature_level);
         if active() < SERVICES_FROM {
             self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
         }
         let level = active();
-        change.suit_leader(sessions.mode.level_of_leader(common));
+        // In mode static each node has a level of its own, so that is done for the node that is asked.
+        if self.static_cluster.is_none() {
+            change.suit_leader(level);
+        }
         Ok(match &change.verb {
             ServiceVerb::Apply { spec, .. } if level < SERVICES_FROM => {
                 let (command, needed) = ("change_service".into(), spec.min_level());

@@ -107,13 +107,14 @@ async fn submit_to(
     if leader == cluster.node_id {
         return lead(cluster, admin, request.clone()).await;
     }
-    if request.is_queued() {
+    let mut request = request.clone();
+    if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
+        // A guess at its level would drop optional keys from a version for life.
+        change.suit_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
         let _room = admin.services.forwarded.enter().await;
-        return cluster.ask(leader, request, request.limit()).await;
+        return cluster.ask(leader, &request, request.limit()).await;
     }
-    cluster
-        .ask(leader, &static_reports::outgoing(&admin.common, request.clone()), ANSWER_LIMIT)
-        .await
+    cluster.ask(leader, &static_reports::outgoing(&admin.common, request), ANSWER_LIMIT).await
 }
 
 /// Whether nothing was done, because the node did not act as the leader.

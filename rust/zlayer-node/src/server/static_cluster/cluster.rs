@@ -85,6 +85,11 @@ impl StaticCluster {
         if leader == self.node_id { MAX } else { self.observations.level(leader) }
     }
 
+    /// Feature level of another node; `None` until it has answered a probe.
+    pub(crate) fn heard_level(&self, id: NodeId) -> Option<FeatureLevel> {
+        self.observations.heard_level(id)
+    }
+
     /// Return another node that is not known to speak this feature level, if there is one.
     pub(crate) fn node_below(&self, level: FeatureLevel) -> Option<NodeId> {
         let mut others = self.options.peers.iter().map(|peer| peer.id);

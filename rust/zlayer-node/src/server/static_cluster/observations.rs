@@ -40,8 +40,12 @@ impl Observations {
 
     /// Return the highest feature level that another node is known to speak.
     pub(super) fn level(&self, id: NodeId) -> FeatureLevel {
-        let levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
-        levels.get(&id).copied().unwrap_or(UNANNOUNCED_WORKER)
+        self.heard_level(id).unwrap_or(UNANNOUNCED_WORKER)
+    }
+
+    /// Return the feature level of a node that has answered a probe of this process.
+    pub(super) fn heard_level(&self, id: NodeId) -> Option<FeatureLevel> {
+        self.levels.lock().unwrap_or_else(PoisonError::into_inner).get(&id).copied()
     }
 
     /// Note which nodes a node says it does not reach.
