@@ -45,7 +45,7 @@ _LARGER_BODIES = {
     "/api/v1/values": REQUEST_BYTES_MAX,
     "/api/v1/secrets/": REQUEST_BYTES_MAX,
     "/api/v1/secrets": 2 * REQUEST_BYTES_MAX,
-    "/api/v1/volumes/check": SOURCE_BYTES_MAX,
+    "/api/v1/volume-checks": SOURCE_BYTES_MAX,
     "/api/v1/services/": SOURCE_BYTES_MAX,
     "/api/v1/jobs/": SOURCE_BYTES_MAX,
     "/api/v1/applications/": SOURCE_BYTES_MAX,

@@ -114,7 +114,7 @@ def test_a_volume_moves_is_lost_and_is_found_on_two_nodes(mode: str, tmp_path: P
             return len(second.client.get("/api/v1/volumes").json().get("found", ())) == 2
 
         eventually(found, within=PATIENCE, what="both copies are found")
-        (skipped,) = ask(second, "POST", "/api/v1/volumes/adopt").json()["skipped"]
+        (skipped,) = ask(second, "POST", "/api/v1/cluster/volumes/adopt").json()["skipped"]
         assert "all have data of volume db.0.data" in skipped["why"]
         chosen = int(follow(source, "volume_adopt")["argument"])
         wait_for_start(nodes[chosen], 3)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from starlette.routing import WebSocketRoute
+from starlette.routing import WebSocketRoute, compile_path
 
 from tests.unit.api.api import JTI, Api, problem
 from tests.unit.api.documented import DOCUMENT, check, operation_of
@@ -56,6 +56,13 @@ def test_every_route_is_in_it(api: Api) -> None:
     routes = {(method, route.path_format) for route in requests for method in route.methods}
     documented = {tuple(operation.values[:2]) for operation in OPERATIONS}
     assert {(method, path) for method, path in routes if method != "HEAD"} == documented
+
+
+def test_no_fixed_path_is_also_the_path_of_a_named_thing() -> None:
+    """A gateway that follows the document would not reach a volume whose name is that word."""
+    patterns = [compile_path(path)[0] for path in DOCUMENT["paths"] if "{" in path]
+    fixed = [path for path in DOCUMENT["paths"] if "{" not in path]
+    assert not [path for path in fixed if any(pattern.match(path) for pattern in patterns)]
 
 
 @pytest.mark.parametrize(("method", "path", "scope"), GUARDED)

@@ -13,7 +13,7 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs import volume_transfers
 from zlayer_native.cli.verbs.volume_transfers import Name, node_option
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import VOLUMES, volume_path
+from zlayer_native.client.http.paths import VOLUME_ADOPTION, VOLUMES, volume_path
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
 
@@ -123,7 +123,7 @@ def adopt(
             done = api.post(f"{volume_path(name)}/adopt", {} if node is None else {"node": node})
             output.outcome(form, done, done["name"], _adopted(done))
             return
-        done = api.post(f"{VOLUMES}/adopt", {})
+        done = api.post(VOLUME_ADOPTION, {})
 
     def draw(_: bool) -> None:
         for one in done["adopted"]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.client.following.volumes import Tell, Write
 from zlayer_native.client.http.backend import HttpBackend, query_of
-from zlayer_native.client.http.paths import VOLUMES, volume_path
+from zlayer_native.client.http.paths import VOLUME_ADOPTION, VOLUME_CHECKS, VOLUMES, volume_path
 from zlayer_native.errors import ApiError, OutcomeUnknown, Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
@@ -47,7 +47,7 @@ class HttpVolumes:
         return await self._backend.call(self._backend.api.post, f"{volume_path(name)}/adopt", body)
 
     async def adopt_all(self) -> Any:
-        return await self._backend.call(self._backend.api.post, f"{VOLUMES}/adopt", {})
+        return await self._backend.call(self._backend.api.post, VOLUME_ADOPTION, {})
 
     async def announce(self, users: Sequence[Workload]) -> None:
         declarations = [
@@ -56,7 +56,7 @@ class HttpVolumes:
             for one in users
         ]
         body = {"declarations": declarations}
-        await self._backend.call(self._backend.api.post, f"{VOLUMES}/check", body)
+        await self._backend.call(self._backend.api.post, VOLUME_CHECKS, body)
 
     async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> Any:
         with self._backend.errors(), await self._open(name, "export", {"stop": stop}) as stream:
