@@ -3,15 +3,35 @@
 from __future__ import annotations
 
 import asyncio
+import copy
+import json
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.unit.api.documented import DOCUMENT
 from tests.unit.api.over_core import Running, api_over_core
 from tests.unit.api.test_auth import SERVICES
 
 CONFIG = Path(__file__).with_name("schemathesis.toml")
+EVENT = {
+    "type": "object",
+    "required": ["event", "data"],
+    "properties": {"data": {"type": "string", "contentMediaType": "application/json"}},
+}
+
+
+def write_document(path: Path) -> Path:
+    """The document describes a whole stream, a text; schemathesis applies that to each event."""
+    document = copy.deepcopy(DOCUMENT)
+    for operations in document["paths"].values():
+        for operation in operations.values():
+            content = operation["responses"].get("200", {}).get("content", {})
+            if "text/event-stream" in content:
+                content["text/event-stream"] = {"schema": EVENT}
+    path.write_text(json.dumps(document))
+    return path
 
 
 async def fill(running: Running) -> None:
@@ -35,7 +55,8 @@ async def test_every_answer_is_as_documented(tmp_path: Path) -> None:
             "schemathesis.cli",
             f"--config-file={CONFIG}",
             "run",
-            f"{running.url}/api/v1/openapi.json",
+            write_document(tmp_path / "openapi.json"),
+            f"--url={running.url}",
             f"--header=Authorization: {running.headers['authorization']}",
             "--max-examples=30",
             "--request-timeout=20",
