@@ -121,7 +121,8 @@ fi
 if [[ ${#missing[@]} -gt 0 ]]; then
   export DEBIAN_FRONTEND=noninteractive
   apt-get update --quiet --quiet
-  apt-get install --quiet --quiet --yes --no-install-recommends "${missing[@]}" >/dev/null
+  # A machine that has just booted is often busy with its own updates.
+  apt-get install --quiet --quiet --yes --no-install-recommends -o DPkg::Lock::Timeout=600 "${missing[@]}" >/dev/null
 fi
 if [[ -n $account ]]; then
   # The same account as Debian's package makes, so that the package can still be installed.
