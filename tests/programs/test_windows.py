@@ -167,8 +167,10 @@ def test_a_shell_in_a_console(laptop: Path):
         assert process.wait(PATIENCE) == 7
 
 
+#: Dask waits for equal readings of the clock, as on Windows. On some kernels Wine gives none.
 DASK = """
-import os, sys
+import os, sys, time
+time.time = lambda now=time.time: round(now(), 2)
 from zlayer_native.dask import ZlayerCluster
 cluster = ZlayerCluster(requirements=None, python=sys.argv[1])
 cluster.scale(1)
