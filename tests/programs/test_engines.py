@@ -29,6 +29,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 _EXAMPLES = Path(__file__).parents[2] / "examples"
 _ENGINES = Path(__file__).parents[2] / "target" / "engines"
+#: Read on import, so that the gate fails if the file moves, although it leaves these tests out.
+_SERVER = (_EXAMPLES / "own-proxy" / "server.yaml").read_text()
 _SUM = sum(number * number for number in range(100))
 
 
@@ -42,8 +44,8 @@ class Site:
 
     def start(self) -> None:
         self._copy_examples()
-        settings = yaml.safe_load((_EXAMPLES / "application" / "server.yaml").read_text())
-        self.server.write("server.yaml", settings)
+        dns = {"dns": {"bind": "10.0.0.1:53"}}  # The workers ask it directly.
+        self.server.write("server.yaml", yaml.safe_load(_SERVER) | dns)
         self.server.start("zlayerd server -c server.yaml")
         self.run("zlayerd status --wait 2m")
         self.run("zlayerd token create --uses 3 --out workers.token")
