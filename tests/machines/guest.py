@@ -27,6 +27,12 @@ _FOR_SPEED = "mitigations=off norandmaps nokaslr init_on_alloc=0 cryptomgr.notes
 _FORWARDED = (3669, 5432)
 
 
+def _has_kvm() -> bool:
+    """Some virtual machines have the device without the processor's support, and a guest hangs."""
+    flags = Path("/proc/cpuinfo").read_text().split()
+    return os.access("/dev/kvm", os.R_OK | os.W_OK) and ("vmx" in flags or "svm" in flags)
+
+
 class Guest:
     """One machine, at 10.0.0.`number`, whose disk keeps its changes until the test ends.
 
@@ -60,7 +66,6 @@ class Guest:
 
     def power_on(self) -> None:
         """Starts the machine, and does not wait."""
-        has_kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
         own, other = (f"127.0.0.1:{port}" for port in self._cable)
         mac = f"52:54:00:00:00:0{self._number}"
         boot = (
@@ -70,8 +75,8 @@ class Guest:
         )
         command = [
             *(*_WITH_PARENT, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-reboot"),
-            *(("-accel", "kvm", "-cpu", "host") if has_kvm else ("-accel", "tcg")),
-            *(() if has_kvm else ("-cpu", "Nehalem")),
+            *(("-accel", "kvm", "-cpu", "host") if _has_kvm() else ("-accel", "tcg")),
+            *(() if _has_kvm() else ("-cpu", "Nehalem")),
             *("-m", "1536", "-serial", "stdio", "-device", "virtio-rng-pci", "-append", boot),
             *("-kernel", self._image.with_name("kernel")),
             *("-initrd", self._image.with_name("initrd")),
@@ -142,7 +147,7 @@ class Guest:
     def prepare(self) -> None:
         """Waits for the first boot, and gives the daemons' units time for emulation."""
         self.wait_up()
-        if not os.access("/dev/kvm", os.R_OK | os.W_OK):
+        if not _has_kvm():
             self.write("/etc/systemd/system/service.d/emulated.conf", _LONG_DEADLINES)
 
     def reboot(self) -> None:
