@@ -10,8 +10,10 @@ UV_PYTHON for another one than this.
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 _ROOT = Path(__file__).resolve().parent.parent
@@ -19,6 +21,8 @@ _ROOT = Path(__file__).resolve().parent.parent
 _TESTS = ["-n", "2", "--benchmark-disable", "--ignore=tests/cluster", "--ignore=tests/programs"]
 #: An old typer imports names that a new click deprecates; Python shows that to no user.
 _WARNINGS = ["-W", "ignore::DeprecationWarning:typer"]
+#: Tests run these, and a developer's environment has them from elsewhere than the group `test`.
+_PROGRAMS = ["mypy", "pip"]
 
 
 def main(resolution: str, *arguments: str) -> int:
@@ -35,15 +39,24 @@ def main(resolution: str, *arguments: str) -> int:
     # As an editable installation does: some tests start daemons with an empty environment.
     (packages,) = folder.glob("lib/python*/site-packages")
     (packages / "zlayer_native.pth").write_text(f"{_ROOT / 'python'}\n")
+    # It has the entry point of the pytest plugin.
+    (metadata,) = Path(sysconfig.get_path("purelib")).glob("zlayer_native-*.dist-info")
+    shutil.copytree(metadata, packages / metadata.name)
     pins = folder / "pins.txt"
     resolve = ["uv", "pip", "compile", "--quiet", "--python", folder, "--resolution", resolution]
     return (
-        run(*install, "--group", "test", "--group", "build", "--group", "protos")
+        run(*install, *_PROGRAMS, "--group", "test", "--group", "build", "--group", "protos")
         # Resolved alone and installed last: the tools' own requirements must not move a bound.
         or run(*resolve, "pyproject.toml", "--output-file", pins)
         or run(*install, "--no-deps", "-r", pins)
         or run("uv", "pip", "list", "--python", folder)
-        or run(folder / "bin" / "pytest", "-q", *_WARNINGS, *(arguments or _TESTS))
+        or run(
+            folder / "bin" / "pytest",
+            "-q",
+            "--failures-at-once",
+            *_WARNINGS,
+            *(arguments or _TESTS),
+        )
     )
 
 

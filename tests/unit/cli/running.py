@@ -11,10 +11,17 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
+import typer
 
 from zlayer_native.cli.run import run
 
 ZLAYERD = [sys.executable, "-m", "zlayer_native.cli"]
+#: How typer refuses a number below 1. Older versions leave that to click.
+AT_LEAST_1 = (
+    "not in the range x>=1"
+    if typer.BadParameter.__module__.startswith("click")
+    else "greater than or equal to 1"
+)
 
 
 @dataclass

@@ -6,6 +6,7 @@ import random
 import shlex
 import subprocess
 import sys
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -26,15 +27,17 @@ def compare(name: str, words: list[str]) -> bool:
         return False
     context = COMMANDS[name].make_context(name, [*words])
 
-    def plain(value: Any) -> Any:
+    def plain(value: Any, like: Any = None) -> Any:
         # Older versions of typer convert texts only when they call the function.
         if isinstance(value, list | tuple):
-            return [*map(str, value)] or None
+            return [str(plain(one, like[0] if like else None)) for one in value] or None
+        if isinstance(value, str) and isinstance(like, Path):
+            return str(Path(value))
         return value if isinstance(value, int | float | None) else str(value)
 
     assert call.params.keys() == context.params.keys()
     for key, value in context.params.items():
-        assert plain(call.params[key]) == plain(value), (words, key)
+        assert plain(call.params[key]) == plain(value, call.params[key]), (words, key)
         source = context.get_parameter_source(key)
         if plain(value) is not None and source is not None:
             assert bool(call.get_parameter_source(key)) == (source.name == "COMMANDLINE"), key

@@ -12,7 +12,7 @@ import yaml
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.fake_state import node_view
-from tests.unit.cli.running import Zlayerd
+from tests.unit.cli.running import AT_LEAST_1, Zlayerd
 from zlayer_native.client.http import paging
 from zlayer_native.client.http.node_lookup import State
 from zlayer_native.errors import NoLeader
@@ -133,7 +133,7 @@ def test_all_pages_are_read(
     [
         (["--status", "dead"], "'dead' is not one of Ready, Suspect"),
         (["--status", "ready,dead"], "'dead' is not one of"),
-        (["--limit", "0"], "greater than or equal to 1"),
+        (["--limit", "0"], AT_LEAST_1),
         (["-o", "xml"], "'xml' is not one of"),
     ],
 )

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from tests.unit.cli.fake_cluster import JOIN_ADDRESS, FakeCluster
-from tests.unit.cli.running import Zlayerd
+from tests.unit.cli.running import AT_LEAST_1, Zlayerd
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.token import TOKEN_CHARACTERS_MAX, decode
 
@@ -107,7 +107,7 @@ def test_created_as_the_apis_document(zlayerd: Zlayerd, form: str) -> None:
             1,
             "ttl_secs: 172800 s; tokens from this server are valid for 24 h at most",
         ),
-        (["--uses", "0"], 2, "greater than or equal to 1"),
+        (["--uses", "0"], 2, AT_LEAST_1),
         (["--uses", "many"], 2, "--uses"),
         (["--label", "gpu"], 2, "'gpu' is not key=value"),
         (["--label", "_GPU=x"], 1, "labels: expected 1"),
