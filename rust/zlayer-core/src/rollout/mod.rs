@@ -13,7 +13,8 @@
 //! * A first version that fails is reported as held, but its replicas are still restarted: it is done once they are healthy.
 //! * A move is not an update: it goes on while the rollout is paused or held, what fails in it counts for nothing, and slots
 //!   that are down by themselves do not hold it up.
-//! * Slots on nodes that were not ready before are passed over and changed once they are back.
+//! * Slots on nodes that were not ready before are passed over and changed once they are back. An update does not stop the last
+//!   healthy slot meanwhile, unless `parallel` covers all slots.
 //! * What a step waits for has a name and a deadline, unless it is a person, or a worker that has its own time limits.
 
 mod action;

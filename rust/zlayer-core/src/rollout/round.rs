@@ -94,11 +94,20 @@ impl<'a> Round<'a> {
             let has_two = parts.target.is_some() || parts.others.len() > 1;
             self.relocating += u32::from(parts.leaver().is_some() && has_two);
         }
-        self.step.spare = self.policy.parallel.max(1).saturating_sub(down);
+        let parallel = self.policy.parallel.max(1);
+        self.step.spare = parallel.saturating_sub(down);
+        // A lost node must not turn an update into an outage that the declaration avoids. A rollback can't wait.
+        let keeps_one = parts.len() > parallel as usize && !self.is_move && !self.rollout.goes_back;
         self.floor = match self.policy.order {
             Order::StartFirst => reachable,
-            Order::StopFirst => reachable.saturating_sub(self.policy.parallel.max(1)),
+            Order::StopFirst => reachable.saturating_sub(parallel).max(keeps_one.into()),
         };
+        if reachable < self.floor && self.rollout.is_updating() && self.rollout.from.is_some() {
+            // All slots are away. If the update ended now, a version that fails later would not be rolled back.
+            self.is_complete = false;
+            let what = WaitFor::Floor { healthy: self.healthy, floor: self.floor };
+            self.wait(what, self.now, self.now.plus(self.policy.healthy_within_ms));
+        }
         self.parts = parts;
     }
 

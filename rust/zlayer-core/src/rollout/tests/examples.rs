@@ -95,6 +95,36 @@ fn each_failed_preparation_counts_once_and_stops_nothing() {
 }
 
 #[test]
+fn stop_first_keeps_the_last_healthy_slot_while_the_node_of_another_is_lost() {
+    let lost = ReplicaView { node_ready: false, ..replica(3, 2, Stage::Stopping { since: NOW }) };
+    let view = slots(vec![vec![lost], vec![old(2)]]);
+    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let step = rollout.step(NOW, &policy, &view);
+    assert_eq!(step.actions, []);
+    assert_eq!(step.waits[0].what, WaitFor::Floor { healthy: 1, floor: 1 });
+
+    let replaced = replica(4, 2, Stage::Healthy { since: MonoMs(1) });
+    let step = rollout.clone().step(NOW, &policy, &slots(vec![vec![replaced], vec![old(2)]]));
+    assert_eq!(step.actions, [stop(1, 2)]);
+
+    let step = rollout.step(NOW.plus(policy.healthy_within_ms + 1), &policy, &view);
+    assert_eq!((step.actions, rollout.phase), (vec![], Phase::RolledBack));
+
+    let both = UpdatePolicy { parallel: 2, ..policy };
+    assert_eq!(Rollout::new(Some(1), 2).step(NOW, &both, &view).actions, [stop(1, 2)]);
+}
+
+#[test]
+fn stop_first_is_not_done_while_the_nodes_of_all_slots_are_lost() {
+    let lost = |fence| vec![ReplicaView { node_ready: false, ..old(fence) }];
+    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    for now in [NOW, NOW.plus(2 * policy.healthy_within_ms)] {
+        rollout.step(now, &policy, &slots(vec![lost(1), lost(2)]));
+        assert_eq!(rollout.phase, Phase::Rolling);
+    }
+}
+
+#[test]
 fn stop_first_leaves_enough_slots_healthy() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let unhealthy = replica(2, 1, Stage::Unhealthy { since: NOW });
