@@ -241,6 +241,21 @@ impl ServiceRecord {
         }
     }
 
+    /// Let the runs remember the lanes that hold their tasks, after these have got new fences.
+    pub(super) fn trace_lanes(&mut self) {
+        let Some(job) = &mut self.job else { return };
+        for (&slot, record) in &self.slots {
+            for replica in &record.replicas {
+                let Some(lane) = &replica.lane else { continue };
+                let Some(run) = job.run_mut(lane.run) else { continue };
+                let (fence, node) = (replica.fence, replica.grant.node);
+                for tasks in lane.tasks.iter().map(|range| range.tasks()) {
+                    run.trace(LaneTrace { fence, slot, node, span: (tasks.first, tasks.last()) });
+                }
+            }
+        }
+    }
+
     /// Give the unfinished runs a history, if a step says so.
     pub fn begin_histories(&mut self, step: &JobStep) {
         self.job.iter_mut().filter(|_| step.keeps_history).for_each(JobRecord::begin_histories);

@@ -140,6 +140,7 @@ impl ServiceRecord {
             *highest_fence += 1;
             replica.fence = *highest_fence;
         }
+        self.trace_lanes();
         self.highest_fence = if is_singleton { 0 } else { *highest_fence };
     }
 

@@ -209,6 +209,18 @@ fn a_restored_cluster_runs_what_the_backup_has_not_recorded() {
 }
 
 #[test]
+fn a_restored_run_knows_the_new_fences_of_its_lanes() {
+    let mut rig = Rig::new(&[2], 60_000);
+    rig.apply("work", job(1, array(2)));
+    rig.pass(300);
+    rig.fail_over(false);
+    rig.state = rig.state.clone().resumed(1, UnixMs(rig.now)).unwrap();
+    let lanes = rig.state.service("work").unwrap().replicas();
+    let nodes: Vec<_> = lanes.map(|(_, lane)| rig.run("work").node_of_lane(lane.fence)).collect();
+    assert!(matches!(nodes[..], [Some(_), Some(_)]), "{nodes:?}");
+}
+
+#[test]
 fn a_restored_cluster_repeats_no_scheduled_time_and_no_number_of_a_run() {
     let mut rig = Rig::new(&[1], 0);
     rig.apply("cron", job(1, each_second(Overlap::Skip)));
