@@ -7,6 +7,9 @@ use zlayer_core::scheduling::{Decision, NodeReport, Planner};
 
 use crate::Ms;
 
+/// Longest time from a decision to its entry in the log.
+pub(super) const COMMIT_MS_MAX: Ms = 2_000;
+
 /// A decision on its way into the log.
 #[derive(Debug)]
 pub(super) struct Proposal {

@@ -16,7 +16,7 @@ use super::invariants::verdicts::{VerdictBug, Verdicts};
 use super::invariants::{self, CheckResult, Invariant, Moment, convergence};
 use super::jobs::specs::FINALE_MS;
 use super::jobs::{JobBug, TaskFact, Workload};
-use super::leader::{Leader, Proposal};
+use super::leader::{COMMIT_MS_MAX, Leader, Proposal};
 use super::operator::{self, Wish};
 use super::restores::Restores;
 use super::specs::{self, Flaw, NAMES};
@@ -550,7 +550,7 @@ fn propose(
     bug: Option<ServiceBug>,
     rng: &mut SimRng,
 ) {
-    let due = now + rng.skewed(100, 2_000);
+    let due = now + rng.skewed(100, COMMIT_MS_MAX);
     let is_doubtful = rng.once_in(30);
     if is_doubtful && bug == Some(ServiceBug::UnknownTakenForRefused) {
         leader.planner.undone(&decision);

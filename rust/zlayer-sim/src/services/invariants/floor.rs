@@ -10,6 +10,7 @@ use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceSt
 use super::invariant::{CheckResult, Invariant, Moment};
 use crate::Ms;
 use crate::services::host::CPU_MILLICORES;
+use crate::services::leader::COMMIT_MS_MAX;
 use crate::services::specs::LARGE;
 
 /// Time for which a leader may not know what became of a replica: its worker is slow, or cut off and its lease goes on.
@@ -19,6 +20,8 @@ const LAG_MS: Ms = 15_000;
 pub(super) struct Floor {
     /// When each node last had so many thousandths of a core given.
     given_at: BTreeMap<(NodeId, u32), Ms>,
+    /// When each node was last being drained by force, which stops its replicas at once.
+    forced_at: BTreeMap<NodeId, Ms>,
 }
 
 impl Invariant for Floor {
@@ -29,6 +32,9 @@ impl Invariant for Floor {
     fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
         for node in moment.hosts.keys() {
             self.given_at.insert((*node, moment.cpu_given(*node)), moment.now);
+            if moment.state.node(*node).is_some_and(is_forced) {
+                self.forced_at.insert(*node, moment.now);
+            }
         }
         Ok(())
     }
@@ -72,13 +78,18 @@ impl Floor {
             let mut full = self.given_at.range((node, too_much)..=(node, u32::MAX));
             full.all(|(_, at)| moment.now > at + LAG_MS)
         };
+        // The decision may have been on its way into the log when the drain ended.
+        let was_forced = |replica: &ReplicaRecord| {
+            let at = self.forced_at.get(&replica.grant.node);
+            at.is_some_and(|at| moment.now <= at + COMMIT_MS_MAX)
+        };
         let slots = service.slots.iter().filter(|(slot, _)| **slot < service.wanted);
         for (slot, SlotRecord { replicas }) in slots {
             let is_stopped = |replica: &&ReplicaRecord| step.stop.contains(&replica.fence);
             let (stopped, kept): (Vec<_>, Vec<_>) = replicas.iter().partition(is_stopped);
-            let loses = stopped
-                .iter()
-                .any(|replica| is_known_to_serve(moment, replica) && had_room(replica));
+            let loses = stopped.iter().any(|replica| {
+                is_known_to_serve(moment, replica) && had_room(replica) && !was_forced(replica)
+            });
             if loses && !kept.iter().any(|replica| has_served_lately(moment, replica)) {
                 let (name, told) = (&service.name, &step.stop);
                 return Err(format!(
@@ -90,6 +101,10 @@ impl Floor {
     }
 }
 
+fn is_forced(node: &NodeRecord) -> bool {
+    node.drain.as_ref().is_some_and(|drain| drain.force)
+}
+
 fn started_on(step: &ServiceStep, node: NodeId) -> u32 {
     step.start.iter().filter(|new| new.grant.node == node).count() as u32
 }
@@ -97,9 +112,7 @@ fn started_on(step: &ServiceStep, node: NodeId) -> u32 {
 /// Whether a replica serves, and has done so for long enough that the leader must know.
 fn is_known_to_serve(moment: &Moment<'_>, replica: &ReplicaRecord) -> bool {
     let node = replica.grant.node;
-    // What an operator drains by force stops at once.
-    let is_forced = |node: &NodeRecord| node.drain.as_ref().is_some_and(|drain| drain.force);
-    let is_ready = |node: &NodeRecord| node.liveness == Liveness::Ready && !is_forced(node);
+    let is_ready = |node: &NodeRecord| node.liveness == Liveness::Ready;
     let is_ready = moment.state.node(node).is_some_and(is_ready);
     let Some(host) = moment.hosts.get(&node).filter(|_| is_ready) else { return false };
     let healthy_since = host.guard.processes.get(&replica.fence).and_then(|process| {
