@@ -14,6 +14,9 @@ const ANSWER_LIMIT_MS: u64 = 3_000;
 /// Least time to wait for an answer, milliseconds. Chosen: a handshake on a busy machine.
 const ANSWER_LIMIT_MIN_MS: u64 = 1_000;
 
+/// Percent of the interval that two regular probes are apart at least: their timers are late by different amounts.
+const APART_PERCENT: u64 = 95;
+
 /// What all nodes of a cluster without a vote go by, as one of them sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StaticRules {
@@ -47,7 +50,7 @@ struct Observation {
     leader: Option<NodeId>,
     /// Whether this node has had all of its desired state, since this process started; and whether it was ready itself then.
     caught_up: Option<bool>,
-    /// When the node answered again after it had failed.
+    /// When the first probe was sent that the node answered after it had failed.
     returned_at: Option<MonoMs>,
 }
 
@@ -83,11 +86,13 @@ impl PeerView {
         is_new
     }
 
-    /// Note that a node which had failed answers; return whether it counts again. It has to answer twice, an interval apart, so
-    /// that one which comes and goes does not take the lead each time.
-    pub fn returned(&mut self, id: NodeId, now: MonoMs) -> bool {
-        let returned_at = *self.last.entry(id).or_default().returned_at.get_or_insert(now);
-        now.since(returned_at) >= self.rules.interval_ms
+    /// Note that a node which had failed has answered the probe sent at this time; return whether it counts again. It has to
+    /// answer two probes an interval apart, so that one which comes and goes does not take the lead each time.
+    ///
+    /// The answers themselves are usually closer together, because the first one needs a new connection.
+    pub fn returned(&mut self, id: NodeId, sent: MonoMs) -> bool {
+        let returned_at = *self.last.entry(id).or_default().returned_at.get_or_insert(sent);
+        sent.since(returned_at) >= self.rules.interval_ms.saturating_mul(APART_PERCENT) / 100
     }
 
     /// Whether a node that has returned counts before its second interval, because a request waits for a leader that acts.
@@ -275,8 +280,14 @@ mod tests {
     #[test]
     fn a_node_that_comes_and_goes_does_not_count() {
         let mut view = view(1);
-        assert!(!view.returned(2, MonoMs(0)) && !view.returned(2, MonoMs(999)));
+        assert!(!view.returned(2, MonoMs(0)) && !view.returned(2, MonoMs(750)));
         view.bad(2, "closed");
         assert!(!view.returned(2, MonoMs(1_000)) && view.returned(2, MonoMs(2_000)));
+    }
+
+    #[test]
+    fn the_second_probe_counts_although_the_first_was_sent_late() {
+        let mut view = view(1);
+        assert!(!view.returned(2, MonoMs(3)) && view.returned(2, MonoMs(1_001)));
     }
 }

@@ -18,6 +18,14 @@ fn every_invariant_holds_in_every_world() {
     assert!(all.iter().any(|world| world.agreed_ms > 1_000));
 }
 
+/// In these worlds, the first answer of a node that returns is slower than its second.
+#[test]
+fn nodes_agree_in_time_although_answers_take_different_times() {
+    for seed in [312, 436, 800] {
+        run(seed);
+    }
+}
+
 #[test]
 fn a_seed_gives_the_same_world_again() {
     assert_eq!(run(7), run(7));

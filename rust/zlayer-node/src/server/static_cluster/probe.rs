@@ -151,10 +151,9 @@ impl PeerProbe {
                 Err(why)
             }
         };
-        let now = self.sessions.common.clock.now();
         match checked {
             Ok((health, incarnation)) => {
-                if self.may_count(now) || is_hurried && self.may_count_early() {
+                if self.may_count(sent) || is_hurried && self.may_count_early() {
                     self.beat(incarnation);
                     self.note_profile(&health).await;
                 }
@@ -207,11 +206,11 @@ impl PeerProbe {
         asked.unwrap_or(Err(TransportError::TimedOut)).map_err(|error| error.to_string())
     }
 
-    /// Whether a good answer counts: at once, but for a node that had failed.
-    fn may_count(&self, now: MonoMs) -> bool {
+    /// Whether a good answer to the probe sent at this time counts: at once, but for a node that had failed.
+    fn may_count(&self, sent: MonoMs) -> bool {
         self.session.is_some()
             || !self.has_failed()
-            || self.cluster.observations.view().returned(self.target.id, now)
+            || self.cluster.observations.view().returned(self.target.id, sent)
     }
 
     fn may_count_early(&self) -> bool {

@@ -20,8 +20,8 @@ pub(super) struct Health {
 /// What one node gets from another.
 #[derive(Debug)]
 pub(super) enum Message {
-    /// The answer to a probe; none if there is none, or none in time.
-    Probed(Option<Health>),
+    /// When a probe was sent, and its answer; none if there is none, or none in time.
+    Probed(Ms, Option<Health>),
     /// What the sender has decided as the leader.
     Copy(Box<DesiredState>),
     /// What the sender runs, for the leader.

@@ -98,12 +98,12 @@ impl Node {
         })
     }
 
-    /// Take a good answer of another node, and the leader that it names.
-    pub(super) fn heard(&mut self, now: Ms, other: NodeId, leader: NodeId) {
-        let time = self.time(now);
+    /// Take another node's good answer to the probe sent at `sent`, and the leader that it names.
+    pub(super) fn heard(&mut self, now: Ms, sent: Ms, other: NodeId, leader: NodeId) {
+        let (time, sent) = (self.time(now), self.time(sent));
         let Some(process) = &mut self.process else { return };
         let liveness = self.journal.state().node(other).map(|node| node.liveness);
-        if liveness != Some(Liveness::Unreachable) || process.view.returned(other, time) {
+        if liveness != Some(Liveness::Unreachable) || process.view.returned(other, sent) {
             process.contacts.insert(other, now);
             self.journal.set_liveness(now, other, Liveness::Ready);
         }

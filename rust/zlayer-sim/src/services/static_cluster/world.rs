@@ -250,15 +250,15 @@ impl StaticWorld {
                 None if is_open => 10,
                 None => ANSWER_MS,
             };
-            let letter = Letter { from: to, to: from, message: Message::Probed(health) };
+            let letter = Letter { from: to, to: from, message: Message::Probed(now, health) };
             self.network.send(now + wait, letter);
         }
     }
 
     fn receive(&mut self, Letter { from, to, message }: Letter) -> Checked {
         match message {
-            Message::Probed(None) => self.node(to, |node, now| node.missed(now, from)),
-            Message::Probed(Some(health)) => {
+            Message::Probed(_, None) => self.node(to, |node, now| node.missed(now, from)),
+            Message::Probed(sent, Some(health)) => {
                 let Some(node) = self.nodes.get(&to) else { return Ok(()) };
                 let state = node.journal.state();
                 let is_ready = node.health(self.now).is_some_and(|own| own.is_ready);
@@ -275,7 +275,7 @@ impl StaticWorld {
                         process.view.caught_up(from, health.is_ready);
                     }
                     if health.is_ready {
-                        node.heard(now, from, health.leader);
+                        node.heard(now, sent, from, health.leader);
                     } else {
                         node.missed(now, from);
                     }
