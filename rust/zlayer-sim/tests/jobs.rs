@@ -6,8 +6,9 @@ fn run(seed: u64) -> ServiceSummary {
     ServiceWorld::with_jobs(seed, None).run().unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// A world in which a service is updated while a gang waits for its reserved room.
-const HARD_SEEDS: [u64; 1] = [30];
+/// In the first world, a service is updated while a gang waits for its reserved room. In the second, a task is retried after
+/// a restore.
+const HARD_SEEDS: [u64; 2] = [30, 80];
 
 #[test]
 fn every_invariant_holds_in_every_world() {
