@@ -107,6 +107,22 @@ def test_the_stream_alone_turns_a_killed_worker_suspect(fleet, tab):
     expect(tab.row("Needs attention", "doomed")).to_have_count(0)
 
 
+def test_the_overview_does_not_count_a_replica_of_unknown_state_as_ready(fleet, tab):
+    fleet.add_workers(["silent"])
+    node = fleet.nodes()["silent"]["id"]
+    fleet.apply("lonely", place={"node": node})
+    fleet.wait_rolled_out("lonely")
+    tab.show("")
+    tile = tab.main.locator(".tile", has_text="Replicas ready")
+    expect(tile).to_contain_text("1 not ready")  # That of `huge`.
+    fleet.workers["silent"].kill()
+    expect(tab.row("Needs attention", "lonely")).to_contain_text("0 of 1 ready, 1 unknown")
+    expect(tile).to_contain_text("2 not ready")
+    fleet.change("DELETE", f"cluster/nodes/{node}?force=true", None)
+    fleet.change("DELETE", "services/lonely", None)
+    expect(tile).to_contain_text("1 not ready")
+
+
 def test_a_rollout_goes_by_and_is_rolled_back(fleet, tab, tmp_path):
     fleet.apply("api", replicas=2, env={"COLOUR": "blue"})
     fleet.wait_rolled_out("api")

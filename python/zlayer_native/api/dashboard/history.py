@@ -9,6 +9,7 @@ from typing import TypedDict, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
+from zlayer_native.api.dashboard.service_health import ready_of
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.projects import project_of
@@ -87,7 +88,7 @@ class History:
             for one in (one for one in page["items"] if one["intent"] == "run"):
                 for scope in (None, project_of(one["name"])):
                     ready, wanted = found.get(scope, (0, 0))
-                    found[scope] = ready + one["ready"], wanted + one["wanted"]
+                    found[scope] = ready + ready_of(one), wanted + one["wanted"]
         return found
 
     def columns(self, project: str | None = None) -> HistoryColumns:

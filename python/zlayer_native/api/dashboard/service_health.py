@@ -33,6 +33,11 @@ def health_of(service: ServiceSummary) -> HealthState:
     return verdict_of(service)["health"]
 
 
+def ready_of(service: ServiceSummary) -> int:
+    """Return the number of replicas that a service's verdict counts as ready."""
+    return service.get("serving", service["ready"])  # A leader before 0.3.0 has only the latter.
+
+
 def counts_of(services: Collection[ServiceSummary]) -> ServiceCounts:
     """Add services up."""
     by_health = Counter(map(health_of, services))
@@ -40,7 +45,7 @@ def counts_of(services: Collection[ServiceSummary]) -> ServiceCounts:
     counts: dict[str, int] = {
         "total": len(services),
         **{health: by_health[health] for health in HEALTHS},
-        "replicas_ready": sum(service["ready"] for service in running),
+        "replicas_ready": sum(map(ready_of, running)),
         "replicas_wanted": sum(service["wanted"] for service in running),
     }
     return cast("ServiceCounts", counts)

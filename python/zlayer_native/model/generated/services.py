@@ -496,6 +496,11 @@ class ServiceDetails(TypedDict):
     intent: Intent
     wanted: int
     ready: int
+    serving: NotRequired[int]
+    """
+    Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
+    whose worker is out of contact.
+    """
     running: int
     pending: int
     moving: NotRequired[int]
@@ -547,6 +552,11 @@ class ServiceView(TypedDict):
     intent: Intent
     wanted: int
     ready: int
+    serving: NotRequired[int]
+    """
+    Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
+    whose worker is out of contact.
+    """
     running: int
     pending: int
     moving: NotRequired[int]
@@ -607,6 +617,11 @@ class ServiceSummary(TypedDict):
     intent: Intent
     wanted: int
     ready: int
+    serving: NotRequired[int]
+    """
+    Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
+    whose worker is out of contact.
+    """
     running: int
     pending: int
     moving: NotRequired[int]

@@ -124,6 +124,8 @@ class ServiceSummary:
         revision: revision of the service; what `if_revision` compares with.
         message: the first thing that the service is waiting for, and the latest failure of a failed
             rollout; None if there is neither.
+        serving: replicas that the verdict counts as ready: unlike `ready`, none that keeps
+            restarting or whose worker is out of contact.
         moving: replicas that a rebalance has yet to replace.
         verdict: its health.
         abandoned_version: version that the last update has turned back from; None if there is none.
@@ -146,6 +148,7 @@ class ServiceSummary:
     rollback_to: int | None
     revision: int
     message: str | None
+    serving: int = field(default=0, compare=False, kw_only=True)
     moving: int = field(default=0, kw_only=True)
     verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
     abandoned_version: int | None = field(default=None, kw_only=True)
@@ -203,7 +206,8 @@ def _version_of(view: Mapping[str, Any]) -> ServiceVersion:
 
 def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
     older = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
-    return of_view(ServiceSummary, {**older, "waiting": None, **view, "verdict": Verdict.of(view)})
+    older |= {"serving": view["ready"], "waiting": None}
+    return of_view(ServiceSummary, {**older, **view, "verdict": Verdict.of(view)})
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:

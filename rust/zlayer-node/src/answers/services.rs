@@ -138,6 +138,9 @@ pub(crate) struct ServiceOverview {
     pub(crate) intent: Intent,
     pub(crate) wanted: usize,
     pub(crate) ready: usize,
+    /// Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or whose worker is out of contact.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub(crate) serving: usize,
     pub(crate) running: usize,
     pub(crate) pending: usize,
     /// Replicas that a rebalance has yet to replace.

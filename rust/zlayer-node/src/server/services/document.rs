@@ -147,6 +147,7 @@ pub(super) fn summary(
         intent: service.intent,
         wanted: wanted_now(service),
         ready,
+        serving: facts.serving,
         running: facts.running,
         pending: memory.pending,
         moving,

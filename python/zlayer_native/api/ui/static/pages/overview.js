@@ -45,7 +45,7 @@ function Tiles({ servers, jobs }) {
       <${Bar} parts=${parts(services, ["ok", ...healths])} />
     <//>
     <${Tile} title="Replicas ready" href=${link(["services"])} value=${services?.replicas_ready} of=${services?.replicas_wanted}
-      note=${short > 0 && `${number(short)} missing`}>
+      note=${short > 0 && `${number(short)} not ready`}>
       <${Bar} parts=${[["ok", services?.replicas_ready ?? 0], ["warn", short]]} />
     <//>
     <${Tile} title="Jobs running" href=${link(["jobs"])} value=${jobs && (jobs.running ?? 0)} of=${jobs && sum(Object.values(jobs))}
