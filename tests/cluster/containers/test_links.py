@@ -145,7 +145,9 @@ def test_no_link_of_a_replica_leads_the_worker_outside(
 
         # All the time, by another replica, while tasks start and end.
         keys, path = team.given("race"), team.folder / "race/in"
-        flip = f"{team.swap('race', 'in')} sleep 0.01; rm {path}; mv {path}.old {path}; sleep 0.03"
+        # While the folder is away, crun can make another for the mount of a task's `workdir`.
+        back = f"until rm -rf {path} && mv -T {path}.old {path}; do :; done;"
+        flip = f"{team.swap('race', 'in')} sleep 0.01; {back} sleep 0.03"
         script = f"until [ -e {path.parent}/go ]; do sleep 0.02; done; while :; do {flip}; done"
         only_all = {"volumes": {"all": keys["volumes"]["all"], "named": {}}}
         team.person.serve("flip", f"({script}) & :", **team.keys, **only_all)
