@@ -42,7 +42,7 @@ impl Crew {
             assert!(crew.workers.iter().any(|(_, on, _)| *on == at), "each server has workers");
         }
         let leader = fleet.leader();
-        until("all are Ready", || {
+        fleet.pass_until("all are Ready", || {
             crew.workers.iter().all(|(node, ..)| fleet.state(leader, *node) == "Ready")
         });
         crew

@@ -27,8 +27,9 @@ fn formed_of(mut fleet: Fleet) -> (Fleet, Vec<Proxy>) {
 /// A worker that connects to this server first, and may fail over to any other.
 fn worker(fleet: &mut Fleet, at: usize) -> (u64, WorkerSession) {
     let jti = fleet.token();
-    let (node, leaf) = fleet.enrol(&jti);
     loop {
+        // A new node each time: the changes of one that keeps reconnecting are damped, and recorded only as time passes.
+        let (node, leaf) = fleet.enrol(&jti);
         let worker = fleet.worker(node, &leaf, fleet.addresses_from(at));
         fleet.pass_until("served", || session(&worker)["state"] == "connected");
         if session(&worker)["server"] == fleet.options[at].listen {
@@ -66,7 +67,7 @@ fn when_no_server_reaches_another_nobody_decides_and_then_all_goes_on() {
     let (mut fleet, proxies) = formed_of(Fleet::paused(3, 400, 3));
     let old = fleet.leader();
     let (node, worker) = worker(&mut fleet, old);
-    until("Ready everywhere", || fleet.up().all(|at| fleet.state(at, node) == "Ready"));
+    fleet.pass_until("Ready everywhere", || fleet.up().all(|at| fleet.state(at, node) == "Ready"));
     let before = fleet.story(old, node);
     for proxy in &proxies {
         proxy.cut(true);
