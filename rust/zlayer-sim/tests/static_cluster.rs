@@ -18,10 +18,11 @@ fn every_invariant_holds_in_every_world() {
     assert!(all.iter().any(|world| world.agreed_ms > 1_000));
 }
 
-/// In these worlds, the first answer of a node that returns is slower than its second.
+/// In the first three worlds, the first answer of a node that returns is slower than its second. In the last, the leader keeps
+/// deciding.
 #[test]
-fn nodes_agree_in_time_although_answers_take_different_times() {
-    for seed in [312, 436, 800] {
+fn nodes_agree_in_time_in_hard_worlds() {
+    for seed in [312, 436, 800, 519] {
         run(seed);
     }
 }

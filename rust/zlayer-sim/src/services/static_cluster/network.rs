@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zlayer_core::desired::DesiredState;
+use zlayer_core::desired::{DesiredState, ItemKey};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::NodeReport;
 
@@ -93,6 +93,14 @@ impl Network {
     pub(super) fn arrived(&mut self, now: Ms) -> Option<Letter> {
         let first = self.letters.first_entry().filter(|first| first.key().0 <= now);
         first.map(std::collections::btree_map::OccupiedEntry::remove)
+    }
+
+    /// Return the items of which a copy is on its way.
+    pub(super) fn copied(&self) -> impl Iterator<Item = ItemKey> {
+        self.letters.values().filter_map(|letter| match &letter.message {
+            Message::Copy(state) => Some(state.item.key()),
+            Message::Probed(..) | Message::Report(_) => None,
+        })
     }
 
     /// Forget what a node sends and awaits: its process has ended.

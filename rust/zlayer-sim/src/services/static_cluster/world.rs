@@ -139,7 +139,7 @@ impl StaticWorld {
         }
         self.ask()?;
         same_leader::check(self.nodes.values()).map_err(|what| ("same_leader", what))?;
-        let agreement = self.agreement.look(self.now, self.nodes.values());
+        let agreement = self.agreement.look(self.now, self.nodes.values(), &self.network);
         agreement.map_err(|what| ("agreement", what))?;
         self.check_convergence(None)
     }

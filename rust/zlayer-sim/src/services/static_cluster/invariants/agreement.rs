@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use zlayer_core::desired::{DesiredItem, DesiredState};
+use zlayer_core::desired::{DesiredItem, DesiredState, ItemKey};
 use zlayer_core::service::ServiceRecord;
 
+use super::super::network::Network;
 use super::super::node::{INTERVAL_MS, Node};
 use crate::Ms;
 use crate::services::invariants::CheckResult;
@@ -40,12 +41,17 @@ impl Agreement {
         &mut self,
         now: Ms,
         nodes: impl Iterator<Item = &'a Node> + Clone,
+        network: &Network,
     ) -> CheckResult {
         let Some(since) = self.whole_since else { return Ok(()) };
         let digests = nodes.clone().map(|node| node.journal.state().desired_digest());
         if digests.collect::<BTreeSet<_>>().len() == 1 {
             self.agreed = Some((self.agreed.map_or(now, |(first, _)| first), now));
             return same_content(nodes);
+        }
+        // A leader that keeps deciding may always have a copy on its way.
+        if self.agreed.is_none() && same_but_for(&network.copied().collect(), nodes) {
+            self.agreed = Some((now, now));
         }
         // Nodes that do not follow the leader yet get a change with its next probe.
         let copied = self.agreed.map_or(0, |(_, last)| last.max(self.changed_at) + COPY_MS);
@@ -55,6 +61,14 @@ impl Agreement {
         }
         Ok(())
     }
+}
+
+/// Whether the nodes have seen the same changes of all other items.
+fn same_but_for<'a>(keys: &BTreeSet<ItemKey>, mut nodes: impl Iterator<Item = &'a Node>) -> bool {
+    let others = |node: &'a Node| {
+        node.journal.state().lineages().iter().filter(|(key, _)| !keys.contains(key))
+    };
+    nodes.next().is_none_or(|first| nodes.all(|node| others(node).eq(others(first))))
 }
 
 /// Compare what the nodes have with the same digest.
