@@ -40,17 +40,20 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         let decision = cluster.declare(&name, spec, replicas)?;
         let submitted = nearest(cluster, &decision.service);
         cluster.commit(&decision)?;
-        if cluster.rng.once_in(2) {
+        let (starts, is_elected) = (cluster.starts, cluster.rng.once_in(2));
+        if is_elected {
             cluster.elect();
         }
         (0..5).try_for_each(|_| cluster.step())?;
+        // A new leader may reserve other nodes for a large run, and start what has waited for the former ones.
+        let has_changed = is_elected && cluster.starts > starts;
         let state = cluster.journal.state();
         for service in state.services_after("") {
             if service.slots.len() < service.wanted.max(1) as usize {
                 let obstacle = nearest(cluster, service);
                 check(state, service, obstacle.as_ref())?;
                 checked += 1;
-                if service.name == name && obstacle != submitted {
+                if service.name == name && !has_changed && obstacle != submitted {
                     return Err(("same_words", format!("{submitted:?} has become {obstacle:?}")));
                 }
             }
