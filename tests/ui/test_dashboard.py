@@ -107,7 +107,7 @@ def test_the_stream_alone_turns_a_killed_worker_suspect(fleet, tab):
     expect(tab.row("Needs attention", "doomed")).to_have_count(0)
 
 
-def test_the_overview_does_not_count_a_replica_of_unknown_state_as_ready(fleet, tab):
+def test_no_page_counts_a_replica_of_unknown_state_as_ready(fleet, tab):
     fleet.add_workers(["silent"])
     node = fleet.nodes()["silent"]["id"]
     fleet.apply("lonely", place={"node": node})
@@ -118,6 +118,11 @@ def test_the_overview_does_not_count_a_replica_of_unknown_state_as_ready(fleet, 
     fleet.workers["silent"].kill()
     expect(tab.row("Needs attention", "lonely")).to_contain_text("0 of 1 ready, 1 unknown")
     expect(tile).to_contain_text("2 not ready")
+    tab.show("services")
+    expect(tab.row("Services", "lonely").get_by_text("0 of 1", exact=True)).to_be_visible()
+    tab.show("services/lonely")
+    expect(tile).to_contain_text("0 of 1")
+    tab.show("")
     fleet.change("DELETE", f"cluster/nodes/{node}?force=true", None)
     fleet.change("DELETE", "services/lonely", None)
     expect(tile).to_contain_text("1 not ready")

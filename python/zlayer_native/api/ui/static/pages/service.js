@@ -6,7 +6,7 @@ import { serviceChanged, useResource } from "../lib/resource.js";
 import { link, linkWith, replace, whole } from "../lib/route.js";
 import { html, useEffect } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Advice, Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
+import { Advice, Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, readyOf, serviceLink, toneOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { Log } from "../parts/log.js";
 import { Choice, Filters, PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
@@ -106,7 +106,8 @@ const TABS = new Map([
 ]);
 
 function Figures({ service }) {
-  const { ready, wanted, version, phase, paused, pending, endpoints, counts } = service;
+  const { wanted, version, phase, paused, pending, endpoints, counts } = service;
+  const ready = readyOf(service);
   const parts = rolloutParts(service);
   const states = Object.entries(counts).filter(([state, count]) => count && state !== "healthy");
   const others = [...states, ...(pending ? [["without a node", pending]] : [])].map(([state, count]) => `${number(count)} ${state}`);

@@ -22,6 +22,9 @@ export const State = ({ state, tone = toneOf(state), children }) =>
 /** The verdict on a service, job, run, node or server. A leader of a release before 0.2.0 gives none. */
 export const verdictOf = ({ verdict }) => verdict ?? { health: "unknown", reason: "no verdict from a release before 0.2.0", alarm: true };
 
+/** The replicas that a service's verdict counts as ready. A leader of a release before 0.3.0 does not say. */
+export const readyOf = ({ serving, ready }) => serving ?? ready;
+
 /** The core's word for a health, in its colour. */
 export function Health({ health, kind, children }) {
   const label = { ok: "Healthy", failed: kind === "service" ? "Update failed" : null }[health];
