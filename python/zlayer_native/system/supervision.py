@@ -146,13 +146,24 @@ async def start_process(*command: str | PathLike[str], **options: Any) -> Proces
     try:
         return await asyncio.shield(starting)
     except asyncio.CancelledError:
-        if not starting.cancelling():
-            starting.cancel()
-        while not (await asyncio.wait([starting], timeout=0.5))[0]:
-            starting.cancel()
+        if not starting.done():
+            if not starting.cancelling():
+                starting.cancel()
+            _cancel_until_done(starting)
+            await asyncio.wait([starting])
         if not starting.cancelled() and starting.exception() is None:
             await end_process(starting.result())
         raise
+
+
+def _cancel_until_done(task: asyncio.Task[Any]) -> None:
+    """Cancel a task every half second. A timer does it, as the caller may be cancelled again."""
+
+    def cancel() -> None:
+        if task.cancel():
+            _cancel_until_done(task)
+
+    task.get_loop().call_later(0.5, cancel)
 
 
 #: On Windows, every signal but those of the console ends a process at once.

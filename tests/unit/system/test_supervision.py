@@ -110,12 +110,20 @@ async def test_what_fails_while_it_is_cancelled_does_not_start_again() -> None:
 
 
 _ENDS_AT_ONCE = """
-import asyncio
+import asyncio, sys
 from zlayer_native.system.supervision import start, start_process
 
+async def own(task):
+    try:
+        await asyncio.Event().wait()
+    finally:
+        for _ in range(int(sys.argv[1])):
+            await asyncio.sleep(0)
+            task.cancel()
+
 async def main(turns):
-    global task
-    task = start(start_process("true", stderr=asyncio.subprocess.PIPE))
+    global owner
+    owner = start(own(start(start_process("true", stderr=asyncio.subprocess.PIPE))))
     for _ in range(turns):
         await asyncio.sleep(0)
 
@@ -124,8 +132,10 @@ for turns in range(6):
 """
 
 
-def test_a_program_ends_while_a_process_is_being_started() -> None:
-    subprocess.run([sys.executable, "-c", _ENDS_AT_ONCE], check=True, timeout=60)
+@pytest.mark.parametrize("again", [0, 5])
+def test_a_program_ends_while_a_process_is_being_started(again: int) -> None:
+    """A loop that ends cancels all tasks, and then each owner may cancel its tasks again."""
+    subprocess.run([sys.executable, "-c", _ENDS_AT_ONCE, str(again)], check=True, timeout=60)
 
 
 _ENDS_BEFORE_ITS_CHILD = """
