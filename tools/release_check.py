@@ -2,8 +2,8 @@
 
     python tools/release_check.py [--profile dev] [--list] [PART...]
 
-Each part sets up what it needs, and is sized to take less than an hour on two cores. The exception
-is `slow-hour`, whose test is an hour without servers.
+Each part sets up what it needs, and is sized to take less than an hour on two cores. The exceptions
+are `slow-hour`, whose test is an hour without servers, and `slow-reboots` where there is no KVM.
 """
 
 from __future__ import annotations
