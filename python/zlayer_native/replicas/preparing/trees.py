@@ -7,6 +7,7 @@ import fcntl
 import os
 import shutil
 import stat
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -120,12 +121,16 @@ def _copy_file(old: BinaryIO, new: BinaryIO) -> None:
 
 
 def size_of(folder: Path, *, unshared: bool = False) -> int:
-    """Return the disk space below a folder; with `unshared`, only of files with one link."""
+    """Return the disk space below a folder; with `unshared`, not of files with a link elsewhere."""
     total = 0
+    links: Counter[tuple[int, int]] = Counter()
     with contextlib.suppress(OSError), Folder.own(folder) as opened:
         for _, found, _, _ in opened.walk(on_error=lambda *_: None):  # uv may be at work in it.
-            if not (unshared and found.st_nlink > 1 and stat.S_ISREG(found.st_mode)):
-                total += found.st_blocks * 512
+            if found.st_nlink > 1 and stat.S_ISREG(found.st_mode):
+                links[found.st_dev, found.st_ino] += 1
+                if links[found.st_dev, found.st_ino] != (found.st_nlink if unshared else 1):
+                    continue
+            total += found.st_blocks * 512
     return total
 
 

@@ -8,7 +8,7 @@ import pytest
 from zlayer_native.replicas.preparing import cache as module
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.collector import Collector
-from zlayer_native.replicas.preparing.trees import sweep
+from zlayer_native.replicas.preparing.trees import size_of, sweep
 
 
 @pytest.fixture
@@ -93,3 +93,17 @@ async def test_the_files_of_uv_count_also_after_a_restart(tmp_path):
     assert await is_kept(), "its file takes no space of its own"
     (uv / "own").write_bytes(os.urandom(size // 2))
     assert (await is_kept(), kept(cache), [*cache.trash.iterdir()]) == (False, "a", [])
+
+
+@pytest.mark.parametrize(("is_in_an_entry", "freed_mib"), [(False, 1), (True, 0)])
+def test_a_file_with_several_links_is_measured_once(tmp_path, is_in_an_entry, freed_mib):
+    """Since 0.14, uv keeps each file under two names."""
+    uv = tmp_path / "uv"
+    for name in ("archive", "files"):
+        (uv / name).mkdir(parents=True)
+    (uv / "archive/data").write_bytes(os.urandom(3 << 19))
+    (uv / "files/5af7").hardlink_to(uv / "archive/data")
+    if is_in_an_entry:
+        (tmp_path / "data").hardlink_to(uv / "archive/data")
+    assert size_of(uv, unshared=True) >> 20 == freed_mib
+    assert size_of(uv) >> 20 == 1
