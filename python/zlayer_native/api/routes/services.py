@@ -283,7 +283,7 @@ class Services:
     ) -> Json[ServiceChanged]:
         """Move replicas to other nodes where that spreads the service more evenly.
 
-        Replicas move as in an update: a few at a time, each once its replacement is healthy.
+        Replicas move a few at a time, in the order of `update.order`. A singleton stops first.
         """
         return Json(await self._as_caller(request, query.dry_run).rebalance(body.max_moves))
 

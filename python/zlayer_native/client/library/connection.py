@@ -247,9 +247,10 @@ class Connection(ProcessBound):
     ) -> None:
         """Move a node's replicas to other nodes, and wait until none is left.
 
-        Nothing new is placed there until `undrain`. Each replica stops once its successor is
-        healthy elsewhere. Cancelling stops waiting; the drain continues. Also raises the errors of
-        `cordon`.
+        Nothing new is placed there until `undrain`. Most replicas stop once their replacements are
+        healthy elsewhere. Singletons, and services that use `stop_first` or are pinned, stop even
+        if no other node can run them. Cancelling stops waiting; the drain continues. Also raises
+        the errors of `cordon`.
 
         Args:
             node_id: id or name of the node.

@@ -61,7 +61,10 @@ def drain(
 ) -> None:
     """Move all replicas off nodes, and place no new ones there. The nodes stay in the cluster.
 
-    Each replica stops once its replacement is healthy on another node, or immediately with --force.
+    Most replicas stop once their replacements are healthy on other nodes. Singletons, and services
+    that use `stop_first` or are pinned, stop even if no other node can run them. Check
+    `zlayerd service ls -A` before you switch the machine off.
+
     The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
     code 3 means that replicas were left at the deadline. `node ls` shows the reason.
 

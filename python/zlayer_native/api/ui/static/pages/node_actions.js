@@ -29,7 +29,8 @@ function change(nodes, { verb, done, part, body, options = () => [], fields = []
 const drain = (nodes) => change(nodes, {
   verb: "Drain",
   done: "Draining",
-  text: "Each replica stops once its replacement is healthy on another node. No new replicas are placed here.",
+  text: "Most replicas stop once their replacements are healthy on other nodes. "
+    + "Singletons, and services that use stop_first or are pinned, stop even if no other node can run them. No new replicas are placed here.",
   isHarmful: true,
   part: "drain",
   fields: [
