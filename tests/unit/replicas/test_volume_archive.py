@@ -18,6 +18,7 @@ import pytest
 
 from zlayer_native.errors import Refused
 from zlayer_native.replicas.storage.volume_archive import END, pack, unpack
+from zlayer_native.system.files import xattrs
 
 MIB = 1 << 20
 
@@ -85,9 +86,9 @@ def test_tar_reads_an_export_and_writes_what_can_be_imported(source: Path, tmp_p
 def attributes(folder: Path) -> dict[tuple[str, str], bytes]:
     paths = (one for one in (folder, *folder.rglob("*")) if not one.is_symlink())
     return {
-        (str(path.relative_to(folder)), name): os.getxattr(path, name)
+        (str(path.relative_to(folder)), name): xattrs.getxattr(path, name)
         for path in paths
-        for name in os.listxattr(path)
+        for name in xattrs.listxattr(path)
         if not name.startswith("security.")
     }
 
@@ -96,11 +97,11 @@ def test_extended_attributes_and_acls_are_kept(source: Path, tmp_path: Path) -> 
     # Version 2; then the owner, user 70, the group, the mask and all others.
     entries = [(1, 6, -1), (2, 4, 70), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *one) for one in entries)
-    os.setxattr(source, "system.posix_acl_default", acl)
-    os.setxattr(source, "user.a=b%3D", b"")
-    os.setxattr(source / "holes", "system.posix_acl_access", acl)
-    os.setxattr(source / "holes", "user.sum", bytes(range(256)))
-    os.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
+    xattrs.setxattr(source, "system.posix_acl_default", acl)
+    xattrs.setxattr(source, "user.a=b%3D", b"")
+    xattrs.setxattr(source / "holes", "system.posix_acl_access", acl)
+    xattrs.setxattr(source / "holes", "user.sum", bytes(range(256)))
+    xattrs.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
     copy = unpacked(packed(source), tmp_path / "copy")
     assert len(attributes(source)) == 5
     assert (attributes(copy), described(copy)) == (attributes(source), described(source))
@@ -123,12 +124,14 @@ def test_no_capability_is_imported_and_no_attribute_is_lost_in_silence(
         return member.tobuf(tarfile.PAX_FORMAT) + END
 
     for name in ("security.capability", "trusted.overlay.opaque"):
-        assert name not in os.listxattr(unpacked(archive_with(name), tmp_path / name) / "program")
+        assert name not in xattrs.listxattr(
+            unpacked(archive_with(name), tmp_path / name) / "program"
+        )
 
     def unsupported(*_: object) -> None:
         raise OSError(errno.ENOTSUP, "Operation not supported")
 
-    monkeypatch.setattr(os, "setxattr", unsupported)
+    monkeypatch.setattr(xattrs, "setxattr", unsupported)
     with pytest.raises(Refused, match=r"attribute 'user\.sum' of 'program' \(Operation not supp"):
         unpacked(archive_with("user.sum"), tmp_path / "copy")
 

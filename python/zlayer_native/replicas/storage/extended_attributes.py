@@ -7,8 +7,9 @@ security modules belong to the machine.
 from __future__ import annotations
 
 import errno
-import os
 from collections.abc import Mapping
+
+from zlayer_native.system.files import xattrs
 
 _PREFIX = "SCHILY.xattr."
 _ACLS = ("system.posix_acl_access", "system.posix_acl_default")
@@ -23,14 +24,14 @@ def as_headers(descriptor: int) -> dict[str, str]:
     """Return the PAX headers with the attributes of an open file or folder."""
     headers = {}
     try:
-        names = os.listxattr(descriptor)
+        names = xattrs.listxattr(descriptor)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
         names = []
     for name in filter(_is_owners, names):
         try:
-            value = os.getxattr(descriptor, name)
+            value = xattrs.getxattr(descriptor, name)
         except OSError as error:
             if error.errno != errno.ENODATA:  # Its program has removed it meanwhile.
                 raise

@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 from zlayer_native.model.generated.session import DiskVolume
 from zlayer_native.replicas.workdir import delete_tree, has_mount, volumes_folder
+from zlayer_native.system.files import xattrs
 
 _SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
 _NAME = re.compile(rf"({_SLOT})\.([\w-]+)", re.ASCII)
@@ -90,7 +91,7 @@ class StoredVolume:
         # A folder with files may be a copy that an administrator has put there.
         if not self._is_empty():
             return None
-        is_other = self._tagged.exists() and _TAG not in os.listxattr(self.path)
+        is_other = self._tagged.exists() and _TAG not in xattrs.listxattr(self.path)
         return before if is_other or (before == "disk" and not self.is_mounted()) else None
 
     def is_mounted(self) -> bool:
@@ -179,7 +180,7 @@ class StoredVolume:
             self._record.parent.mkdir(0o700, exist_ok=True)
             self._record.write_text(now)
         try:
-            os.setxattr(self.path, _TAG, b"")
+            xattrs.setxattr(self.path, _TAG, b"")
         except OSError:
             self._tagged.unlink(missing_ok=True)
         else:
