@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import gzip
 import ssl
+import subprocess
+import sys
 
 import grpc
 import grpc.aio
@@ -235,3 +237,15 @@ async def test_the_good_request_passes_all_of_this(cluster: RunningCluster) -> N
     labels = {f"k{n}": "v" * 63 for n in range(20)}
     line = await cluster.token(labels_allowed=list(labels))
     assert (await register(cluster, line, labels=labels)).node_id == 1000
+
+
+def test_s18_bad_utf_8_is_malformed_for_the_pure_python_parser_too(monkeypatch) -> None:
+    """pip installs that parser on musl, for which protobuf has no compiled wheel."""
+    monkeypatch.setenv("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
+    content = pb.RegisterRequest(bootstrap_token="?").SerializeToString().replace(b"?", b"\xff")
+    program = (
+        "from zlayer_native.node.enroll.service import _parse, pb;"
+        f"_parse(pb.RegisterRequest, {content!r})"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert done.stderr.endswith("InvalidRequest: the request can't be parsed\n")

@@ -319,6 +319,6 @@ def _parse(kind: type[_Request], content: bytes) -> _Request:
         )
     try:
         return kind.FromString(content)
-    except (DecodeError, RecursionError):
+    except (DecodeError, RecursionError, UnicodeDecodeError):  # The last from pure-Python protobuf.
         # The parser's text may quote the message, and with it a token.
         raise InvalidRequest("the request can't be parsed", code=Reason.MALFORMED) from None
