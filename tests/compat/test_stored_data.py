@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import platform
+import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
@@ -17,7 +18,7 @@ import pytest
 import zlayer_native
 from tests.builds import RECORDED, RELEASES, TODAY
 from tests.compat.record import STORED
-from tests.compat.stored import guard, samples, team
+from tests.compat.stored import applications, guard, samples, team
 from tests.compat.stored.site import READ_S, Site, address, differences, flat, site
 from tests.compat.stored.write import unpack
 from tests.harness import eventually
@@ -56,6 +57,11 @@ def opened(release: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[O
     require(cc="gcc")
     scratch = tmp_path_factory.mktemp(release)
     written = unpack(RECORDED / release / STORED, scratch / "data")
+    if "applications" in written:
+        applications.relocate(scratch / "data", written["applications"])
+    # For the backup: the running server deletes a checkpoint once its task has succeeded.
+    if (artifacts := scratch / "data/first/artifacts").exists():
+        shutil.copytree(artifacts, scratch / "data/saved-artifacts")
     (scratch / "data/bin").mkdir()
     (scratch / "data/bin/go-on").touch(0o700)
     with site(TODAY, scratch / "data", scratch, READ_S) as running, running.build.inside() as call:
@@ -112,6 +118,8 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
         check_jobs(opened)
     if "team" in opened.written:
         check_team(opened)
+    if "applications" in opened.written:
+        applications.check(opened.site, opened.written["applications"])
     eventually(
         lambda: (
             opened.site.get("first", f"cluster/nodes/{node['id']}")["profile"]["version"]
@@ -168,13 +176,14 @@ def test_a_backup_is_restored(opened: Opened) -> None:
     running, written = opened.site, opened.written["servers"]["first"]
     folder = str(running.root / "restored")
     has_jobs = "jobs shards name" in written["state"]
-    more = ("--keys", "first/cluster", "--artifacts", "first/artifacts") if has_jobs else ()
+    more = ("--keys", "first/cluster", "--artifacts", "saved-artifacts") if has_jobs else ()
     made = opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder, *more)
-    assert made["volumes"] == (["db.0.data", "lab..db.0.data"] if "team" in opened.written else [])
+    volumes = ["db.0.data", "lab..db.0.data"] if "team" in opened.written else []
+    assert sorted(made["volumes"]) == volumes + ["uploads"] * ("applications" in opened.written)
     running.start_server("restored")
     # A restored cluster has other servers, and none of the old one's join tokens.
     kept = ("cluster/nodes 10", "cluster/api-tokens", "services", "jobs", "secrets")
-    kept += ("projects", "volumes")
+    kept += ("projects", "volumes", "applications")
     state = {name: value for name, value in written["state"].items() if name.startswith(kept)}
     assert differences(state, running.state("restored")) == []
     opened.check_values("restored", written)

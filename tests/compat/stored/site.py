@@ -44,6 +44,7 @@ _LISTS = {
     "raft/peers": "id raft_addr api_addr voter",
     "services": "name version wanted",
     "jobs": "name version",
+    "applications": "name",
     "secrets": "name version",
     "projects": "name user quota weight max_priority select allowed_paths sandbox",
     "volumes?project=default": "name node_id created_ms",
@@ -116,15 +117,17 @@ class Site:
 
         eventually(has_all, within=LONG_PATIENCE, what=server.text)
 
-    def run(self, *args: str, stdin: str = "") -> str:
+    def run(self, *args: str, stdin: str = "", env: dict[str, str] | None = None) -> str:
         """Runs the build's interpreter; returns its output."""
-        command = [*self.build.python, *args]
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+        command, env = [*self.build.python, *args], os.environ | (env or {})
+        done = subprocess.run(
+            command, input=stdin, capture_output=True, text=True, env=env, check=False
+        )
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def zlayerd(self, *args: str, stdin: str = "") -> str:
-        return self.run("-m", "zlayer_native.cli", *args, stdin=stdin)
+    def zlayerd(self, *args: str, stdin: str = "", env: dict[str, str] | None = None) -> str:
+        return self.run("-m", "zlayer_native.cli", *args, stdin=stdin, env=env)
 
     def request(
         self, server: str, method: str, path: str, body: Any = None, secret: str = ""

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.builds import Build
-from tests.compat.stored import guard, samples, team
+from tests.compat.stored import applications, guard, samples, team
 from tests.compat.stored.site import WRITTEN_S, Site, address, flat, site
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
@@ -19,8 +19,8 @@ from tests.patience import LONG_PATIENCE
 #: In the archive: what the release said that it had stored.
 WRITTEN = "written.json"
 
-#: What is kept of a guard's folder: the replicas' folders and volumes, and the image cache.
-_USERS_DATA = {"work", "volumes-made", "images"}
+#: What is kept of a guard's folder: the replicas' folders and volumes, kept files, and images.
+_USERS_DATA = {"work", "volumes-made", "kept", "leftovers", "images"}
 
 
 def write(build: Build, scratch: Path, archive: Path) -> None:
@@ -127,6 +127,8 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
         written["next_run_ms"] = running.get("first", "jobs/yearly")["next_run_ms"]
     if running.offers("projects"):
         written["team"] = team.write(running)
+    if running.offers("applications"):
+        written["applications"] = applications.write(running)
 
     running.kill("first")
     filled = _fill(running, "first", "joined")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import tarfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -58,6 +59,7 @@ class _Visit:
             "service": cluster.root / "web.json",
             "job": cluster.root / "shards.json",
             "database": cluster.root / "db.json",
+            "archive": cluster.root / "db.tar",
             "token-file": cluster.root / "join.token",
             "url": cluster.url,
         }
@@ -78,6 +80,8 @@ class _Visit:
         values["service"].write_text(json.dumps(tour.SERVICE))
         values["job"].write_text(json.dumps(tour.JOB))
         values["database"].write_text(json.dumps(tour.DATABASE))
+        with tarfile.open(values["archive"], "w") as archive:
+            archive.add(values["database"], "rows")
         runs_web = ["--label", "gpu=a100"]
         if cluster.client.get("/api/v1/services").is_success:
             runs_web += ["--set", f"services.ports={free_ports_for_replicas()}"]

@@ -125,10 +125,24 @@ queue
 usage
 GET /api/v1/discovery/traefik
 GET /api/v1/volumes
+route ls --project lab
+service ls -A
+volume import db.0.data --project lab --yes --file <archive>
+volume adopt --all
 service rm db --yes --wait --project lab
 volume rm db.0.data --yes --project lab
 api-token revoke ada
 project rm lab
+apply -f <service> --app shop --dry-run
+apply -f <service> --app shop --message first --wait
+apply -f <service> -f <database> --app shop --wait
+app ls
+app status shop
+GET /api/v1/applications
+GET /api/v1/applications/shop
+app rollback shop --to 1 --wait
+app rm shop --yes --wait
+volume rm db.0.data --yes
 ui --no-open
 GET /api/v1/whoami
 GET /api/v1/cluster/nodes
