@@ -27,7 +27,9 @@ class WorkerTier(Life):
         member = self.server
         member.follow(guide.commands(0))
         member.copy("server.token", new)
-        (join,) = guide.commands(1)
+        guide.quote("delete the file afterwards")
+        member.path("server.token").unlink()
+        (join,) = guide.commands(2)
         workers = guide.quote("--workers 10.0.0.4:3670")  # Host names don't resolve here.
         join, workers = (each.replace(".4:", f".{new.number}:") for each in (join, workers))
         join = join.replace("--server 10.0.0.1:", f"--server 10.0.0.{member.number}:")
