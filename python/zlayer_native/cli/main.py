@@ -10,7 +10,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
-from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes
+from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes, overview
 from zlayer_native.system.processes import exits
 
 #: Set by completion scripts that ask for words instead of running a verb.
@@ -41,6 +41,9 @@ _RUN_OPTIONS_ELSEWHERE = {
 
 
 class _Verbs(TyperGroup):
+    def get_help(self, ctx: Any) -> str:
+        return overview()
+
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if (ours := _VERBS_ELSEWHERE.get(args[0])) and not ctx.resilient_parsing:
             ctx.fail(f"No such command {args[0]!r}. Did you mean `{PROGRAM} {ours}`?")

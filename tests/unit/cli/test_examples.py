@@ -11,7 +11,7 @@ import pytest
 from typer.core import TyperCommand, TyperOption
 
 from zlayer_native.cli.command_tree import leaves, load
-from zlayer_native.cli.verb_table import VERBS
+from zlayer_native.cli.verb_table import VERBS, overview
 
 #: Pipes and redirections, which are the shell's.
 _SHELL = re.compile(r" [|<>] .*")
@@ -45,6 +45,16 @@ def test_the_commands_for_users_of_other_tools_exist_with_their_options() -> Non
     page = (Path(__file__).parents[3] / "docs/coming-from.md").read_text()
     lines = re.findall(r"`zlayerd ([^`]+)`", page)
     assert len(lines) > 20
+    check_usage(lines)
+
+
+def test_the_examples_of_the_first_help_are_right_usage() -> None:
+    lines = re.findall(r"^  zlayerd (.+)", overview(), re.MULTILINE)
+    assert lines
+    check_usage(lines)
+
+
+def check_usage(lines: list[str]) -> None:
     for line in lines:
         (name,) = (name for name in COMMANDS if f"{line} ".startswith(f"{name} "))
         program = " -- CMD" if name == "run" and " -- " not in line else ""

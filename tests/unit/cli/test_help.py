@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 
@@ -78,3 +79,13 @@ def test_the_first_help_is_what_typer_would_print(
     root = command()
     settings = root.context_settings
     assert overview() == root.get_help(root.context_class(root, info_name=PROGRAM, **settings))
+    assert max(map(len, overview().partition("Exit codes:")[0].splitlines())) <= max(columns, 50)
+
+
+def test_the_first_help_lists_each_verb_once_in_short_groups(alone: Zlayerd) -> None:
+    sections = re.findall(r"^(\S.*):\n((?: .*\n)+)", alone("--help").out, re.MULTILINE)
+    groups = {heading: re.findall(r"^  (\S+)", text, re.MULTILINE) for heading, text in sections}
+    assert "--version" in groups.pop("Options")
+    del groups["Examples"], groups["Exit codes"]
+    assert [verb for verbs in groups.values() for verb in verbs] == list(command().commands)
+    assert max(map(len, groups.values())) <= 15
