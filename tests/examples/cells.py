@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import builtins
 import inspect
 import re
 from pathlib import Path
@@ -18,6 +19,7 @@ def python_blocks(page: Path) -> list[str]:
 async def run_cell(source: str, names: dict[str, Any]) -> None:
     """Runs code with these global names, as a cell of a notebook is run."""
     code = compile(source, "cell", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+    names.setdefault("__builtins__", builtins)  # As `exec` does; an extension needs it to import.
     found = FunctionType(code, names)()
     if inspect.isawaitable(found):
         await found

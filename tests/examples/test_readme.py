@@ -25,9 +25,7 @@ ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
 (WORKER,) = python_blocks(README)
 # `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
-_, _, CLIENT, _, _, EMBEDDED, SERVICES, LEASES = python_blocks(
-    ROOT / "docs" / "guides" / "python.md"
-)
+_, _, CLIENT, _, _, EMBEDDED, SERVICES = python_blocks(ROOT / "docs" / "guides" / "python.md")
 
 
 class Printed(list[tuple[Any, ...]]):
@@ -153,10 +151,3 @@ async def test_a_program_of_the_cluster_declares_a_service(
     printed = Printed()
     await asyncio.wait_for(run_cell(SERVICES, {"zl": zl, "print": printed}), 2 * PATIENCE)
     assert [text for _, text in printed].count("serving") == 3
-
-
-def test_the_lease_table_alone(capsys: pytest.CaptureFixture[str]) -> None:
-    names: dict[str, Any] = {"zl": zl}
-    asyncio.run(run_cell(LEASES, names))
-    assert capsys.readouterr().out == f"{names['lease']} 5000\n"
-    assert names["ttl"] == 200

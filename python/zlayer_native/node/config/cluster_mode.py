@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 class ClusterMode(Model):
     """What kind of cluster this process is part of. The base of one class for each mode.
 
-    Make one with `load`, `parse`, `single_node`, or a mode's own class. Frozen, hashable,
-    picklable; equal configurations compare equal.
+    Make one with `load`, `parse`, `default`, `single_node`, or a mode's own class. Frozen,
+    hashable, picklable; equal configurations compare equal.
     """
 
     if TYPE_CHECKING:
@@ -62,6 +62,11 @@ class ClusterMode(Model):
             return ClusterMode.model_validate(data)
         except ValidationError as error:
             raise as_config_error(error, ClusterMode, data) from None
+
+    @classmethod
+    def default(cls) -> ClusterMode:
+        """Return the mode of a configuration that names none: `single-node`."""
+        return cls.parse({})
 
     @classmethod
     def single_node(cls) -> ClusterMode:
