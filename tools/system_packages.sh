@@ -59,6 +59,7 @@ tests)
   command_needs ip iproute2
   command_needs nft nftables
   command_needs mkfs.ext4 e2fsprogs
+  need locales test -e /usr/share/i18n/charmaps/ISO-8859-1.gz
   command_needs mount mount
   command_needs node nodejs
   command_needs nsenter util-linux

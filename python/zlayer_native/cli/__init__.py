@@ -20,6 +20,9 @@ def main() -> None:
     elif sys.argv[1:2] in (["server"], ["worker"]):
         # A daemon reloads on SIGHUP, once it can. Before that, the signal must not end it.
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        from zlayer_native.system.processes import utf8_mode
+
+        utf8_mode.enter()
     if sys.argv[1:2] != ["worker"]:  # It imports little, and its memory matters more.
         collector.starting()
     from zlayer_native.cli.run import run

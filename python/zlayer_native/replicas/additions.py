@@ -62,3 +62,6 @@ class Provider(Protocol):
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Remove what belongs to other replicas than these. Called after each step."""
+
+    async def close(self) -> None:
+        """Wait a while for those removals."""

@@ -10,6 +10,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.replicas.additions import NOTHING, Additions
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.isolation.faults import (
+    Faults,
+    is_expected,
+    log_if_unexpected,
+    text_of,
+)
+from zlayer_native.replicas.status import NODE_FAULT
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import (
@@ -35,17 +43,30 @@ class CannotStart(ZLayerError):
         self.is_early = is_early
         self.cause = cause
 
+    @classmethod
+    def of(cls, error: Exception) -> CannotStart:
+        """Return what any error means for a start. A bug fails it; a node's fault may pass."""
+        if isinstance(error, CannotStart):
+            return error
+        if isinstance(error, Unsupported):
+            return cls(str(error), cause="unsupported")
+        log_if_unexpected(error)
+        return cls(f"{NODE_FAULT}{text_of(error)}", is_early=is_expected(error), cause="node")
+
 
 class Driver(Protocol):
     """Runs replicas, and knows what became of them.
 
-    Every method may raise `ZLayerError` or `OSError`: the runner then takes its step again.
+    Every method may raise: the runner then takes that step again. Starts, stops and removals of
+    different replicas run at the same time.
 
     Attributes:
         changed: set when a status has changed, and by the runner for a reason of its own.
+        faults: the errors of single replicas, which the runner adds to their statuses.
     """
 
     changed: asyncio.Event
+    faults: Faults
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:
         """Return the status of each replica that is not forgotten, by fence."""
@@ -68,6 +89,8 @@ class Driver(Protocol):
 
     async def start(self, replica: NewReplica, additions: Additions = NOTHING) -> None:
         """Start a replica, with what was prepared for it.
+
+        If cancelled, it ends only once `statuses` has the replica, or that will never run.
 
         Raises:
             CannotStart: it is not started; all else stays as it is.

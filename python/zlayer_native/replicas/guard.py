@@ -17,11 +17,14 @@ from zlayer_native.model.streams import frames
 from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.replicas.guard_program import start_guard
 from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
 
 #: Version of the protocol.
 VERSION = 1
 #: Version of the specification from which a guard has `hold`, `exec` and `attach`.
 STREAMS_FROM = 3
+#: Seconds in which the guard has to answer a request. It waits for no replica to do so.
+ANSWER_SECS = 30.0
 _SOCKET = "guard.sock"
 #: The longest path that a socket's address holds, in bytes.
 _SOCKET_PATH_MAX = 107
@@ -37,6 +40,13 @@ class GuardRefused(ZLayerError):
 
 class GuardGone(ZLayerError):
     """The connection to the guard ended. Connect again: its state is told anew."""
+
+
+class GuardSilent(ZLayerError):
+    """The guard has not answered in time. It may still carry the request out."""
+
+    def __init__(self, message: str = "") -> None:
+        super().__init__(message or f"the guard has not answered within {ANSWER_SECS:g} s")
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +221,8 @@ class GuardClient:
         Raises:
             GuardGone: the connection ended.
         """
-        await self._ask("watch")
+        with contextlib.suppress(GuardSilent):  # The states follow when it goes on.
+            await self._ask("watch")
         while True:
             while self._changed:
                 name = next(iter(self._changed))
@@ -249,7 +260,10 @@ class GuardClient:
         self._waiting[number] = answer
         try:
             self._stream.put(frame)
-            return await answer
+            async with time_limit(ANSWER_SECS + fields.get("wait_ms", 0) / 1000):
+                return await answer
+        except TimeoutError:
+            raise GuardSilent from None
         finally:
             self._waiting.pop(number, None)
 

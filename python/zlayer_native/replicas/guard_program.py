@@ -9,10 +9,13 @@ from pathlib import Path
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.processes import own_package, soft_limits
 from zlayer_native.system.supervision import end_process, start_process
+from zlayer_native.system.time_limits import time_limit
 
 #: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
 #: own name in ZLAYER_GUARD.
 VARIABLE = "ZLAYER_GUARD_PROGRAM"
+#: Seconds until a new guard has to listen. It first ends what an earlier one has left.
+_START_SECS = 120
 
 
 def find_guard() -> Path:
@@ -55,7 +58,10 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        _, said = await child.communicate()
+        async with time_limit(_START_SECS):
+            _, said = await child.communicate()
+    except TimeoutError:
+        raise ZLayerError(f"the guard did not start within {_START_SECS} s") from None
     finally:
         await end_process(child)
     if child.returncode != 0:

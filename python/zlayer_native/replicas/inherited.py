@@ -7,6 +7,10 @@ import site
 import sys
 from pathlib import Path
 
+from zlayer_native.replicas.isolation.faults import (
+    printable,
+)
+from zlayer_native.system.processes import utf8_mode
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Variables of the worker that every replica gets, beside those of the locale (`LC_…`).
@@ -23,7 +27,7 @@ def worker_variables() -> dict[str, str]:
         if name in _NAMES or name.startswith("LC_")
     }
     # Output goes to a pipe, where Python would hold it back, and lose it at a stop.
-    return {**found, "PYTHONUNBUFFERED": "1"}
+    return {**_sendable(found), "PYTHONUNBUFFERED": "1"}
 
 
 def interpreter_variables() -> dict[str, str]:
@@ -31,12 +35,24 @@ def interpreter_variables() -> dict[str, str]:
     found = {name: os.environ[name] for name in _OF_INTERPRETER if name in os.environ}
     if not sys.flags.ignore_environment:
         found |= {name: value for name, value in os.environ.items() if name.startswith("PYTHON")}
+    if utf8_mode.was_entered():  # A replica goes by its locale.
+        found.pop(utf8_mode.VARIABLE, None)
     if paths := found.get("PYTHONPATH"):  # The replica has another working directory.
         absolute = (str(Path(path).absolute()) for path in paths.split(os.pathsep))
         found["PYTHONPATH"] = os.pathsep.join(absolute)
     if site.USER_BASE and site.USER_SITE in sys.path:  # The replica may have another home.
         found["PYTHONUSERBASE"] = site.USER_BASE
-    return found
+    return _sendable(found)
+
+
+def _sendable(variables: dict[str, str]) -> dict[str, str]:
+    """Leave out what is not UTF-8, which the guard can't be given; of a list, only that entry."""
+    return {
+        name: os.pathsep.join(entries)
+        for name, value in variables.items()
+        if name == printable(name)
+        if (entries := [entry for entry in value.split(os.pathsep) if entry == printable(entry)])
+    }
 
 
 def module_folders() -> list[str]:
@@ -61,5 +77,6 @@ def interpreter_command() -> list[str]:
         *(
             f"-X{key}" if value is True else f"-X{key}={value}"
             for key, value in sys._xoptions.items()
+            if not (utf8_mode.was_entered() and key in ("utf8", utf8_mode.OPTION))
         ),
     ]

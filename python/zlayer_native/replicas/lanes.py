@@ -5,12 +5,16 @@ Nothing here runs once per task. The guard is handed ranges, and reports ranges.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping, Sequence
+import functools
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.model.scalars.projects import local_name
 from zlayer_native.model.workload.variables import fill, script_positions
+from zlayer_native.replicas.isolation.faults import (
+    Faults,
+)
+from zlayer_native.replicas.isolation.operations import Operations
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import AssignedLane, NewReplica, TaskOutcome
@@ -82,7 +86,11 @@ def is_any_awaited(assigned: Sequence[AssignedLane], outcomes: Sequence[TaskOutc
 class Lanes:
     """Passes tasks to the guard's lanes, and collects their outcomes."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self, faults: Faults | None = None, wake: Callable[[], None] = lambda: None
+    ) -> None:
+        self._faults = faults or Faults()
+        self._operations = Operations(self._faults, wake)
         #: What the present guard was handed last, by fence.
         self._handed: dict[int, AssignedLane] = {}
         #: The last outcomes of lanes whose guard has ended, by fence.
@@ -100,27 +108,24 @@ class Lanes:
         self._handed = {fence: one for fence, one in self._handed.items() if fence in wanted}
         if guard is None:
             return
-        changed = [
-            one
-            for fence, one in wanted.items()
-            if fence in states and one != self._handed.get(fence)
-        ]
-        await asyncio.gather(
-            *(self._hand(guard, states[one["fence"]]["replica"], one) for one in changed)
-        )
+        for fence, lane in wanted.items():
+            if fence in states and lane != self._handed.get(fence):
+                hand = functools.partial(self._hand, guard, states[fence]["replica"], lane)
+                self._operations.begin(fence, "handing it tasks", hand)
+        await self._operations.settle()
 
     def outcomes(self, states: Mapping[int, Mapping[str, Any]]) -> list[TaskOutcome]:
         """Return the outcomes that the cluster has not acknowledged."""
         found: list[Any] = [
             {**outcome, "fence": fence}
-            for fence, outcomes in (self._left | _outcomes_of(states)).items()
+            for fence, outcomes in (self._left | self._outcomes_of(states)).items()
             for outcome in outcomes
         ]
         return found
 
     def outlive_guard(self, states: Mapping[int, Mapping[str, Any]]) -> None:
         """Keep the outcomes of a guard that has ended: the worker's last report needs them."""
-        self._left |= _outcomes_of(states)
+        self._left |= self._outcomes_of(states)
         self._handed.clear()
 
     async def _hand(self, guard: GuardClient, name: str, assigned: AssignedLane) -> None:
@@ -133,9 +138,12 @@ class Lanes:
         await guard.hand_tasks(name, assigned["fence"], handed)
         self._handed[assigned["fence"]] = assigned
 
-
-def _outcomes_of(states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
-    return {fence: _corrected(state) for fence, state in states.items() if "outcomes" in state}
+    def _outcomes_of(self, states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
+        return {
+            fence: self._faults.call(fence, "reading its outcomes", _corrected, state) or []
+            for fence, state in states.items()
+            if "outcomes" in state
+        }
 
 
 def _corrected(state: Mapping[str, Any]) -> list[Any]:

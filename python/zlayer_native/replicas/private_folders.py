@@ -9,21 +9,29 @@ The link lets the next worker process find the folders: replicas outlive the dae
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import re
 import stat
 import tempfile
 import threading
-from collections.abc import Mapping, Set
+from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
 
 from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+)
 from zlayer_native.replicas.workdir import delete_tree, let_users_through, private_link
 from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import spawn
 
 _PREFIX = "zlayer-"
 _MEMORY_TYPES = ("tmpfs", "ramfs")
+#: Seconds that a daemon's end waits for folders to be removed. The next process does the rest.
+_CLOSE_SECS = 10.0
 
 _log = get_logger(__name__)
 
@@ -40,8 +48,16 @@ class PrivateFolders:
     def __init__(self, folder: Path, kind: str, data_dir: Path | None = None) -> None:
         self._folder, self._data_dir = folder.absolute(), (data_dir or folder).absolute()
         self._link = private_link(self._folder, kind)
-        #: Fences that may have a folder; None until those of an earlier process are known.
-        self._fences: set[int] | None = None
+        #: Whether the folders of an earlier process have been looked for.
+        self._has_looked = False
+        #: Fences whose folders stay.
+        self._wanted: set[int] = set()
+        #: Those of them that have one.
+        self._fences: set[int] = set()
+        #: Folders that were set aside, and that a thread is deleting.
+        self._deleting: set[Path] = set()
+        self._removals: set[asyncio.Task[None]] = set()
+        #: Held while the root or a name in it changes; never for what is within a folder.
         self._lock = threading.Lock()
 
     def write(self, fence: int, files: Mapping[str, bytes], ids: Ids | None) -> Path:
@@ -50,23 +66,24 @@ class PrivateFolders:
         Raises:
             OSError: the files can't be written.
         """
+        if (root := self._root()) is not None:
+            delete_tree(root / str(fence))
         with self._lock:
             path = (self._root() or self._make_root()) / str(fence)
-            if self._fences is not None:
-                self._fences.add(fence)
-            delete_tree(path)
+            self._fences.add(fence)
+            self._wanted.add(fence)
             # The folder is handed over last: its user can't put a link in the way.
             path.mkdir(mode=0o700)
-            for name, content in files.items():
-                with open(path / name, "xb", opener=_read_only) as file:
-                    file.write(content)
-                    if ids is not None:
-                        os.fchown(file.fileno(), ids.uid, ids.gid)
-            if ids is not None:
-                os.chown(path, ids.uid, ids.gid)
-                if path.is_relative_to(self._folder):
-                    let_users_through(self._folder, self._data_dir, always=True)
-            return path
+        for name, content in files.items():
+            with open(path / name, "xb", opener=_read_only) as file:
+                file.write(content)
+                if ids is not None:
+                    os.fchown(file.fileno(), ids.uid, ids.gid)
+        if ids is not None:
+            os.chown(path, ids.uid, ids.gid)
+            if path.is_relative_to(self._folder):
+                let_users_through(self._folder, self._data_dir, always=True)
+        return path
 
     def write_for_image(self, fence: int, files: Mapping[str, bytes]) -> Path:
         """Make a folder that all users of an image can read, and no other of the host. Blocks."""
@@ -79,9 +96,8 @@ class PrivateFolders:
 
     def fences(self) -> set[int]:
         """Return the replicas that have a folder, including those of an earlier process."""
-        with self._lock:
-            root = self._root()
-            names = [] if root is None else [path.name for path in root.iterdir()]
+        root = self._root()
+        names = [] if root is None else [path.name for path in root.iterdir()]
         return {int(name) for name in names if name.isdecimal()}
 
     def replace(self, fence: int, name: str, content: bytes) -> None:
@@ -90,53 +106,70 @@ class PrivateFolders:
         Raises:
             OSError: the file can't be written, or the replica has no folder.
         """
-        with self._lock:
-            if (root := self._root()) is None:
-                raise FileNotFoundError(
-                    f"{self._link}: the replica's private folder no longer exists"
-                )
-            folder = root / str(fence)
-            owner = folder.lstat()
-            # The replica can write here: neither the new file nor the rename follows a link.
-            descriptor, temporary = tempfile.mkstemp(prefix=".", dir=folder)
-            try:
-                with os.fdopen(descriptor, "wb") as file:
-                    file.write(content)
-                    os.fchmod(descriptor, 0o400)
-                    if owner.st_uid != os.geteuid():
-                        os.fchown(descriptor, owner.st_uid, owner.st_gid)
-                Path(temporary).replace(folder / name)
-            finally:
-                Path(temporary).unlink(missing_ok=True)
+        if (root := self._root()) is None:
+            raise FileNotFoundError(f"{self._link}: the replica's private folder no longer exists")
+        folder = root / str(fence)
+        owner = folder.lstat()
+        # The replica can write here: neither the new file nor the rename follows a link.
+        descriptor, temporary = tempfile.mkstemp(prefix=".", dir=folder)
+        try:
+            with os.fdopen(descriptor, "wb") as file:
+                file.write(content)
+                os.fchmod(descriptor, 0o400)
+                if owner.st_uid != os.geteuid():
+                    os.fchown(descriptor, owner.st_uid, owner.st_gid)
+            Path(temporary).replace(folder / name)
+        finally:
+            Path(temporary).unlink(missing_ok=True)
 
     def is_on_disk(self, path: Path) -> bool:
         """Whether a folder that `write` returned is not in memory."""
         return not _is_in_memory(path)
 
     def keep_only(self, fences: Set[int]) -> None:
-        """Remove the folders of all other replicas. Costs nothing if there are none."""
-        with self._lock:
-            if self._fences is not None and self._fences <= fences:
-                return
-            try:
-                self._fences = self._sweep(fences)
-            except OSError as error:
-                self._fences = set()
-                _warn(error)
+        """Remove the folders of all other replicas, in the background: they may be large."""
 
-    def _sweep(self, fences: Set[int]) -> set[int]:
-        if (root := self._root()) is None:
-            return set()
-        found = {int(path.name) for path in root.iterdir() if path.name.isdecimal()}
-        for fence in found - fences:
+        async def remove() -> None:
             try:
-                delete_tree(root / str(fence))
-            except OSError as error:
-                _warn(error)
-        if not (kept := found & fences):
-            delete_tree(root)
-            self._link.unlink()
-        return set(kept)
+                await Bulkhead("").call("deleting private files", self._sweep, secs=BULK_SECS)
+            except OSError:  # There is no thread now.
+                self._has_looked = False
+
+        self._wanted = {*fences}
+        if (ended := self._fences - self._wanted) or not self._has_looked:
+            self._fences -= ended
+            self._has_looked = True
+            self._removals.add(removal := spawn(remove(), "zlayer-private-files"))
+            removal.add_done_callback(self._removals.discard)
+
+    async def wait_for_removals(self) -> None:
+        """Wait a while for what `keep_only` has begun."""
+        if self._removals:
+            await asyncio.wait(self._removals, timeout=_CLOSE_SECS)
+
+    def _sweep(self) -> None:
+        with _warning_of_errors():
+            for path in self._set_aside():
+                with _warning_of_errors():
+                    delete_tree(path)
+                self._deleting.discard(path)
+            with self._lock:
+                if (root := self._root()) is not None and not any(root.iterdir()):
+                    root.rmdir()
+                    self._link.unlink()
+
+    def _set_aside(self) -> list[Path]:
+        """Give the unwanted folders names that no replica will get, and return those."""
+        with self._lock:
+            root, unwanted = self._root(), []
+            for path in {*(root.iterdir() if root else ())} - self._deleting:
+                if path.name.isdecimal() and int(path.name) in self._wanted:
+                    self._fences.add(int(path.name))
+                else:
+                    with _warning_of_errors(), contextlib.suppress(FileNotFoundError):
+                        unwanted.append(path.rename(path.with_name(f".{os.urandom(8).hex()}")))
+            self._deleting.update(unwanted)
+            return unwanted
 
     def _root(self) -> Path | None:
         """Return the folder that the link names. After a reboot it is gone, or someone else's."""
@@ -165,8 +198,12 @@ class PrivateFolders:
         return root
 
 
-def _warn(error: OSError) -> None:
-    _log.warning("the files of an ended replica can't be removed", why=str(error))
+@contextlib.contextmanager
+def _warning_of_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        _log.warning("the files of an ended replica can't be removed", why=str(error))
 
 
 def _read_only(path: str, flags: int) -> int:

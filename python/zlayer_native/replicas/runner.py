@@ -6,6 +6,7 @@
 
 There is one way for everything: a new assignment, a replica that ended, a restart of this process
 and a guard that died all lead to the next step, which compares what is there with what is assigned.
+A step neither waits long for any one replica, nor fails with it: see `isolation/`.
 """
 
 from __future__ import annotations
@@ -13,10 +14,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
-from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import (
     LogsAnswer,
     LogsAsked,
@@ -31,7 +32,17 @@ from zlayer_native.model.generated.session import (
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of, volume_slots
 from zlayer_native.replicas.driver import CannotStart, Driver, boot_ms
+from zlayer_native.replicas.isolation.bulkhead import (
+    end_threads,
+    slow_activities,
+)
+from zlayer_native.replicas.isolation.faults import (
+    NODE,
+    printable,
+)
+from zlayer_native.replicas.isolation.operations import Operations
 from zlayer_native.replicas.lanes import is_any_awaited
+from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.time_limits import time_limit
 
@@ -94,6 +105,10 @@ class ServiceRunner:
         self._preparer = preparer
         #: Replicas that could not be started, by fence: for good (`ended`) or not yet.
         self._unstarted: dict[int, ReplicaStatus] = {}
+        #: Names of those whose start is under way, by fence.
+        self._starting: dict[int, str] = {}
+        self._faults = driver.faults
+        self._operations = Operations(self._faults, self.wake)
         self._stopping: set[int] = set()
         self._delays = StopDelays(self.wake)
         self._reported: NodeReport | None = None
@@ -106,6 +121,8 @@ class ServiceRunner:
     @property
     def has_replicas(self) -> bool:
         """Whether something of a replica may be left."""
+        if self._starting.keys() & self._operations.fences:
+            return True
         return any(status["state"] != "ended" for status in self._driver.statuses().values())
 
     async def run(self) -> None:
@@ -122,7 +139,8 @@ class ServiceRunner:
         if request["type"] == "logs":
             start(self.send_logs(request), "zlayer-logs")
         elif request["type"] == "stream":
-            with contextlib.suppress(OSError):  # Without descriptors; the caller gets no answer.
+            # Without descriptors or threads; the caller gets no answer.
+            with contextlib.suppress(OSError):
                 self._streams.serve(self._session.open_stream(request))
 
     def _assignment(self, fence: int) -> NewReplica | None:
@@ -148,6 +166,7 @@ class ServiceRunner:
                 while self.has_replicas:
                     await self._try_step()
                     await asyncio.sleep(_LOOK_SECS)
+        await self._operations.close()
         if self.has_replicas:
             _log.warning("stopping replicas that could not move to another node")
             if secs > 0:
@@ -159,7 +178,7 @@ class ServiceRunner:
         if self._preparer is not None:
             self._preparer.keep_only(set(), self._driver.live_names().keys())
         # Told with the goodbye that nothing is left, the cluster waits for nothing.
-        self._unstarted.clear()
+        self._unstarted = {fence: _stopping(fence) for fence in self._starts_under_way()}
         if (plan := self._session.plan(sorted(self._driver.statuses()))) is not None:
             self._report(plan)
             await self._wait_until_recorded()
@@ -212,49 +231,76 @@ class ServiceRunner:
 
     async def close(self) -> None:
         """Let go of the replicas without ending them."""
+        await self._operations.close()
         await self._streams.close()
         if self._preparer is not None:
             await self._preparer.close()
         await self._driver.close()
+        await end_threads()
 
     async def _try_step(self) -> bool:
         """Take a step; return whether another one is due though nothing changes."""
-        try:
-            return await self._step()
-        except (ZLayerError, OSError) as error:
-            _log.warning("can't reconcile replicas; retrying", why=str(error))
-            return True
+        is_due = await self._faults.wait(NODE, "comparing replicas with assignments", self._step)
+        return bool(is_due or self._faults.by_fence() or self._operations.fences)
 
     async def _step(self) -> bool:
         try:
             await self._driver.adopt()
         finally:
             self._streams.has_adopted.set()
+        busy = {
+            *self._operations.fences
+        }  # Such a start may end at any time after the plan is made.
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
         if plan is None:
             return False  # Nothing is stopped on a guess.
         assigned = set(plan["assigned"])
         wanted = {replica["fence"] for replica in plan["start"]}
+        await self._cancel_starts(wanted)
         self._unstarted = {
             fence: status
             for fence, status in self._unstarted.items()
             if fence in (assigned if status["state"] == "ended" else wanted)
-        }
+        } | {fence: _stopping(fence) for fence in self._starts_under_way().keys() - wanted}
         await self._stop_unwanted(plan, assigned)
         is_fenced = await self._hold_lease(plan["start"])
         for replica in plan["start"]:
-            await self._start(replica, assigned)
-        await self._driver.hand_tasks(plan.get("lanes", ()))
-        if self._disk is not None:
-            await self._disk.refresh({slot for one in plan["start"] for slot in volume_slots(one)})
-        is_preparing = self._follow_preparations(plan)
-        self._report(plan)
+            if replica["fence"] not in busy:
+                self._begin_start(replica, assigned)
+        await self._operations.settle()
+        hand = partial(self._driver.hand_tasks, plan.get("lanes", ()))
+        await self._faults.wait(NODE, "handing out tasks", hand)
+        knows_disk = await self._read_disk(plan)
+        is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
+        if knows_disk:
+            self._report(plan)
         return (
             is_fenced
             or is_preparing
             or any(s["state"] != "ended" for s in self._unstarted.values())
         )
+
+    async def _read_disk(self, plan: Plan) -> bool:
+        """Return whether the volumes are known. A report without them would say there are none."""
+        if self._disk is None:
+            return True
+        starting = {slot for replica in plan["start"] for slot in volume_slots(replica)}
+        if starting or self._disk.is_stale:
+            self._operations.begin(NODE, "reading volumes", partial(self._disk.refresh, starting))
+            await self._operations.settle()
+        return self._disk.is_known
+
+    def _starts_under_way(self) -> dict[int, str]:
+        fences = self._starting.keys() & self._operations.fences
+        self._starting = {fence: self._starting[fence] for fence in fences}
+        return self._starting
+
+    async def _cancel_starts(self, wanted: set[int]) -> None:
+        if unwanted := self._starts_under_way().keys() - wanted:
+            for fence in unwanted - self._driver.statuses().keys():
+                self._operations.cancel(fence)
+            await self._operations.settle()
 
     def _follow_preparations(self, plan: Plan) -> bool:
         """Keep the preparations that the plan needs; return whether a successor's is under way."""
@@ -271,12 +317,17 @@ class ServiceRunner:
         for fence in plan["stop"]:
             is_running = fence in statuses and statuses[fence]["state"] != "ended"
             if is_running and fence not in self._stopping and fence not in delayed:
-                _log.info("a replica is stopped", fence=fence)
-                self._stopping.add(fence)
-                await self._driver.stop(fence)
+                self._operations.begin(fence, "stopping it", partial(self._stop, fence))
+        await self._operations.settle()
         for fence, status in self._driver.statuses().items():
             if status["state"] == "ended" and fence not in assigned:
-                await self._driver.forget(fence)
+                self._operations.begin(fence, "removing it", partial(self._driver.forget, fence))
+        await self._operations.settle()
+
+    async def _stop(self, fence: int) -> None:
+        await self._driver.stop(fence)
+        self._stopping.add(fence)
+        _log.info("a replica is stopped", fence=fence)
 
     async def _hold_lease(self, starting: list[NewReplica]) -> bool:
         """Tell the driver of the lease if a replica or a lane depends on it; return whether so."""
@@ -292,16 +343,33 @@ class ServiceRunner:
             await self._driver.hold_lease(now + left_ms if left_ms else 0)
         return needs_lease
 
-    async def _start(self, replica: NewReplica, assigned: set[int]) -> None:
-        fence, name = replica["fence"], name_of(replica)
-        try:
+    def _begin_start(self, replica: NewReplica, assigned: set[int]) -> None:
+        fence = replica["fence"]
+        with self._failing_only(replica):
             prepared = NOTHING if self._preparer is None else self._preparer.prepare(replica)
             if not isinstance(prepared, Additions):
                 self._unstarted[fence] = prepared
                 return
             self._check_predecessors(replica, assigned)
+            # The reason of the last try stays during this one: the leader times it.
+            if "cause" not in self._unstarted.get(fence, ()):
+                self._unstarted[fence] = {**_stopping(fence), "state": "starting"}
+            self._starting[fence] = name_of(replica)
+            self._operations.begin(fence, "starting it", partial(self._start, replica, prepared))
+
+    async def _start(self, replica: NewReplica, prepared: Additions) -> None:
+        with self._failing_only(replica):
             await self._driver.start(replica, prepared)
-        except CannotStart as error:
+            self._unstarted.pop(replica["fence"], None)
+            _log.info("a replica is started", replica=name_of(replica), version=replica["version"])
+
+    @contextlib.contextmanager
+    def _failing_only(self, replica: NewReplica) -> Iterator[None]:
+        """Make any error of the block the status of a replica that has not started."""
+        try:
+            yield
+        except Exception as raised:
+            fence, error = replica["fence"], CannotStart.of(raised)
             status: ReplicaStatus = {
                 "fence": fence,
                 "state": "starting" if error.is_early else "ended",
@@ -309,14 +377,14 @@ class ServiceRunner:
                 "detail": str(error)[:250],
                 "cause": error.cause,
             }
+            if replica.get("lane") and error.cause == "node" and not error.is_early:
+                status["cause"] = "version"  # Otherwise its task counts as lost, without the text.
             is_new_volume = not all(one["made"] for one in replica.get("volumes", {}).values())
             is_usual = is_new_volume and error.is_early and error.cause == "version"
             if status != self._unstarted.get(fence) and not is_usual:  # Not with each attempt.
+                name = f"{replica['service']}.{replica['slot']}.{fence}"
                 _log.warning("a replica can't be started", replica=name, why=str(error))
             self._unstarted[fence] = status
-        else:
-            self._unstarted.pop(fence, None)
-            _log.info("a replica is started", replica=name, version=replica["version"])
 
     def _check_predecessors(self, replica: NewReplica, assigned: set[int]) -> None:
         """Raise `CannotStart` while an earlier run that must end first is still here.
@@ -325,7 +393,7 @@ class ServiceRunner:
         those from before a restore.
         """
         is_singleton = replica["spec"]["singleton"]
-        for fence, name in self._driver.live_names().items():
+        for fence, name in {**self._driver.live_names(), **self._starting}.items():
             service, slot, _ = name.rsplit(".", 2)
             is_stray_of_slot = fence not in assigned and int(slot) == replica["slot"]
             if service == replica["service"] and (is_singleton or is_stray_of_slot):
@@ -333,26 +401,47 @@ class ServiceRunner:
 
     def _report(self, plan: Plan) -> None:
         wanted = set(plan["assigned"]) - set(plan["stop"])
+        statuses = self._driver.statuses()
         replicas = [
             _unwanted(status) if fence not in wanted else status
-            for fence, status in self._driver.statuses().items()
+            for fence, status in statuses.items()
         ]
         if self._preparer is not None:
             replicas = self._preparer.add_successors(replicas)
+        replicas += [status for fence, status in self._unstarted.items() if fence not in statuses]
+        self._faults.keep_only(statuses)
+        faults, slow = self._faults.by_fence(), slow_activities()
         report: NodeReport = {
             "revision": plan["revision"],
-            "replicas": [*replicas, *self._unstarted.values()],
+            "replicas": [_explained(status, faults, slow) for status in replicas],
             "draining": self._is_draining,
         }
         if outcomes := self._driver.outcomes():
             report["outcomes"] = outcomes
-        if left := self._driver.left_files():
+        if left := self._faults.call(NODE, "listing kept files", self._driver.left_files):
             report["left"] = left
         if self._disk is not None and self._disk.copies:
             report["volumes"] = self._disk.copies
         if report != self._reported:
             self._session.set_replicas(report)
             self._reported = report
+
+
+def _stopping(fence: int) -> ReplicaStatus:
+    """Return the status of a replica whose start is cancelled, but may have reached the guard."""
+    return {"fence": fence, "state": "stopping", "restarts": 0, "detail": ""}
+
+
+def _explained(
+    status: ReplicaStatus, faults: dict[int, str], slow: dict[int, str]
+) -> ReplicaStatus:
+    """Add what fails or takes long for a replica. One text that is not UTF-8 spoils a report."""
+    fence, detail = status["fence"], status["detail"]
+    if fence in faults:
+        return {**status, "detail": f"{NODE_FAULT}{faults[fence]}"[:250], "cause": "node"}
+    if fence in slow and not detail and status["state"] not in ("fetching", "installing"):
+        return {**status, "detail": printable(slow[fence])[:250]}
+    return status if detail.isascii() else {**status, "detail": printable(detail)}
 
 
 def _unwanted(status: ReplicaStatus) -> ReplicaStatus:

@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.errors import ArtifactError, ZLayerError
+from zlayer_native.errors import ArtifactError
 from zlayer_native.model.output.lines import OUTPUTS_WAIT
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+    Overdue,
+)
+from zlayer_native.replicas.isolation.faults import (
+    is_expected,
+    printable,
+)
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.system.supervision import first_of
@@ -82,7 +91,9 @@ class Storing:
                 if session is not None:
                     await session.keep_output(packed["sha256"], packed["size"], self._file, fence)
                 break
-            except (Failure, ZLayerError, OSError) as error:
+            except Exception as error:
+                if not is_expected(error):
+                    raise
                 kind = _kind_of(error)
                 if kind in ("version", "too_large"):
                     return await self._failed(str(error))
@@ -108,6 +119,9 @@ class Storing:
 
     async def _pack(self, arguments: Mapping[str, Any]) -> Any:
         own = {"file": self._file, "fence": self._outcome["fence"]}
+        # It may be a path of the user's. A thread that hangs there costs less than a process.
+        folder = arguments["folder"]
+        await Bulkhead("", self._outcome["fence"]).look_up(folder, os.path.exists, folder)
         try:
             async with time_limit(PACK_SECS):
                 own["has_succeeded"] = self._has_succeeded
@@ -132,7 +146,7 @@ class Storing:
         return {"end": "interrupted"} if self._has_succeeded else {}
 
     async def _failed(self, why: str) -> dict[str, Any]:
-        why = why.encode(errors="backslashreplace").decode()
+        why = printable(why)
         await self._say(why)
         return {"end": {"no_output": why[:200]}} if self._has_succeeded else {}
 
@@ -203,4 +217,6 @@ async def store_files(
 def _kind_of(error: Exception) -> str:
     if isinstance(error, Failure):
         return error.blame
+    if isinstance(error, Overdue):
+        return "disk"
     return error.reason if isinstance(error, ArtifactError) else "node"

@@ -12,6 +12,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+)
 from zlayer_native.system.log import get_logger
 
 if TYPE_CHECKING:
@@ -114,6 +118,11 @@ def remove_workdir(folder: Path, slot: str) -> None:
         delete_tree(path)
     except OSError as error:
         _log.warning("a job's folder can't be deleted", folder=str(path), why=str(error))
+
+
+async def remove_in(bulkhead: Bulkhead, folder: Path, slot: str) -> None:
+    """Do the same off the event loop."""
+    await bulkhead.call("deleting a folder", remove_workdir, folder, slot, secs=BULK_SECS)
 
 
 def delete_tree(path: Path) -> None:

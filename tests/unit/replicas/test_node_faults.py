@@ -81,7 +81,7 @@ async def test_a_folder_that_can_not_be_made_is_tried_again(runs, folder):
     session = Session()
     session.assign(replica(1, "exec sleep 1000"))
     runs(session)
-    await session.until(lambda states: states == {1: "starting"})
+    await session.until(lambda states: states == {1: "starting"} and any(causes(session)))
     assert details(session)[0].startswith("node fault: ")
     assert causes(session) == ["node"]
     (folder / "work").unlink()
@@ -95,7 +95,7 @@ async def test_a_program_that_is_being_written_is_tried_again(runs, tmp_path):
     session.assign(fake_session.replica(1, exec=words, restart={"on": "never"}))
     with open(program, "ab"):  # noqa: ASYNC230, PTH123
         runs(session)
-        await session.until(lambda states: states == {1: "starting"})
+        await session.until(lambda states: states == {1: "starting"} and any(causes(session)))
         assert details(session)[0].startswith(f"node fault: {program}: Text file busy")
         assert causes(session) == ["node"]
     report = await session.until(lambda states: states == {1: "healthy"})

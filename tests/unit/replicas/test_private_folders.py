@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 from collections.abc import Iterator
@@ -15,10 +16,18 @@ from zlayer_native.replicas.private_folders import PrivateFolders
 from zlayer_native.replicas.workdir import let_users_through, make_workdir
 
 
+def keep_only(folders: PrivateFolders, fences: set[int]) -> None:
+    async def remove() -> None:
+        folders.keep_only(fences)
+        await folders.wait_for_removals()
+
+    asyncio.run(remove())
+
+
 @pytest.fixture
 def folders(tmp_path: Path) -> Iterator[PrivateFolders]:
     yield PrivateFolders(tmp_path, "files")
-    PrivateFolders(tmp_path, "files").keep_only(set())
+    keep_only(PrivateFolders(tmp_path, "files"), set())
 
 
 def test_the_next_process_keeps_what_runs_and_removes_the_rest(
@@ -26,10 +35,10 @@ def test_the_next_process_keeps_what_runs_and_removes_the_rest(
 ) -> None:
     ended, runs = (folders.write(fence, {"a": b"1"}, None) for fence in (1, 2))
     (ended / "link").symlink_to(runs)
-    PrivateFolders(tmp_path, "files").keep_only({2})
+    keep_only(PrivateFolders(tmp_path, "files"), {2})
     assert list(runs.parent.iterdir()) == [runs]
     assert (runs / "a").read_bytes() == b"1"
-    PrivateFolders(tmp_path, "files").keep_only(set())
+    keep_only(PrivateFolders(tmp_path, "files"), set())
     assert not runs.parent.exists()
 
 
@@ -76,5 +85,5 @@ def test_another_user_can_reach_its_files_and_its_working_directory(
         path = make_workdir(folder, "web.0", ids)
         let_users_through(folder, tmp_path)
     modes = [one.stat().st_mode & 0o777 for one in path.parents if one.is_relative_to(tmp_path)]
-    folders.keep_only(set())
+    keep_only(folders, set())
     assert set(modes) == {0o711}

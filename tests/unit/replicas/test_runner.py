@@ -208,7 +208,9 @@ async def test_one_that_needs_the_lease_waits_for_it(
     fenced = {"disconnect": {"stop_on_worker_after": "1s"}}
     session.assign(replica(1, "exec sleep 1000", **fenced))
     runs(session)
-    report = await session.until(lambda states: states == {1: "starting"})
+    report = await session.until(
+        lambda states: states == {1: "starting"} and "cause" in session.reports[-1]["replicas"][0]
+    )
     assert "lease" in report["replicas"][0]["detail"]
     session.lease_ms = 1_000
     await session.until(lambda states: states == {1: "healthy"})

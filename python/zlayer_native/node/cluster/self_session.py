@@ -162,8 +162,11 @@ async def _keep_session(
         if containers is None:
             works.append(_test_again(session, folder.parent))
         tasks = [start(work) for work in (*works, _wait_outside(core))]
+        has_failed = False
         try:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            # The next session or process then adopts the replicas.
+            has_failed = any(task.exception() for task in ended)
             for task in ended:
                 task.result()
         finally:
@@ -171,11 +174,12 @@ async def _keep_session(
                 task.cancel()
             await asyncio.wait(tasks)
             is_outside = _is_outside(core)
-            if keeps_replicas() and not is_outside:
+            if (has_failed or keeps_replicas()) and not is_outside:
                 await runner.announce_restart()
             else:
                 await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
-                await session.leave(_LEAVE_SECS)
+                if not runner.has_replicas:  # A goodbye says that they have ended.
+                    await session.leave(_LEAVE_SECS)
 
 
 async def _test_again(session: Session, folder: Path) -> None:

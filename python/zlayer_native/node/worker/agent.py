@@ -22,7 +22,12 @@ from typing import TYPE_CHECKING, Protocol
 
 from zlayer_native._bridge.session import Session
 from zlayer_native._bridge.version import BUILD
-from zlayer_native.errors import ForkedProcess, IdentityInUse, WorkerRemoved, ZLayerError
+from zlayer_native.errors import (
+    ForkedProcess,
+    IdentityInUse,
+    WorkerRemoved,
+    ZLayerError,
+)
 from zlayer_native.model.generated.session import (
     LogsAnswer,
     NodeReport,
@@ -173,6 +178,7 @@ class Agent:
         self._gpus = FoundGpus()
         self._containers: ContainerSupport | None = "no_crun"
         self._keeps_replicas = False
+        self._has_crashed = False
         self._hurries = False
         self._on_change = on_change
         self._session: SessionLike | None = None
@@ -239,10 +245,16 @@ class Agent:
                         self._runner = self._new_runner(session, identity.node_id, services)
                         group.create_task(self._runner.run())
             except BaseExceptionGroup as errors:
+                self._has_crashed = self._is_crash(_first(errors), session)
                 raise _first(errors) from None
             finally:
                 await self._stop_services(session)
                 await self._leave(session)
+
+    def _is_crash(self, error: BaseException, session: SessionLike) -> bool:
+        """Whether an error leaves the replicas to the next process, as if this one were killed."""
+        is_meant = isinstance(error, WorkerRemoved | IdentityInUse | ForkedProcess)
+        return self._uses_guard and not (is_meant or self._left_by_thread or _is_refused(session))
 
     async def _enrol_and_test(self) -> Membership:
         """Start a test container during the enrolment, so that it adds no time."""
@@ -293,12 +305,15 @@ class Agent:
 
     async def _stop_services(self, session: SessionLike) -> None:
         services = self._settings.services
+        self._keeps_replicas |= self._has_crashed
         if self._runner is None or services is None:
             return
         # What a removed node runs is wanted no more, and nobody takes it over.
         secs = 0.0 if self._hurries or _is_refused(session) else services.stop_secs
         try:
-            if self._keeps_replicas:
+            if self._has_crashed:
+                _log.warning("this worker has failed; its replicas keep running")
+            elif self._keeps_replicas:
                 await self._runner.announce_restart()
             else:
                 await self._runner.stop(secs)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -65,8 +66,9 @@ class _BackgroundReading:
         if self._thread is None or not self._thread.is_alive():
             secs = _FIRST_SECS if self._thread is None else _QUICK_SECS
             self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)
-            self._thread.start()
-            self._thread.join(secs)
+            with contextlib.suppress(RuntimeError):  # A replica may have used up all threads.
+                self._thread.start()
+                self._thread.join(secs)
         return self._value
 
     def _update(self) -> None:
@@ -113,7 +115,8 @@ class ResourceSampler:
         """Pass samples to `sink` from time to time, beginning soon, until cancelled."""
         await sleep(_SECOND_SECS)
         while True:
-            set_resources(sink, self.sample())
+            with contextlib.suppress(OSError):  # Without descriptors, the last sample stays.
+                set_resources(sink, self.sample())
             await sleep(_PERIOD_SECS)
 
 

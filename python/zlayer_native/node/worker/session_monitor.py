@@ -74,8 +74,10 @@ class SessionMonitor:
             event = await session.next_event()
             if event["type"] == "servers":
                 _log.info("received the cluster's list of servers", servers=event["servers"])
-                # Not on the event loop: the disk may be slow.
-                await asyncio.to_thread(self._on_servers, event["servers"])
+                try:  # Not on the event loop: the disk may be slow.
+                    await asyncio.to_thread(self._on_servers, event["servers"])
+                except RuntimeError as error:  # A replica may have used up all threads.
+                    _log.warning("the list of servers can't be saved now", why=str(error))
             elif event["type"] in ("logs", "stream"):
                 self._on_request(event)
             elif event["type"] == "renewal":

@@ -12,6 +12,9 @@ from zlayer_native.replicas.assigned import variables_of
 from zlayer_native.replicas.attached.assignment import Handler
 from zlayer_native.replicas.attached.attached_replica import AttachedReplica
 from zlayer_native.replicas.driver import CannotStart, boot_ms, no_logs
+from zlayer_native.replicas.isolation.faults import (
+    Faults,
+)
 from zlayer_native.system.machine.gpus import Gpus
 
 if TYPE_CHECKING:
@@ -34,6 +37,7 @@ class AttachedDriver:
         self, handlers: Mapping[str, Handler], node_id: int, gpus: Gpus | None = None
     ) -> None:
         self.changed = asyncio.Event()
+        self.faults = Faults()
         self._handlers = handlers
         self._node_id = node_id
         self._gpus = gpus or {}

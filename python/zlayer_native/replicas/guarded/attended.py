@@ -12,7 +12,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import json
 import os
@@ -25,6 +24,19 @@ from typing import TYPE_CHECKING, Any, cast
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import is_contained, name_of
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.guarded.lane_facts import LaneFacts, has_fresh_folders, read_facts
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+    activity,
+)
+from zlayer_native.replicas.isolation.faults import (
+    NODE,
+    Faults,
+    log_if_unexpected,
+    text_of,
+)
 from zlayer_native.replicas.lanes import keeps_changes
 from zlayer_native.system.supervision import first_of, spawn
 
@@ -45,12 +57,13 @@ CALLER_SECS = 30.0
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
 #: Ends of an attempt that has not run.
 _WITHOUT_OUTPUTS = ("returned", "not_started")
+DAMAGED = "the worker's record of this task is damaged, so its files can't be stored"
 
 
 @dataclass
 class _Lane:
     #: What is in its file.
-    facts: dict[str, Any]
+    facts: LaneFacts
     has_caller: bool = False
     work: asyncio.Task[None] | None = None
     #: That work is for a task which has ended.
@@ -65,7 +78,11 @@ class _Lane:
     @property
     def is_fresh(self) -> bool:
         """Whether each task gets a folder of its own."""
-        return bool(self.facts.get("is_fresh", self.facts["outputs"] and self.facts["is_own"]))
+        return has_fresh_folders(self.facts)
+
+    def bulkhead(self, fence: int) -> Bulkhead:
+        job = self.facts.get("lane", "").rsplit(".", 2)[0]
+        return Bulkhead(job, fence, [f"task folder {fence}"])
 
 
 class AttendedLanes:
@@ -78,6 +95,10 @@ class AttendedLanes:
         max_bytes: of the outputs of one task.
         wake: has the runner take a step.
         write_log: appends a line to the log of a lane, given its fence.
+        faults: gets the errors of single lanes.
+
+    Attributes:
+        damaged: the lanes whose file can't be read. They are to be stopped; their tasks run again.
     """
 
     def __init__(
@@ -88,14 +109,21 @@ class AttendedLanes:
         max_bytes: int,
         wake: Callable[[], None],
         write_log: Callable[[int, str], Awaitable[None]],
+        *,
+        faults: Faults,
     ) -> None:
         self._files, self._folders = folder / "tasks", workdir.work_folder(folder) / "tasks"
         self._session, self._kept, self._max_bytes = session, kept, max_bytes
         self._wake, self._write_log = wake, write_log
         self._lanes: dict[int, _Lane] = {}
+        self._faults, self.damaged = faults, set[int]()
         for file in self._files.glob("*.json"):
-            with contextlib.suppress(OSError, ValueError):
-                self._lanes[int(file.stem)] = _Lane(json.loads(file.read_bytes()))
+            if not file.stem.isdecimal():
+                continue
+            if (facts := read_facts(file)) is None:
+                self.damaged.add(int(file.stem))
+            else:
+                self._lanes[int(file.stem)] = _Lane(facts)
 
     def add(
         self,
@@ -117,6 +145,7 @@ class AttendedLanes:
             ZLayerError: it has a checkpoint, and its tasks would start in a volume.
         """
         job, fence = replica["spec"].get("job") or {}, replica["fence"]
+        self.damaged.discard(fence)
         own, outputs = replica["spec"]["workdir"] is None, job.get("outputs", [])
         if place is not None:
             own, artifact, spec["workdir"] = place[0] is None, None, place[0] or spec["workdir"]
@@ -137,15 +166,26 @@ class AttendedLanes:
             spec["workdir"] = os.path.realpath(self._folders / str(fence))
         if checkpoint and self._goes_on(replica):
             return None
-        facts = {"outputs": outputs, "folder": spec["workdir"], "is_own": own, "ids": spec["user"]}
-        facts |= {"artifact": artifact and str(artifact), "since": time.time(), "clean_for": None}
-        facts |= {"lane": name_of(replica), "version": replica["version"], "is_fresh": is_fresh}
-        facts |= {"is_contained": is_contained(replica)}
-        facts |= {"below": place[1]} if place else {}
+        facts: LaneFacts = {
+            "outputs": outputs,
+            "folder": spec["workdir"],
+            "is_own": own,
+            "ids": spec["user"],
+            "artifact": str(artifact) if artifact else None,
+            "since": time.time(),
+            "clean_for": None,
+            "interactive": job.get("interactive", False),
+            "lane": name_of(replica),
+            "version": replica["version"],
+            "is_fresh": is_fresh,
+            "is_contained": is_contained(replica),
+        }
+        if place:
+            facts["below"] = place[1]
         if checkpoint:
             facts |= {"checkpoint": checkpoint, "is_gang": job["gang"], "layers": [*layers]}
             facts |= {"boot": _boot_id()}
-        self._lanes[fence] = _Lane(facts | {"interactive": job.get("interactive", False)})
+        self._lanes[fence] = _Lane(facts)
         self._save(fence)
         if job.get("interactive"):
             asyncio.get_running_loop().call_later(CALLER_SECS + 0.1, self._wake)
@@ -176,7 +216,7 @@ class AttendedLanes:
     def uid_of(self, fence: int) -> int | None:
         """Return the user of a lane, if it is known and is not this process's."""
         ids = self._lanes[fence].facts["ids"] if fence in self._lanes else None
-        return ids and ids["uid"]
+        return ids["uid"] if ids else None
 
     def is_busy(self, fence: int) -> bool:
         """Whether a step is under way for a lane."""
@@ -196,12 +236,18 @@ class AttendedLanes:
         self, assigned: Sequence[AssignedLane], states: Mapping[int, Mapping[str, Any]]
     ) -> list[AssignedLane]:
         """Return the lanes with the tasks that may start; forget those that are gone."""
-        for fence in self._lanes.keys() - states.keys() - {one["fence"] for one in assigned}:
-            self._drop(fence)
+        known = self._lanes.keys() | self.damaged
+        for fence in known - states.keys() - {one["fence"] for one in assigned}:
+            self._faults.call(fence, "deleting its folder", self._drop, fence)
         for fence in self._lanes.keys() & states.keys():
             if states[fence]["phase"] == "ended":
                 self._lanes[fence].stopped.set()
-        return [self._limited(one, states.get(one["fence"])) for one in assigned]
+        limited = (
+            self._faults.call(fence, "choosing its tasks", self._limited, lane, states.get(fence))
+            for lane in assigned
+            if (fence := lane["fence"]) not in self.damaged
+        )
+        return [lane for lane in limited if lane is not None]
 
     def _limited(self, assigned: AssignedLane, state: Mapping[str, Any] | None) -> AssignedLane:
         fence, tasks = assigned["fence"], assigned["lane"]["tasks"]
@@ -218,7 +264,7 @@ class AttendedLanes:
         if lane.is_fresh and facts["clean_for"] != first:
             may_start = any(one["seq"] == first for one in state["outcomes"])
             if not may_start and state["phase"] == "idle":
-                self._begin(lane, lambda: self._clean(fence, tasks[0]))
+                self._begin(fence, lambda: self._clean(fence, tasks[0]))
         if facts["interactive"] and not lane.has_caller:
             may_start &= time.time() - facts["since"] >= CALLER_SECS
         if may_start and not (facts["outputs"] or lane.is_fresh):
@@ -233,14 +279,18 @@ class AttendedLanes:
         ready: list[Any] = []
         for outcome in (*outcomes, *self._cut_short(outcomes)):
             lane, end = self._lanes.get(outcome["fence"]), outcome["end"]
-            if lane is None or any(
+            if outcome["fence"] in self.damaged and end == "succeeded":
+                ready.append({**outcome, "end": "interrupted"})
+            elif lane is None or any(
                 one in _WITHOUT_OUTPUTS for one in ([end] if isinstance(end, str) else end)
             ):
                 ready.append(outcome)
             elif lane.done[0] == outcome["seq"]:
                 ready.append({**outcome, **lane.done[1]})
             else:
-                self._begin(lane, functools.partial(self._finish, lane, outcome), is_storing=True)
+                fence, finish = outcome["fence"], functools.partial(self._finish, lane, outcome)
+                begin = functools.partial(self._begin, fence, finish, is_storing=True)
+                self._faults.call(fence, "ending a task", begin)
         return ready
 
     def _cut_short(self, known: Sequence[TaskOutcome]) -> Iterator[TaskOutcome]:
@@ -250,7 +300,7 @@ class AttendedLanes:
                 (one["fence"], one["seq"]) == (fence, task["seq"]) for one in known
             ):
                 ended = {"fence": fence, "count": 1, "end": "interrupted", "busy_ms": 0}
-                yield cast("TaskOutcome", task | ended)
+                yield cast("TaskOutcome", {**task, **ended})
 
     def close(self) -> None:
         """End the steps that are under way. The next process takes them again."""
@@ -260,20 +310,29 @@ class AttendedLanes:
 
     def _begin(
         self,
-        lane: _Lane,
+        fence: int,
         step: Callable[[], Coroutine[Any, Any, None]],
         *,
         is_storing: bool = False,
     ) -> None:
+        lane = self._lanes[fence]
+        doing = "storing a task's files" if is_storing else "preparing a task's folder"
+
         async def work() -> None:
             try:
-                await step()
+                with activity(fence, doing):
+                    await self._faults.wait(fence, doing, step)
             finally:
                 lane.trouble, lane.is_storing = {}, False
 
+        def end(task: asyncio.Task[None]) -> None:
+            # After a fault the runner comes back by itself, and not at once.
+            if not task.cancelled() and fence not in self._faults.by_fence():
+                self._wake()
+
         if lane.work is None or lane.work.done():
             lane.work, lane.is_storing = spawn(work(), "zlayer-outputs"), is_storing
-            lane.work.add_done_callback(lambda work: work.cancelled() or self._wake())
+            lane.work.add_done_callback(end)
 
     def _set_trouble(self, lane: _Lane, cause: ReplicaCause, detail: str) -> None:
         lane.trouble = {"cause": cause, "detail": detail[:250]}
@@ -281,9 +340,6 @@ class AttendedLanes:
 
     async def _clean(self, fence: int, task: TaskRange) -> None:
         """Make the folder of the next task, unless the lane is stopped first."""
-        from zlayer_native.replicas.guarded.checkpoints import CheckpointGone
-        from zlayer_native.replicas.preparing.failure import Failure
-
         lane = self._lanes[fence]
 
         async def until_done() -> bool:
@@ -291,11 +347,14 @@ class AttendedLanes:
             while True:
                 try:
                     await self._make_folder(fence, task)
-                except CheckpointGone as error:
-                    self._set_trouble(lane, "checkpoint_gone", str(error))
-                except (Failure, ZLayerError, OSError) as error:
+                except CannotStart as error:
+                    self._set_trouble(lane, error.cause, str(error))
+                except Exception as error:
+                    if not lane.trouble:
+                        log_if_unexpected(error, fence=fence)
                     what = "folder or checkpoint" if "checkpoint" in lane.facts else "folder"
-                    self._set_trouble(lane, "node", f"a task's {what}: {error}; trying again")
+                    why = f"a task's {what}: {text_of(error)}; trying again"
+                    self._set_trouble(lane, "node", why)
                 else:
                     return True
                 await asyncio.sleep(pause)
@@ -307,21 +366,20 @@ class AttendedLanes:
         from zlayer_native.replicas.guarded import checkpoints
         from zlayer_native.replicas.preparing.helper import run_step
 
-        facts = self._lanes[fence].facts
+        facts, bulkhead = self._lanes[fence].facts, self._lanes[fence].bulkhead(fence)
         folder, ids = Path(facts["folder"]), facts["ids"]
         saved = None
         if "checkpoint" in facts and self._session is not None:
             saved = await checkpoints.download(self._session, self._files, fence, task)
         self._kept.end_task(fence)
-        await asyncio.to_thread(workdir.delete_tree, folder)
-        await asyncio.to_thread(folder.mkdir, 0o700)
+        await bulkhead.call("emptying a task's folder", _empty, folder, secs=BULK_SECS)
         if facts["artifact"]:
             await run_step("clone", {"code": facts["artifact"], "target": folder, "ids": ids})
         elif ids is not None:
             os.chown(folder, ids["uid"], ids["gid"])
         facts["has_resumed"] = saved is not None
         if saved is not None:
-            await checkpoints.restore(saved, facts)
+            await checkpoints.restore(bulkhead, saved, facts)
             await self._write_log(fence, f"task {task['first']} starts with its checkpoint\n")
         if "lane" in facts:  # Not in those of 0.2.0.
             top, _, start = facts.get("below", "").partition("/")
@@ -340,22 +398,36 @@ class AttendedLanes:
         self._save(fence)
 
     async def _finish(self, lane: _Lane, outcome: TaskOutcome) -> None:
+        """Store and count the files of a task. Whatever fails, its outcome is reported then."""
         facts, fence, additions = lane.facts, outcome["fence"], dict[str, Any]()
-        if facts["outputs"] or "checkpoint" in facts:
-            from zlayer_native.replicas.storing import store_files
-
-            arguments = (
-                self._files / f"{fence}.tar",
-                lane.stopped,
-                functools.partial(self._set_trouble, lane, "outputs_wait"),
-                lambda line: self._write_log(fence, f"{line}\n"),
-            )
-            additions = await store_files(self._session, outcome, facts, self._max_bytes, arguments)
+        try:
+            additions = await self._store(lane, outcome)
+        except Exception as error:
+            log_if_unexpected(error, fence=fence)
+            await self._write_log(fence, f"task {outcome['first']}: {text_of(error)}\n")
+            if outcome["end"] == "succeeded" and facts["outputs"]:
+                additions = {"end": {"no_output": text_of(error)[:200]}}
         stored = [*facts["outputs"]] if "output" in additions else []
         # That of a gang's member is deleted from the servers if all of them succeed.
-        stored += facts["checkpoint"] if "checkpoint" in additions and not facts["is_gang"] else []
-        await self._kept.count_task(fence, stored)
+        if "checkpoint" in additions and not facts.get("is_gang"):
+            stored += facts["checkpoint"]
+        count = functools.partial(self._kept.count_task, fence, stored)
+        await self._faults.wait(NODE, "counting the files of tasks", count)
         lane.done = (outcome["seq"], additions)
+
+    async def _store(self, lane: _Lane, outcome: TaskOutcome) -> dict[str, Any]:
+        facts, fence = lane.facts, outcome["fence"]
+        if not (facts["outputs"] or "checkpoint" in facts):
+            return {}
+        from zlayer_native.replicas.storing import store_files
+
+        arguments = (
+            self._files / f"{fence}.tar",
+            lane.stopped,
+            functools.partial(self._set_trouble, lane, "outputs_wait"),
+            lambda line: self._write_log(fence, f"{line}\n"),
+        )
+        return await store_files(self._session, outcome, facts, self._max_bytes, arguments)
 
     def _save(self, fence: int) -> None:
         self._files.mkdir(0o700, exist_ok=True)
@@ -364,18 +436,25 @@ class AttendedLanes:
         new.replace(new.with_suffix(".json"))
 
     def _drop(self, fence: int) -> None:
-        work = self._lanes.pop(fence).work
+        self.damaged.discard(fence)
+        lane = self._lanes.pop(fence, None)
+        work, bulkhead = (lane.work, lane.bulkhead(fence)) if lane else (None, Bulkhead(""))
         self._kept.end_task(fence)
 
         async def delete() -> None:
             if work is not None and work.cancel():
                 await asyncio.wait([work])
             for name in (f"tasks/{fence}", f"tasks/{fence}.checkpoint"):
-                await asyncio.to_thread(workdir.remove_workdir, self._files.parent, name)
+                await workdir.remove_in(bulkhead, self._files.parent, name)
             for file in self._files.glob(f"{fence}.*"):
                 file.unlink()
 
         spawn(delete(), "zlayer-outputs")
+
+
+def _empty(folder: Path) -> None:
+    workdir.delete_tree(folder)
+    folder.mkdir(0o700)
 
 
 def _boot_id() -> str:

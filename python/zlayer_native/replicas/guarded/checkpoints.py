@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.errors import ArtifactError, ZLayerError
+from zlayer_native.errors import ArtifactError
+from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.preparing.helper import run_step
 
 if TYPE_CHECKING:
@@ -20,15 +23,11 @@ if TYPE_CHECKING:
 _PATIENCE_SECS = 3.0
 
 
-class CheckpointGone(ZLayerError):
-    """No server has the checkpoint of a task. It was on a majority, so no wait brings it."""
-
-
 async def download(session: Session, folder: Path, fence: int, task: TaskRange) -> Path | None:
     """Return a file in `folder` with the checkpoint of a lane's task; None if it has none.
 
     Raises:
-        CheckpointGone: it has one, which no server can deliver.
+        CannotStart: no server has its checkpoint. It was on a majority, so no wait brings it.
         ZLayerError: the servers can't be asked now.
     """
     with contextlib.closing(session.client()) as client:
@@ -41,11 +40,12 @@ async def download(session: Session, folder: Path, fence: int, task: TaskRange) 
     except ArtifactError as error:
         if error.reason != "missing":
             raise
-        raise CheckpointGone(f"no server has the checkpoint of task {task['first']}") from None
+        why = f"no server has the checkpoint of task {task['first']}"
+        raise CannotStart(why, cause="checkpoint_gone") from None
     return file
 
 
-async def restore(file: Path, facts: Mapping[str, Any]) -> None:
+async def restore(bulkhead: Bulkhead, file: Path, facts: Mapping[str, Any]) -> None:
     """Unpack a downloaded checkpoint into the clean folder of a lane, and delete the download."""
     arguments = {
         "file": file,
@@ -57,4 +57,4 @@ async def restore(file: Path, facts: Mapping[str, Any]) -> None:
         "layers": facts["layers"],
     }
     await run_step("restore", arguments)
-    await asyncio.to_thread(file.unlink)
+    await bulkhead.call("deleting a download", file.unlink)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -11,20 +12,37 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
+from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.additions import NOTHING, Additions
-from zlayer_native.replicas.assigned import is_contained, name_of, slot_of
+from zlayer_native.replicas.assigned import is_contained, name_of, slot_of, volume_slots
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart, no_logs
-from zlayer_native.replicas.guard import GuardClient, GuardGone, GuardRefused, end_guard
+from zlayer_native.replicas.guard import (
+    GuardClient,
+    GuardGone,
+    GuardRefused,
+    GuardSilent,
+    end_guard,
+)
 from zlayer_native.replicas.guard_program import find_guard, is_run_by
-from zlayer_native.replicas.guarded.attended import AttendedLanes
-from zlayer_native.replicas.guarded.guard_spec import guard_spec
+from zlayer_native.replicas.guarded.attended import DAMAGED, AttendedLanes
+from zlayer_native.replicas.guarded.guard_spec import check_sendable, guard_spec
 from zlayer_native.replicas.guarded.leftovers import Leftovers
 from zlayer_native.replicas.guarded.logs import keep_ms, read_logs
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+    Overdue,
+    activity,
+)
+from zlayer_native.replicas.isolation.faults import (
+    NODE,
+    Faults,
+)
 from zlayer_native.replicas.kept.lanes import KeptFiles
 from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.status import NODE_FAULT, status_of
 from zlayer_native.replicas.storage.volume_disk import VolumeDisk
+from zlayer_native.replicas.storage.volume_store import claim_of
 from zlayer_native.replicas.storage.volumes import uncovered
 from zlayer_native.replicas.workdir import let_users_through, remove_empty_workdir
 from zlayer_native.system.log import get_logger
@@ -34,6 +52,11 @@ from zlayer_native.system.supervision import spawn, start
 if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
     from zlayer_native.model.generated.session import AssignedLane, LeftFiles, TaskOutcome
+
+#: Seconds that the first step waits for the data folder to be opened to other accounts.
+_REOPEN_SECS = 2.0
+_WAITS_FOR_GUARD = "waiting for the guard"
+_KEEPING = "keeping the files of tasks"
 
 _log = get_logger("zlayer_native.replicas.guard_driver")
 
@@ -65,6 +88,7 @@ class GuardDriver:
         kept_bytes: int = 50 << 30,
     ) -> None:
         self.changed = asyncio.Event()
+        self.faults = Faults()
         self.folder = folder
         self._node_id = node_id
         self._gpus = gpus
@@ -78,26 +102,38 @@ class GuardDriver:
         self._states: dict[int, dict[str, Any]] = {}
         #: What a healthy replica shows as its detail, by fence.
         self._warnings: dict[int, str] = {}
-        self._lanes = Lanes()
+        #: The slots whose folders are being made for a start, by fence.
+        self._preparing: dict[int, str] = {}
+        self._lanes = Lanes(self.faults, self.changed.set)
         self._leftovers = Leftovers(folder, self, session)
         self.disk = VolumeDisk(folder, self.changed.set)
         self._is_ending = False
         wake = self.changed.set
         self.kept = KeptFiles(folder, kept_bytes, self._leftovers.is_jobs_own, wake)
-        self.attended = AttendedLanes(folder, session, self.kept, outputs_bytes, wake, self._note)
+        self.attended = AttendedLanes(
+            folder, session, self.kept, outputs_bytes, wake, self._note, faults=self.faults
+        )
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
         self.outcomes()  # Begins to store the outputs of tasks that have just ended.
-        found = {fence: status_of(state) for fence, state in self._states.items()}
-        for fence, status in found.items():
-            # Its end would make the cluster run the task again.
-            if self.attended.is_busy(fence) or self.kept.is_counting(fence):
-                busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
-                status.update(busy)
-            elif fence in self._warnings and status["state"] == "healthy":
-                both = (self._warnings[fence], status.get("detail"))
-                status["detail"] = "; ".join(filter(None, both))
-        return found
+        return {
+            fence: self.faults.call(fence, "reading its state", self._status, state)
+            or _unread(state)
+            for fence, state in self._states.items()
+        }
+
+    def _status(self, state: Mapping[str, Any]) -> ReplicaStatus:
+        fence, status = state["fence"], status_of(state)
+        # Its end would make the cluster run the task again.
+        if self.attended.is_busy(fence) or self.kept.is_counting(fence):
+            busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
+            status.update(busy)
+        elif fence in self.attended.damaged:
+            status.update({"detail": f"{NODE_FAULT}{DAMAGED}", "cause": "node"})
+        elif fence in self._warnings and status["state"] == "healthy":
+            both = (self._warnings[fence], status.get("detail"))
+            status["detail"] = "; ".join(filter(None, both))
+        return status
 
     @property
     def spec_version(self) -> int:
@@ -127,10 +163,15 @@ class GuardDriver:
     async def adopt(self) -> None:  # noqa: D102 - see Driver
         if self._guard is None and (self.folder / "guard.sock").exists():
             await self._connect()
-            # A service manager may have closed the data folder again.
-            await asyncio.to_thread(let_users_through, self.folder, self.data_dir)
+            await self._reopen_folders()
         await self.kept.adopt(self.live_names)
         self._leftovers.begin()
+
+    async def _reopen_folders(self) -> None:
+        """A service manager may have closed the data folder again. A volume in it may hang."""
+        reopen = functools.partial(let_users_through, self.folder, self.data_dir)
+        with contextlib.suppress(Overdue):
+            await Bulkhead("").call("opening folders", reopen, secs=_REOPEN_SECS)
 
     def needs_lease(self) -> bool:
         """Go by the guard's word: it may have the replicas of an earlier process."""
@@ -148,14 +189,17 @@ class GuardDriver:
             await guard.renew_lease(until)
 
     async def start(self, replica: NewReplica, additions: Additions = NOTHING) -> None:  # noqa: D102
+        guard = await self._connected()
+        claims = (claim_of(f"{service}.{slot}") for service, slot in volume_slots(replica))
+        bulkhead = Bulkhead.of(replica, [f"slot {slot_of(replica)}", *claims])
         try:
-            guard = self._guard or await self._connect()
-        except (ZLayerError, OSError) as error:
-            raise CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node") from error
-        try:
+            additions = await self._look_up(replica, additions)
             await self._leftovers.claim(replica)
             await self.kept.leave_earlier_runs(replica)
-            spec = await asyncio.to_thread(self._prepare, replica, additions, guard.spec_version)
+            self._preparing[replica["fence"]] = slot_of(replica)
+            spec = await bulkhead.call(
+                "preparing its folders", self._prepare, replica, additions, guard.spec_version
+            )
             spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
             if is_contained(replica):
                 await self._contain(replica, spec, additions)
@@ -163,23 +207,49 @@ class GuardDriver:
                 await self.kept.begin(
                     replica, spec, self.attended.add(replica, spec, additions.folder)
                 )
-            state = await guard.start(spec)
-            # The watch may have told of a later state already, such as the end of a short run.
-            self._states.setdefault(replica["fence"], state)
+            check_sendable(spec)
+            await self._ask_to_start(guard, spec)
             self._note_log(replica)
             root = additions.account and additions.account.root
             if root and (warning := uncovered(replica, root.image)):
                 self._warnings[replica["fence"]] = warning
                 await self._note(replica["fence"], f"{warning}\n")
-        except (GuardGone, CannotStart):
+        except (GuardGone, CannotStart, Unsupported):
             raise
-        except Unsupported as error:
-            raise CannotStart(str(error), cause="unsupported") from error
-        except (ZLayerError, OSError) as error:
+        except ZLayerError as error:
             code = error.code if isinstance(error, GuardRefused) else ""
-            if isinstance(error, OSError) or code in ("ending", "too_many"):
-                raise CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node") from error
+            if code in ("ending", "too_many"):
+                raise
             raise CannotStart(str(error), is_early=code in ("no_lease", "busy")) from error
+        finally:
+            self._preparing.pop(replica["fence"], None)
+
+    async def _look_up(self, replica: NewReplica, additions: Additions) -> Additions:
+        """Wait for what may depend on another machine, before the start claims its folders."""
+        bulkhead, declared = Bulkhead.of(replica), replica["spec"]
+        for volume in declared.get("volumes", {}).values():
+            if path := volume.get("host"):
+                await bulkhead.look_up(path, os.path.exists, path)
+        if additions.account is None and (name := declared["user"] or self.user):
+            account = await bulkhead.look_up(f"the account {name}", account_of, name)
+            return additions._replace(account=account)
+        return additions
+
+    async def _ask_to_start(self, guard: GuardClient, spec: dict[str, Any]) -> None:
+        """Wait for an answer even if cancelled: until then, the replica may yet begin to run."""
+
+        async def ask() -> None:
+            while spec["fence"] not in self._states:
+                with contextlib.suppress(GuardSilent), activity(spec["fence"], _WAITS_FOR_GUARD):
+                    # The watch may have told of a later state already, such as a short run's end.
+                    self._states.setdefault(spec["fence"], await guard.start(spec))
+
+        asking = start(ask())
+        try:
+            await asyncio.shield(asking)
+        except asyncio.CancelledError:
+            await asyncio.wait([asking])
+            raise
 
     def _prepare(self, replica: NewReplica, additions: Additions, version: int) -> dict[str, Any]:
         """Return the guard's specification of a replica, and make its folder. Blocks."""
@@ -204,10 +274,11 @@ class GuardDriver:
 
         if additions.account is None or (root := additions.account.root) is None:
             raise Unsupported("this worker runs no containers")
-        place = outputs_place(replica, self.folder, root, additions)
+        bulkhead, doing = Bulkhead.of(replica), "preparing its container"
+        place = await bulkhead.call(doing, outputs_place, replica, self.folder, root, additions)
         shared = self.attended.add(replica, spec, additions.folder, place, root.layers)
         await self.kept.begin(replica, spec, shared)
-        await asyncio.to_thread(
+        configure = functools.partial(
             contain,
             spec,
             replica,
@@ -217,20 +288,28 @@ class GuardDriver:
             gpus=self._gpus or {},
             version=self.spec_version,
         )
+        await bulkhead.call(doing, configure)
 
     def _note_log(self, replica: NewReplica) -> None:
         if replica.get("lane") is not None:
             self._leftovers.note_log(slot_of(replica), replica["fence"])
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:  # noqa: D102 - see Driver
-        self.kept.keep_only(self._states.keys() | {one["fence"] for one in lanes})
+        fences = self._states.keys() | {one["fence"] for one in lanes}
+        self.faults.call(NODE, _KEEPING, self.kept.keep_only, fences)
+        for fence in self.attended.damaged & self._states.keys():
+            if fence in self.live_names():
+                await self.faults.wait(fence, "stopping it", functools.partial(self.stop, fence))
         await self._lanes.hand(
             self._guard, self._states, self.attended.startable(lanes, self._states)
         )
 
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
         completed = self.attended.completed(self._lanes.outcomes(self._states))
-        return self.kept.released(completed, self._states)
+        released = self.faults.call(
+            NODE, "counting the files of tasks", self.kept.released, completed, self._states
+        )
+        return completed if released is None else released
 
     def left_files(self) -> list[LeftFiles]:  # noqa: D102 - see Driver
         return self.kept.reports()
@@ -252,6 +331,8 @@ class GuardDriver:
                 remove_empty_workdir(self.folder, slot)
 
     def is_in_use(self, slot: str) -> bool:  # noqa: D102 - see LaneHost
+        if slot in self._preparing.values():
+            return True
         return any(one["replica"].rpartition(".")[0] == slot for one in self._states.values())
 
     def drop_files(self, name: str) -> None:  # noqa: D102 - see LaneHost
@@ -280,11 +361,7 @@ class GuardDriver:
     async def write_log(self, replica: NewReplica, stream: str, text: str) -> None:
         """Append to a replica's log, also before its start. Without a guard the text is lost."""
         with contextlib.suppress(ZLayerError, OSError):
-            # A preparation that is cancelled must not leave a connection half made.
-            guard = self._guard
-            if guard is None:
-                connecting = start(self._connect())
-                guard = await asyncio.shield(connecting)
+            guard = await self._connected()
             name, fence = name_of(replica), replica["fence"]
             await guard.write(name, fence, stream, text, keep_ms(replica, guard))
             self._note_log(replica)
@@ -293,9 +370,14 @@ class GuardDriver:
         """End the guard with all its replicas."""
         self._is_ending = True
         self._leftovers.end()
+        await self._finish_connecting()
         if self._guard is not None:
             with contextlib.suppress(ZLayerError):
-                await self._guard.shutdown()
+                try:
+                    await self._guard.shutdown()
+                except GuardSilent as error:
+                    _log.warning("replicas may still be running", why=str(error))
+                    return
                 # It ends with the last replica, and the connection with it.
                 if self._follower is not None:
                     await asyncio.wait({self._follower})
@@ -314,19 +396,35 @@ class GuardDriver:
         self.attended.close()
         self.kept.close()
         self._leftovers.end()
+        await self._finish_connecting()
         if self._follower is not None:
             self._follower.cancel()
         if self._guard is not None:
             await self._guard.close()
             self._guard = None
 
+    async def _finish_connecting(self) -> None:
+        """Wait for a connection that a cancelled start has asked for."""
+        async with self._connecting:
+            pass
+
+    async def _connected(self) -> GuardClient:
+        """A caller that is cancelled must not leave a connection half made."""
+        if self._guard is not None:
+            return self._guard
+        return await asyncio.shield(start(self._connect()))
+
     async def _connect(self) -> GuardClient:
         async with self._connecting:
             if self._guard is not None:
                 return self._guard
             guard = await GuardClient.open(self.folder)
-            await _keep_up_to_date(guard)
-            self._states = {state["fence"]: state for state in await guard.list()}
+            try:
+                await _keep_up_to_date(guard)
+                self._states = {state["fence"]: state for state in await guard.list()}
+            except BaseException:
+                await guard.close()
+                raise
             self._guard = guard
             self._follower = spawn(self._follow(guard), "zlayer-guard-states")
             return guard
@@ -341,7 +439,7 @@ class GuardDriver:
                 else:
                     self._states[state["fence"]] = state
                     if state["phase"] == "ended":
-                        self.kept.end(state["fence"])
+                        self.faults.call(state["fence"], _KEEPING, self.kept.end, state["fence"])
                 self.changed.set()
         except GuardGone:
             if not self._is_ending:
@@ -350,10 +448,16 @@ class GuardDriver:
             self._guard = None
             self._lanes.outlive_guard(self._states)
             for fence in self._states:
-                self.kept.lose(fence)
+                self.faults.call(NODE, _KEEPING, self.kept.lose, fence)
             self._states.clear()
             await guard.close()
             self.changed.set()
+
+
+def _unread(state: Mapping[str, Any]) -> ReplicaStatus:
+    """Return the status of a replica of which it is only known whether it has ended."""
+    shown: Any = "ended" if state["phase"] == "ended" else "starting"
+    return {"fence": state["fence"], "state": shown, "restarts": 0, "detail": ""}
 
 
 async def _keep_up_to_date(guard: GuardClient) -> None:
@@ -363,8 +467,7 @@ async def _keep_up_to_date(guard: GuardClient) -> None:
         if not is_run_by(guard.hello["pid"], program):
             await guard.upgrade(program)
             _log.info("upgraded the guard", program=str(program))
-    except GuardGone:
-        await guard.close()
+    except (GuardGone, GuardSilent):
         raise
     except ZLayerError as error:
         _log.warning(

@@ -18,6 +18,9 @@ from zlayer_native.replicas.account import account_of, is_kept_apart
 from zlayer_native.replicas.additions import HOSTS, NOTHING, Additions
 from zlayer_native.replicas.assigned import folder_of, is_contained, name_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.isolation.faults import (
+    printable,
+)
 from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.storage.volumes import prepare_volumes
@@ -117,6 +120,18 @@ def guard_spec(
         "workdir": start,
         "user": None if account.ids is None else dataclasses.asdict(account.ids),
     }
+
+
+def check_sendable(value: object, place: str = "") -> None:
+    """Raise `Unsupported` if a path or a variable that this machine has added is not UTF-8."""
+    if isinstance(value, str) and not value.isascii() and value != printable(value):
+        raise Unsupported(f"its {place} is not UTF-8 on this node: rename or change it there")
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            check_sendable(inner, f"{place}.{key}" if place else key)
+    elif isinstance(value, list):
+        for inner in value:
+            check_sendable(inner, place)
 
 
 def _is_published(address: str | None) -> bool:

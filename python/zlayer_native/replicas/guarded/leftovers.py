@@ -24,6 +24,9 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
 
@@ -39,6 +42,8 @@ _BATCH = 256
 _PERIOD_SECS_MIN, _RETRY_SECS_MAX = 1.0, 60.0
 #: Seconds that a start waits to learn whether the files in its folder are those of a removed job.
 _START_WAIT_SECS = 1.0
+#: Starts that ask at a time. Chosen: well below what a server takes from one worker.
+_ASKING_MAX = 2
 
 _log = get_logger("zlayer_native.replicas.leftovers")
 
@@ -78,6 +83,7 @@ class Leftovers:
         #: Slots whose folder is being deleted.
         self._removing: set[str] = set()
         self._loading, self._is_loaded = asyncio.Lock(), False
+        self._asking = asyncio.Semaphore(_ASKING_MAX)
         self._has_lanes = asyncio.Event()
         self._tasks: set[asyncio.Task[object]] = set()
 
@@ -109,7 +115,10 @@ class Leftovers:
             await self._clear(slot)
             self._add(slot, fence)
             self._without_log.add(fence)
-        used = slot if chosen is None else workdir.slot_around(self._folder, chosen)
+        used: str | None = slot
+        if chosen is not None:
+            bulkhead = Bulkhead.of(replica)
+            used = await bulkhead.look_up(chosen, workdir.slot_around, self._folder, chosen)
         if used in self._removing:
             raise CannotStart(
                 f"waiting for a removed job's folder {used} to be deleted", is_early=True
@@ -153,7 +162,9 @@ class Leftovers:
     async def _load(self) -> None:
         async with self._loading:
             if not self._is_loaded and self._folder.is_dir():
-                for name in await asyncio.to_thread(self._read_records):
+                for name in await Bulkhead("", claims=["leftovers"]).call(
+                    "reading records", self._read_records
+                ):
                     slot, _, what = name.rpartition(".")
                     if what.isdecimal() or what == _FOLDER:
                         self._add(slot, _UNKNOWN if what == _FOLDER else int(what))
@@ -211,8 +222,9 @@ class Leftovers:
                 with contextlib.suppress(ZLayerError, OSError):
                     await self._check(session, [slot])
 
-            task = self._keep(spawn(check(), "zlayer-leftovers"))
-            await asyncio.wait({task}, timeout=_START_WAIT_SECS)
+            async with self._asking:
+                task = self._keep(spawn(check(), "zlayer-leftovers"))
+                await asyncio.wait({task}, timeout=_START_WAIT_SECS)
 
     async def _check(self, session: Session, slots: Sequence[str]) -> bool:
         """Delete what the unlisted lanes of these slots have left; return whether it was much."""
@@ -238,7 +250,8 @@ class Leftovers:
                 return
             self._removing.add(slot)
             try:
-                await asyncio.to_thread(workdir.remove_workdir, self._folder, slot)
+                bulkhead = Bulkhead(slot.rpartition(".")[0], claims=[f"slot {slot}"])
+                await workdir.remove_in(bulkhead, self._folder, slot)
                 self._record(slot, _FOLDER).unlink(missing_ok=True)
             finally:
                 self._removing.discard(slot)

@@ -20,16 +20,23 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import name_of, own_account_of, slot_of
 from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    activity,
+)
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Record
 from zlayer_native.replicas.kept.store import KeptLane, Store
 from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import LeftFiles, NewReplica, TaskOutcome
 
 #: Seconds for which an outcome waits for the count of its files. They are counted again later.
 _COUNT_SECS = 5.0
+#: Seconds after which it no longer waits for a count that hangs.
+_GIVE_UP_SECS = 60.0
 #: A busy lane spends at most one part in this many of its time on counting.
 _COUNT_SHARE = 50
 #: Seconds for which a change is reported after its lane has gone, and most such lanes.
@@ -161,13 +168,12 @@ class KeptFiles:
         lane.number += 1
         record = Record(lane.name, lane.number, **{"seen_as": fields["path"], **fields})
 
-        def write_manifest() -> None:
+        def write_manifest(root: Any) -> None:
             self.store.records.mkdir(0o700, exist_ok=True)
-            with record.open() as root:
-                record.manifest(self.store.records).write_bytes(scans.manifest_of(root))
+            record.manifest(self.store.records).write_bytes(scans.manifest_of(root))
 
         if has_copy:
-            await asyncio.to_thread(write_manifest)
+            await record.read_with("listing its artifact", write_manifest, BULK_SECS)
         self.store.add(record)
         lane.records.append(record)
 
@@ -182,13 +188,13 @@ class KeptFiles:
 
     async def _count(self, record: Record, stored: Sequence[str] = ()) -> None:
         def count(root: Any) -> scans.Figures:
-            with root:
-                return record.count(root, self.store.records, stored, _COUNT_SECS)
+            return record.count(root, self.store.records, stored, _COUNT_SECS)
 
-        await self.store.settled(record)
-        if record.state == "used":
-            with contextlib.suppress(OSError):
-                figures = await asyncio.to_thread(count, record.open())
+        with contextlib.suppress(OSError):  # That includes the deadlines.
+            async with time_limit(_GIVE_UP_SECS):
+                await self.store.settled(record)
+            if record.state == "used":
+                figures = await record.read_with("counting its files", count, _GIVE_UP_SECS)
                 if record.state == "used":
                     self.store.set_figures(record, figures)
 
@@ -266,7 +272,8 @@ class KeptFiles:
 
         async def count() -> None:
             for record in records:
-                await self._count(record)
+                with activity(_fence_of(lane.name), "counting its files"):
+                    await self._count(record)
             lane.next_count = began + (time.monotonic() - began) * _COUNT_SHARE
 
         if records and began >= lane.next_count:

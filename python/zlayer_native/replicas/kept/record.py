@@ -6,13 +6,20 @@ import contextlib
 import dataclasses
 import json
 import os
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Any, Literal, Self, TypeVar
 
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.scans import Figures
 from zlayer_native.system.files.folders import Entry, Folder
+from zlayer_native.system.files.state_files import read_state
+
+_T = TypeVar("_T")
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -67,7 +74,9 @@ class Record:
     def read(cls, file: Path) -> Self | None:
         """Return the record in a file, without fields of later releases; None if it is damaged."""
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
-            fields = json.loads(file.read_bytes())
+            fields = read_state(file, cls)
+            if not (fields and re.fullmatch(r".+\.[0-9]+\.[0-9]{1,19}", fields["lane"])):
+                return None
             known = {one.name: fields[one.name] for one in dataclasses.fields(cls)}
             return cls(**known | {"figures": Figures(*known["figures"])})
         return None
@@ -87,6 +96,21 @@ class Record:
         above, name = os.path.split(self.path)
         with Folder.own(above) as parent:
             return parent.folder(name)
+
+    async def read_with(self, doing: str, work: Callable[[Folder], _T], secs: float) -> _T:
+        """Give the open folder to a function in a thread. It may be moved meanwhile."""
+        job, _, fence = self.lane.rsplit(".", 2)
+        unused = [self.open()]
+
+        def run() -> _T:
+            with unused.pop() as root:
+                return work(root)
+
+        try:
+            return await Bulkhead(job, int(fence)).call(doing, run, secs=secs)
+        finally:
+            with contextlib.suppress(IndexError):
+                unused.pop().close()
 
     def is_new(self, records: Path) -> scans.IsNew:
         """Return the test for what its tasks have written. Blocks."""

@@ -21,6 +21,10 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.replicas import workdir
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+)
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Record
 from zlayer_native.replicas.kept.scans import Figures
@@ -78,11 +82,10 @@ class Store:
         self._total = self._deleting = 0
         self._settling: dict[Record, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._disk_work = asyncio.Semaphore(2)
 
     async def load(self) -> list[Record]:
         """Read the records; return those whose folders were still in use."""
-        found = await asyncio.to_thread(self._read)
+        found = await Bulkhead("").call("reading records", self._read)
         for record in sorted(found, key=lambda one: one.ended or math.inf):
             self._enter(record)
             if record.state == "kept":
@@ -149,7 +152,7 @@ class Store:
                 self._move(record.path, target := self._data / record.name)
                 record.path = str(target)
             with record.open() as root:
-                is_empty = not root.names()
+                is_empty = root.is_empty()
         except (FileNotFoundError, LinkRefused):
             is_empty = True
         except OSError as error:
@@ -173,17 +176,15 @@ class Store:
 
     async def _settle(self, record: Record) -> None:
         def reduce(root: Folder) -> tuple[Figures, int | None]:
-            with root:
-                if record.manifest(self.records).exists():
-                    scans.prune(root, record.is_new(self.records))
-                figures = record.figures
-                if not record.is_counted:
-                    figures = record.count(root, self.records, (), math.inf)
-                return figures, scans.disk_space(root)
+            if record.manifest(self.records).exists():
+                scans.prune(root, record.is_new(self.records))
+            figures = record.figures
+            if not record.is_counted:
+                figures = record.count(root, self.records, (), math.inf)
+            return figures, scans.disk_space(root)
 
         try:
-            async with self._disk_work:
-                figures, disk = await asyncio.to_thread(reduce, record.open())
+            figures, disk = await record.read_with("measuring its files", reduce, BULK_SECS)
         except OSError as error:
             _log.warning("a task's files can't be measured", lane=record.lane, why=str(error))
             figures, disk = record.figures, 0
@@ -318,10 +319,7 @@ class Store:
     async def _delete(self, name: str, within: str = ".trash/") -> None:
         self._deleting += 1
         try:
-            async with self._disk_work:
-                await asyncio.to_thread(
-                    workdir.remove_workdir, self._folder, f"kept/{within}{name}"
-                )
+            await workdir.remove_in(Bulkhead(""), self._folder, f"kept/{within}{name}")
         finally:
             self._deleting -= 1
 

@@ -21,6 +21,8 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from zlayer_native.system.files.state_files import read_state
+
 #: Seconds for which an entry is kept after its last use: at least, and at most. Chosen.
 _KEPT_MIN_SECS, _KEPT_MAX_SECS = 60, 7 * 86_400
 #: Seconds for which a download can be resumed. Chosen.
@@ -35,7 +37,7 @@ class _Record(TypedDict):
     bytes: int
     #: Id of the boot that it was made in; None once it is on the disk.
     boot: str | None
-    notes: NotRequired[Mapping[str, Any]]
+    notes: NotRequired[dict[str, Any]]
 
 
 class Cache:
@@ -71,7 +73,7 @@ class Cache:
         """Keep an entry, whether it exists yet or not, for as long as a replica is there."""
         uses = self._replicas / f"{fence}.uses"
         uses.touch(0o600)
-        if key not in uses.read_text().split():
+        if key not in uses.read_text(errors="replace").split():
             with uses.open("a") as file:
                 file.write(f"\n{key}")
 
@@ -108,7 +110,7 @@ class Cache:
     ) -> None:
         """Make a complete folder the entry of its key."""
         record: _Record = {"folder": folder.name, "bytes": size, "boot": self._boot}
-        self._write(key, {**record, "notes": notes} if notes else record)
+        self._write(key, {**record, "notes": dict(notes)} if notes else record)
 
     def new_copy(self, fence: int) -> Path:
         """Return an empty folder that is a replica's own for as long as it is there."""
@@ -205,7 +207,7 @@ class Cache:
         """Remove the copies and claims of all other replicas; return the keys that are claimed."""
         claimed, alive = set(), {*map(str, fences)}
         for path in [*self._replicas.iterdir()]:
-            keys = path.read_text().split() if path.suffix == ".uses" else []
+            keys = path.read_text(errors="replace").split() if path.suffix == ".uses" else []
             if path.name.partition(".")[0] in alive:
                 claimed.update(keys)
                 continue
@@ -216,9 +218,8 @@ class Cache:
         return claimed
 
     def _record(self, key: str) -> _Record | None:
-        try:
-            record: _Record = json.loads((self._entries / f"{key}.json").read_bytes())
-        except (FileNotFoundError, ValueError):
+        record: _Record | None = read_state(self._entries / f"{key}.json", _Record)
+        if record is None:
             return None
         is_whole = record["boot"] in (None, self._boot)
         return record if is_whole and (self._entries / record["folder"]).is_dir() else None

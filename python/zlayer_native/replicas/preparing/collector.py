@@ -11,7 +11,7 @@ from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.supervision import spawn
+from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself; and
@@ -61,6 +61,7 @@ class Collector:
             task.cancel()
             await asyncio.wait({task})
 
+    @restarted("cleaning the cache")
     async def _run(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):

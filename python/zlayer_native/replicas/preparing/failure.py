@@ -14,6 +14,9 @@ Blame = Literal["version", "unsupported", "node", "disk"]
 class Failure(Exception):
     """A step has failed. The message is for the user."""
 
+    #: It is no bug. The helper process does without the package's errors, so it is none of those.
+    is_expected = True
+
     def __init__(self, message: str, blame: Blame) -> None:
         super().__init__(message)
         self.blame = blame

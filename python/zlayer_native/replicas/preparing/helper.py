@@ -13,7 +13,8 @@ from typing import Any
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
-from zlayer_native.system.supervision import start_process
+from zlayer_native.system.supervision import end_process, start_process
+from zlayer_native.system.time_limits import time_limit
 
 #: Program of the subprocess: imports the package from the same `sys.path` as this process.
 _BOOT = (
@@ -22,6 +23,8 @@ _BOOT = (
 )
 #: Bytes of the longest line of the helper, which cuts a tool's output into shorter pieces.
 _LINE_BYTES_MAX = 1 << 20
+#: Seconds that a killed helper is waited for. A mount that hangs may hold it for ever.
+_KILL_SECS = 5.0
 
 
 async def run_step(
@@ -67,7 +70,11 @@ async def run_step(
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)
         child.stdin.close()
-        await child.wait()
+        try:
+            async with time_limit(_KILL_SECS):
+                await child.wait()
+        except TimeoutError:
+            await end_process(child)
     raise Failure(
         f"the helper process for '{step}' exited ({child.returncode}) {last_words}", "node"
     )

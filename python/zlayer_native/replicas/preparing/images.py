@@ -20,17 +20,21 @@ import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 from zlayer_native.model.scalars.image_reference import for_podman
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.podman import prepare_store
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.system.files.state_files import read_state
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.supervision import spawn
+from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds after its last use at which an image goes, and between two looks for such. Chosen.
@@ -41,13 +45,21 @@ _NOTE_SECS = 5.0
 _log = get_logger(__name__)
 
 
+class _Record(TypedDict):
+    id: str
+    size: int
+    layers: list[str]
+    config: dict[str, Any]
+
+
 class Images:
     """The images in `folder`, of which those that are not in use are kept up to `max_bytes`."""
 
     def __init__(self, folder: Path, max_bytes: int) -> None:
         self._folder, self._max_bytes = folder.absolute(), max_bytes
         self._records, self._uses = self._folder / "records", self._folder / "users"
-        self._users = {(int(one.stem), one.suffix[1:]) for one in self._uses.glob("[0-9]*.*")}
+        uses = (file for file in self._uses.glob("*.*") if file.stem.isdecimal())
+        self._users = {(int(file.stem), file.suffix[1:]) for file in uses}
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         #: Held while images are removed, which no pull may overlap: it relies on their layers.
         self._store = asyncio.Lock()
@@ -103,10 +115,10 @@ class Images:
         """Forget the images that were pulled without root if this is root, and the reverse."""
         marker, store = self._folder / "puller", self._folder / "store"
         own = "root" if os.geteuid() == 0 else "user"
-        if marker.exists():
-            if (puller := marker.read_text()) == own:
-                return
-        else:  # 0.2.0 did not say.
+        puller = marker.read_text(errors="replace") if marker.exists() else ""
+        if puller == own:
+            return
+        if puller not in ("root", "user"):  # 0.2.0 did not say.
             puller = "user" if store.exists() and store.stat().st_uid != 0 else "root"
         if puller != own and store.exists():
             for record in self._records.iterdir():
@@ -120,10 +132,9 @@ class Images:
         return record | {"layers": [f"{self._folder}/store/{one}" for one in record["layers"]]}
 
     def _read(self, key: str) -> dict[str, Any] | None:
-        try:
-            found = self._located(json.loads((self._records / key).read_bytes()))
-        except (FileNotFoundError, ValueError):
+        if not (record := read_state(self._records / key, _Record)) or not record["layers"]:
             return None
+        found = self._located(record)
         return found if Path(found["layers"][0]).is_dir() else None
 
     async def _pull(self, key: str, image: str, login: str | None, progress: Progress) -> Any:
@@ -140,7 +151,9 @@ class Images:
         await progress.note(f"pulling {image}")
         async with self._store:
             if not self._pulls:
-                await asyncio.to_thread(prepare_store, self._folder)
+                await Bulkhead("", claims=["images"]).call(
+                    "preparing for images", prepare_store, self._folder
+                )
             self._pulls += 1
         order = {"folder": self._folder, "image": image, "login": login}
         try:
@@ -158,6 +171,7 @@ class Images:
         await progress.note(f"pulled {found['size'] >> 20} MiB in {time.monotonic() - began:.1f} s")
         return found
 
+    @restarted("removing unused images")
     async def _collect(self) -> None:
         while True:
             self._changed.clear()

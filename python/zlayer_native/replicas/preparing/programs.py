@@ -19,6 +19,9 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.preparing import environments
 from zlayer_native.replicas.preparing.building import Build
 from zlayer_native.replicas.preparing.cache import Cache
@@ -123,7 +126,9 @@ class Programs:
                 tree.chmod(0o700)  # 0.2.0 left it open. Replicas and builds get copies.
             if not environments.is_wanted(spec):
                 return tree, None
-            wanted = await asyncio.to_thread(Wanted, spec, tree, account.ids)
+            wanted = await Bulkhead.of(replica).call(
+                "reading its requirements", Wanted, spec, tree, account.ids
+            )
             if (found := environments.find(cache, wanted, fence)) is None:
                 progress.enter("installing")
                 async with self._lock(wanted.family):

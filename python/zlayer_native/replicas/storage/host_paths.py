@@ -5,7 +5,6 @@ That is done once, before the replica starts. Afterwards no link in them is foll
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import os
@@ -20,7 +19,11 @@ from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.workdir import volumes_folder, work_folder
+from zlayer_native.system.files.state_files import read_state
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
@@ -76,13 +79,19 @@ class HostPaths:
         has_all_rights = ids is None or ids.uid == os.geteuid()
         written = [path for path in paths if paths[path] and is_contained(replica)]
         found = {path: path for path in paths}
-        if await asyncio.to_thread(_has_link, paths):
+        bulkhead, subject = Bulkhead("", replica["fence"], ["mounted.json"]), " or ".join(paths)
+        if await bulkhead.look_up(subject, _has_link, paths):
             allowed = await self._allowed_paths(replica["fence"])
             folders = [*(allowed or {}).items(), *((path, has_all_rights) for path in written)]
             is_complete = allowed is not None or not replica["spec"].get("project")
-            found = await asyncio.to_thread(self._follow, paths, folders, ids, is_complete)
+            found = await bulkhead.look_up(subject, self._follow, paths, folders, ids, is_complete)
         if written:
-            await asyncio.to_thread(self._remember, [found[one] for one in written], has_all_rights)
+            await bulkhead.call(
+                "recording its paths",
+                self._remember,
+                [found[one] for one in written],
+                has_all_rights,
+            )
         return found
 
     def _follow(
@@ -121,10 +130,7 @@ class HostPaths:
             raise CannotStart(why, is_early=True) from None
 
     def _mounted(self) -> dict[str, bool]:
-        try:
-            return dict(json.loads(self._file.read_bytes()))
-        except (FileNotFoundError, ValueError):
-            return {}
+        return dict(read_state(self._file, list[tuple[str, bool]]) or ())
 
     def _remember(self, paths: list[str], has_all_rights: bool) -> None:
         with self._lock:

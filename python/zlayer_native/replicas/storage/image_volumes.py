@@ -14,7 +14,7 @@ from typing import Any
 
 from zlayer_native.replicas.account import Ids, Root
 from zlayer_native.replicas.storage import layers
-from zlayer_native.replicas.storage.volume_store import StoredVolume, changing
+from zlayer_native.replicas.storage.volume_store import StoredVolume
 from zlayer_native.replicas.workdir import give_tree
 
 
@@ -26,7 +26,7 @@ def fill(
     owner: Ids | None,
 ) -> None:
     """Make the first data of a volume in `copy`, durably; with `owner`, all of it is that one's."""
-    with changing:
+    with volume.changing:
         volume.make_parents()
         volume.close_parent()
         copy.mkdir(0o700)

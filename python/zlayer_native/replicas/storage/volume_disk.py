@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
+from collections import deque
 from collections.abc import Callable, Collection
 from pathlib import Path
 
 from zlayer_native.model.generated.session import DiskVolume
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+    Overdue,
+)
 from zlayer_native.replicas.storage import volume_store
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
 #: Seconds after which the next step reads the disk again: an administrator may have changed it.
 _FRESH_SECS = 10.0
+#: Seconds after which another thread goes on with the other slots: a volume may be a dead mount.
+_SLOT_SECS = 2.0
 
 _log = get_logger("zlayer_native.replicas.volume_disk")
 
@@ -23,6 +32,7 @@ class VolumeDisk:
 
     Attributes:
         copies: as they were last read.
+        is_known: whether they have been read at all.
         receiving: the partial copies that streams are writing.
     """
 
@@ -30,6 +40,10 @@ class VolumeDisk:
         self._folder, self._wake = folder, wake
         self.copies: list[DiskVolume] = []
         self.receiving: set[Path] = set()
+        self.is_known = False
+        #: The copies in each slot's folder, and the folders that a thread is reading.
+        self._found: dict[Path, list[DiskVolume]] = {}
+        self._reading: set[Path] = set()
         self._fresh_until = 0.0
         self._sweeper: asyncio.Task[None] | None = None
 
@@ -38,22 +52,44 @@ class VolumeDisk:
         self._fresh_until = 0.0
         self._wake()
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether the disk may have changed since it was read."""
+        return not self.is_known or time.monotonic() >= self._fresh_until
+
     async def refresh(self, starting: Collection[tuple[str, int]]) -> None:
-        """Read the disk if it may have changed, as it does for the slots that are `starting`."""
-        if not starting and time.monotonic() < self._fresh_until:
-            return
+        """Read the disk. A slot that does not answer keeps the copies that it had."""
         self._fresh_until = time.monotonic() + _FRESH_SECS
-        copies, rubbish = await asyncio.to_thread(self._read)
+        slots = await Bulkhead("").call("listing volumes", volume_store.slot_folders, self._folder)
+        unread, rubbish = deque(slot for slot in slots if slot not in self._reading), list[Path]()
+        while unread:
+            # Each slot that hangs holds one thread, which must not count against the others.
+            bulkhead = Bulkhead(f"beside {len(self._reading)} slots")
+            with contextlib.suppress(Overdue):
+                await bulkhead.call("reading volumes", self._read, unread, rubbish, secs=_SLOT_SECS)
+        if not self.is_known and self._reading:
+            await asyncio.sleep(_SLOT_SECS)  # A slot may have been begun just before the deadline.
+        for slot in {*self._found} - {*slots}:
+            del self._found[slot]
+        copies = [copy for slot in slots for copy in self._found.get(slot, ())]
+        self.is_known = True
         # A report may be cut, and these slots wait for it.
         self.copies = sorted(copies, key=lambda one: (one["service"], one["slot"]) not in starting)
         if rubbish and (self._sweeper is None or self._sweeper.done()):
             self._sweeper = spawn(self._sweep(rubbish), "zlayer-volume-sweep")
 
-    def _read(self) -> tuple[list[DiskVolume], list[Path]]:
-        return volume_store.scan(self._folder), volume_store.rubbish(self._folder, self.receiving)
+    def _read(self, unread: deque[Path], rubbish: list[Path]) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._reading.add(slot := unread.popleft())
+                try:
+                    self._found[slot] = volume_store.scan(self._folder, [slot])
+                    rubbish += volume_store.rubbish(self._folder, self.receiving, [slot])
+                finally:
+                    self._reading.discard(slot)
 
     async def _sweep(self, rubbish: list[Path]) -> None:
         try:
-            await asyncio.to_thread(volume_store.sweep, rubbish)
+            await Bulkhead("").call("deleting volumes", volume_store.sweep, rubbish, secs=BULK_SECS)
         except OSError as error:
             _log.warning("what is left of a volume can't be deleted", why=str(error))

@@ -17,13 +17,15 @@ import json
 import os
 import re
 import threading
+import weakref
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 from zlayer_native.model.generated.session import DiskVolume
 from zlayer_native.replicas.workdir import delete_tree, has_mount, volumes_folder
 from zlayer_native.system.files import xattrs
+from zlayer_native.system.files.state_files import read_state
 
 _SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
 _NAME = re.compile(rf"({_SLOT})\.([\w-]+)", re.ASCII)
@@ -33,10 +35,24 @@ _IN_IMAGE = ".in-image"
 #: An extended attribute of a volume's folder, where the file system has those.
 _TAG = "user.zlayer.volume"
 
-#: Held while an identity is read or changed: starts, streams and scans run in threads of their own.
-changing = threading.RLock()
-#: Held while a tree is deleted, which a stream and the worker itself may both set out to do.
-_sweeping = threading.Lock()
+#: By path, and not one for all: a volume may be a mount that hangs.
+_locks: weakref.WeakValueDictionary[Path, threading.RLock] = weakref.WeakValueDictionary()
+_finding_lock = threading.Lock()
+
+
+def _lock_of(path: Path) -> threading.RLock:
+    with _finding_lock:
+        return _locks.setdefault(path, threading.RLock())
+
+
+def claim_of(slot: str) -> str:
+    """Return the `Bulkhead`'s claim for changing the volumes of `SERVICE.SLOT`."""
+    return f"volumes of {slot}"
+
+
+class _StoredIdentity(TypedDict):
+    id: int
+    superseded_at: int | None
 
 
 class Identity(NamedTuple):
@@ -66,6 +82,8 @@ class StoredVolume:
         if not (parts := _NAME.fullmatch(name)):
             raise ValueError(name)
         self.path = volumes_folder(folder) / parts[1] / parts[4]
+        #: Held while an identity of its slot is read or changed, by a start, a stream or a scan.
+        self.changing = _lock_of(self.path.parent)
         self._id_file = self.path.with_name(f".{parts[4]}.id")
         #: Says `disk` or `folder`. It is outside `work/`, so it stays when that is not mounted.
         self._record = folder / "volumes-made" / name
@@ -85,7 +103,7 @@ class StoredVolume:
         """Return what a volume that was once used here has lost: its `folder` or its `disk`."""
         if not self._record.exists():
             return None
-        before = self._record.read_text() or "folder"
+        before = "folder" if self._record.read_bytes() in (b"folder", b"") else "disk"
         if not self.path.is_dir():
             return before
         # A folder with files may be a copy that an administrator has put there.
@@ -104,12 +122,13 @@ class StoredVolume:
 
     def identity(self) -> Identity | None:
         """Return the identity of its data; None if it has no data. Data without one gets one."""
-        with changing:
+        with self.changing:
             if not self.path.is_dir() or self.loss():
                 return None
-            with contextlib.suppress(FileNotFoundError, ValueError, TypeError):
-                stored = json.loads(self._id_file.read_bytes())
-                return Identity(int(stored["id"]), stored["superseded_at"])
+            if stored := read_state(self._id_file, _StoredIdentity):
+                identity = Identity(stored["id"], stored["superseded_at"])
+                if 0 <= identity.id < 1 << 64 and 0 <= (identity.superseded_at or 0) < 1 << 32:
+                    return identity
             if not self._record.exists() and self._is_empty():
                 return None  # An administrator has prepared the place.
             self.mark(new := Identity(int.from_bytes(os.urandom(6)) + 1))
@@ -117,7 +136,7 @@ class StoredVolume:
 
     def mark(self, identity: Identity) -> None:
         """Write its identity, durably."""
-        with changing:
+        with self.changing:
             new = self._id_file.with_suffix(".new")
             new.unlink(missing_ok=True)
             with new.open("x") as file:
@@ -163,7 +182,7 @@ class StoredVolume:
 
         With `first_data`, that whole copy becomes the folder.
         """
-        with changing:
+        with self.changing:
             self.make_parents()
             if number is not None:
                 self.mark(Identity(number))
@@ -176,7 +195,7 @@ class StoredVolume:
     def note_use(self) -> None:
         """Record what it is, so that a bare mount point or a new disk is never taken for it."""
         now = "disk" if self.is_mounted() else "folder"
-        if not self._record.exists() or self._record.read_text() != now:
+        if not self._record.exists() or self._record.read_bytes() != now.encode():
             self._record.parent.mkdir(0o700, exist_ok=True)
             self._record.write_text(now)
         try:
@@ -188,7 +207,7 @@ class StoredVolume:
 
     def activate(self, number: int) -> None:
         """Put the staged copy with this id in the place of the data, if there is such a copy."""
-        with changing:
+        with self.changing:
             if (staged := self.copy("staged", number)).is_dir():
                 self.set_aside()
                 self.mark(Identity(number))
@@ -198,7 +217,8 @@ class StoredVolume:
 
     def rename(self, other: StoredVolume) -> None:
         """Make its data that of another slot, which has none here."""
-        with changing:
+        first, second = sorted((self, other), key=lambda volume: volume.path)
+        with first.changing, second.changing:
             if (identity := self.identity()) is not None:
                 other.make_parents()
                 other.mark(identity)
@@ -209,7 +229,7 @@ class StoredVolume:
 
     def set_aside(self, staged: int | None = None) -> None:
         """Leave its data, or a staged copy, to `sweep`. Nobody finds a part of it after that."""
-        with changing:
+        with self.changing:
             path = self.path if staged is None else self.copy("staged", staged)
             with contextlib.suppress(FileNotFoundError):
                 path.rename(path.with_name(f"{_REMOVED}{os.urandom(8).hex()}"))
@@ -228,17 +248,25 @@ def sync_folder(path: Path) -> None:
         os.close(descriptor)
 
 
-def _entries(folder: Path) -> Iterator[Path]:
-    for slot in sorted(volumes_folder(folder).glob("*")):
-        if re.fullmatch(_SLOT, slot.name, re.ASCII) and int(slot.suffix[1:]) < 1 << 32:
-            with contextlib.suppress(OSError):
-                yield from sorted(slot.iterdir())
+def slot_folders(folder: Path) -> list[Path]:
+    """Return the folders of the slots that have volumes, without looking into any."""
+    return [
+        slot
+        for slot in sorted(volumes_folder(folder).glob("*"))
+        if re.fullmatch(_SLOT, slot.name, re.ASCII) and int(slot.suffix[1:]) < 1 << 32
+    ]
 
 
-def scan(folder: Path) -> list[DiskVolume]:
-    """Return all whole copies on this machine, as far as they can be read."""
+def _entries(folder: Path, slots: Collection[Path] | None) -> Iterator[Path]:
+    for slot in slot_folders(folder) if slots is None else slots:
+        with contextlib.suppress(OSError):
+            yield from sorted(slot.iterdir())
+
+
+def scan(folder: Path, slots: Collection[Path] | None = None) -> list[DiskVolume]:
+    """Return the whole copies in these slots' folders, or in all, as far as they can be read."""
     copies: list[DiskVolume] = []
-    for path in _entries(folder):
+    for path in _entries(folder, slots):
         if not (entry := _ENTRY.fullmatch(path.name)) or entry[3] == "partial":
             continue
         service, _, slot = path.parent.name.rpartition(".")
@@ -251,7 +279,7 @@ def scan(folder: Path) -> list[DiskVolume]:
         if entry[3]:
             copies.append({**copy, "is_staged": True})
             continue
-        with contextlib.suppress(OSError, KeyError):
+        with contextlib.suppress(OSError):
             if identity := StoredVolume(folder, f"{path.parent.name}.{path.name}").identity():
                 copy["id"] = identity.id
                 if identity.superseded_at is not None:
@@ -260,11 +288,13 @@ def scan(folder: Path) -> list[DiskVolume]:
     return copies
 
 
-def rubbish(folder: Path, receiving: Collection[Path]) -> list[Path]:
+def rubbish(
+    folder: Path, receiving: Collection[Path], slots: Collection[Path] | None = None
+) -> list[Path]:
     """Return what was set aside, and the partial copies but for those that are being received."""
     return [
         path
-        for path in _entries(folder)
+        for path in _entries(folder, slots)
         if path.name.startswith(_REMOVED)
         or (
             (entry := _ENTRY.fullmatch(path.name))
@@ -277,8 +307,13 @@ def rubbish(folder: Path, receiving: Collection[Path]) -> list[Path]:
 def sweep(paths: Collection[Path]) -> None:
     """Delete rubbish, and the folders of slots that have nothing else."""
     for path in paths:
-        with _sweeping:
+        with _lock_of(path):  # A stream and the worker itself may both set out to delete it.
             if not has_mount(path.parent.resolve() / path.name):
                 delete_tree(path)
-        with changing, contextlib.suppress(OSError):
-            path.parent.rmdir()
+        remove_empty_slot(path.parent)
+
+
+def remove_empty_slot(slot: Path) -> None:
+    """Remove the folder of a slot, unless something is in it."""
+    with _lock_of(slot), contextlib.suppress(OSError):
+        slot.rmdir()

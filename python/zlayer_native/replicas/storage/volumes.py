@@ -17,7 +17,7 @@ from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import volume_slot
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume, changing, scan
+from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume, scan, slot_folders
 from zlayer_native.replicas.workdir import give_tree
 
 
@@ -136,7 +136,7 @@ def _claim_named(
             fill = functools.partial(
                 _from_image, replica, account, name, volume, first_data.get(name)
             )
-            with changing:
+            with volume.changing:
                 _claim(volume, assigned, fill if image else None)
                 if image:
                     # A move keeps the image's mode, and may end in a slot's folder that is open.
@@ -183,7 +183,8 @@ def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None
 
 def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolume) -> None:
     """A machine that enrols again gets another slot, maybe before it has reported its disk."""
-    for one in scan(folder):
+    slots = [slot for slot in slot_folders(folder) if slot.stem == replica["service"]]
+    for one in scan(folder, slots):
         is_same = (one["service"], one["name"]) == (replica["service"], volume.path.name)
         if is_same and one["slot"] != replica["slot"] and volume.identity() is None:
             why = f"has data from when this machine was node {one['slot']}, so it does not make"

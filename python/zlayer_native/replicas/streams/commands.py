@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import dataclasses
 import socket
@@ -14,11 +13,21 @@ from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.account import Account
-from zlayer_native.replicas.guard import STREAMS_FROM, VERSION, socket_path
+from zlayer_native.replicas.guard import (
+    ANSWER_SECS,
+    STREAMS_FROM,
+    VERSION,
+    GuardSilent,
+    socket_path,
+)
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.system.supervision import first_of, start
+from zlayer_native.system.time_limits import time_limit
 
 #: As a shell has them: for a program that can't be started, and before the number of a signal.
 _NOT_STARTED, _SIGNALLED = 127, 128
@@ -44,7 +53,9 @@ async def _account(call: Call, name: object) -> Account:
     if call.processes.spec_version < _USERS_FROM:
         raise Refused("its worker's guard is too old: see the worker's log", code="older_worker")
     container = container_folder(call.processes.folder, call.replica)
-    return await asyncio.to_thread(account_for, name, replica["spec"], container, call.label)
+    return await Bulkhead(replica["service"]).call(
+        "looking up an account", account_for, name, replica["spec"], container, call.label
+    )
 
 
 async def run(
@@ -72,7 +83,11 @@ async def run(
         notes: list[str] = []
 
         async def end() -> int:
-            await _answer(guard, call)  # To the greeting.
+            try:
+                async with time_limit(ANSWER_SECS):
+                    await _answer(guard, call)  # To the greeting.
+            except TimeoutError:
+                raise GuardSilent from None
             if call.kind == "attach":
                 await _answer(guard, call)
                 driver.attended.note_caller(fence)

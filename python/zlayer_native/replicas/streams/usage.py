@@ -10,6 +10,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from zlayer_native.model.streams.stream import Stream
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.streams.call import Call
 
 #: Seconds between the two samples of a rate: at least, and at most.
@@ -45,9 +48,11 @@ async def serve(stream: Stream, call: Call) -> None:
     pids, before = call.processes.main_pids(), _last.get(call.driver)
     is_usable = before and time.monotonic() - before.at < _SPAN_MAX
     if not (before and is_usable and before.used.keys() >= set(pids.values())):
-        before = await asyncio.to_thread(sample, pids, before)
+        before = await Bulkhead("").look_up("the list of processes", sample, pids, before)
     await asyncio.sleep(before.at + _SPAN_MIN - time.monotonic())
-    now = _last[call.driver] = await asyncio.to_thread(sample, pids, before)
+    now = _last[call.driver] = await Bulkhead("").look_up(
+        "the list of processes", sample, pids, before
+    )
     ticks, page = os.sysconf("SC_CLK_TCK") * (now.at - before.at), os.sysconf("SC_PAGE_SIZE")
     usage = {
         fence: (round(max(used[0] - before.used[pid][0], 0) / ticks, 3), used[1] * page)

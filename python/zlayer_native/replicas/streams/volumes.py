@@ -12,7 +12,7 @@ import errno
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
+from typing import TypeVar, TypeVarTuple
 
 from zlayer_native.errors import Refused
 from zlayer_native.model.scalars.projects import project_of
@@ -20,6 +20,10 @@ from zlayer_native.model.scalars.volume_names import is_shared
 from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.account import account_of
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+)
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.storage import volume_archive, volume_store
@@ -27,7 +31,11 @@ from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.system.supervision import start
 
+#: Seconds for an import, whose pace is its caller's. A stream that is silent ends sooner.
+_IMPORT_SECS = 30 * BULK_SECS
+
 _T = TypeVar("_T")
+_Arguments = TypeVarTuple("_Arguments")
 
 
 async def serve(stream: Stream, call: Call) -> None:
@@ -44,13 +52,33 @@ async def serve(stream: Stream, call: Call) -> None:
         call.processes.disk.note_change()
 
 
+async def _read(
+    volume: StoredVolume, function: Callable[[*_Arguments], _T], *arguments: *_Arguments
+) -> _T:
+    """Look at a volume, which may be a mount that hangs."""
+    return await Bulkhead("").look_up(str(volume.path), function, *arguments)
+
+
+async def _change(
+    volume: StoredVolume, function: Callable[[*_Arguments], _T], *arguments: *_Arguments
+) -> _T:
+    """Change a volume, once no start works on it any more."""
+    slot = volume.path.parent.name
+    bulkhead = Bulkhead(slot, claims=[volume_store.claim_of(slot)])
+    return await bulkhead.call("changing a volume", function, *arguments)
+
+
+async def _is_staged(volume: StoredVolume, number: int) -> bool:
+    return await _read(volume, volume.copy("staged", number).is_dir)
+
+
 async def _measure(stream: Stream, call: Call, request: Head) -> None:
     paths = []
     for at, name in enumerate(request["measure"]):
         volume = StoredVolume(call.processes.folder, name)
         staged = volume.copy("staged", request["ids"][at] if "ids" in request else 0)
-        paths.append(path := staged if staged.is_dir() else volume.path)
-        await stream.send({"path": str(path) if path.is_dir() else None})
+        paths.append(path := staged if await _read(volume, staged.is_dir) else volume.path)
+        await stream.send({"path": str(path) if await _read(volume, path.is_dir) else None})
     try:
         sizes = await run_step("measure", {"folders": paths, "unshared": False})
     except Failure as failure:
@@ -78,9 +106,9 @@ def _check_unmounted(volume: StoredVolume) -> None:
         )
 
 
-def _own(volume: StoredVolume, number: int) -> Identity:
+async def _own(volume: StoredVolume, number: int) -> Identity:
     """Return the identity of the data if it is the copy with this id; 0 means any."""
-    if (identity := volume.identity()) is None or number not in (0, identity.id):
+    if (identity := await _read(volume, volume.identity)) is None or number not in (0, identity.id):
         what = "no data" if identity is None else "other data than the volume's own"
         raise Refused(f"{volume.path} has {what}: see `zlayerd volume ls`", code="refused")
     return identity
@@ -88,80 +116,83 @@ def _own(volume: StoredVolume, number: int) -> Identity:
 
 async def _sweep(call: Call, volume: StoredVolume) -> None:
     def delete() -> None:
-        rubbish = volume_store.rubbish(call.processes.folder, call.processes.disk.receiving)
-        volume_store.sweep([one for one in rubbish if one.parent == volume.path.parent])
+        volume_store.sweep(volume_store.rubbish(driver.folder, driver.disk.receiving, [slot]))
 
-    await asyncio.to_thread(delete)
+    driver, slot = call.processes, volume.path.parent
+    await Bulkhead(slot.name).call("deleting volumes", delete, secs=BULK_SECS)
 
 
 async def _remove(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Delete the copy with the `id`. Other data of that name stays."""
-    number, identity = request.get("id", 0), volume.identity()
-    is_removed = volume.copy("staged", number).is_dir()
-    volume.set_aside(staged=number)
+    number, identity = request.get("id", 0), await _read(volume, volume.identity)
+    is_removed = await _is_staged(volume, number)
+    await _change(volume, volume.set_aside, number)
     if not request.get("staged") and (identity is None or number in (0, identity.id)):
         _check_idle(call, volume.path)
-        _check_unmounted(volume)
-        volume.set_aside()
+        await _read(volume, _check_unmounted, volume)
+        await _change(volume, volume.set_aside)
         is_removed = True
     await _sweep(call, volume)
-    with volume_store.changing, contextlib.suppress(OSError):
-        volume.path.parent.rmdir()
+    await _change(volume, volume_store.remove_empty_slot, volume.path.parent)
     await stream.send({"removed": is_removed})
 
 
 async def _activate(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Put the copy with the `id` to use, as the next start would. `adopt` also lifts its mark."""
     number = request["id"]
-    if volume.copy("staged", number).is_dir():
+    if await _is_staged(volume, number):
         _check_idle(call, volume.path)
-        await asyncio.to_thread(volume.activate, number)
-    if _own(volume, number).superseded_at is not None and request.get("adopt"):
-        await asyncio.to_thread(volume.mark, Identity(number))
+        await _change(volume, volume.activate, number)
+    if (await _own(volume, number)).superseded_at is not None and request.get("adopt"):
+        await _change(volume, volume.mark, Identity(number))
     await _sweep(call, volume)
     await stream.send({"activated": True})
 
 
 async def _find(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Confirm that the copy with the `id` is here; with `as`, give it to another slot."""
-    if not volume.copy("staged", request["id"]).is_dir():
-        _own(volume, request["id"])
+    if not await _is_staged(volume, request["id"]):
+        await _own(volume, request["id"])
     if "as" in request:
         other = StoredVolume(call.processes.folder, request["as"])
         _check_idle(call, volume.path)
-        _check_unmounted(volume)
-        if other.identity() is not None:
+        await _read(volume, _check_unmounted, volume)
+        if await _read(other, other.identity) is not None:
             raise Refused(f"{other.path} has data already", code="refused")
-        await asyncio.to_thread(volume.rename, other)
+        await _change(volume, volume.rename, other)
     await stream.send({"found": True})
 
 
 async def _supersede(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Mark the source of a move, so that no older record starts a replica on it."""
     _check_idle(call, volume.path)
-    identity = _own(volume, request["id"])
+    identity = await _own(volume, request["id"])
     latest = max(request["failed_moves"], identity.superseded_at or 0)  # A request may come late.
-    await asyncio.to_thread(volume.mark, Identity(identity.id, latest))
+    await _change(volume, volume.mark, Identity(identity.id, latest))
     await stream.send({"superseded": identity.id})
 
 
 async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Send the archive. The last frame has its end, which the server passes on if all is well."""
-    if request["idle"] or volume.copy("staged", request["id"]).is_dir():
+    if request["idle"] or await _is_staged(volume, request["id"]):
         _check_idle(call, volume.path)
-        await asyncio.to_thread(volume.activate, request["id"])
-    if _own(volume, request["id"]).is_stale(request["failed_moves"]):
+        await _change(volume, volume.activate, request["id"])
+    if (await _own(volume, request["id"])).is_stale(request["failed_moves"]):
         why = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
         raise Refused(why, code="refused")
-    with contextlib.closing(volume_archive.pack(volume.path)) as chunks:
-        while (chunk := await _to_its_end(lambda: next(chunks, None))) is not None:
+    chunks, doing = volume_archive.pack(volume.path), "exporting a volume"
+    bulkhead = Bulkhead(volume.path.parent.name, claims=[f"export {id(chunks)}"])
+    try:
+        while (chunk := await bulkhead.call(doing, lambda: next(chunks, None))) is not None:
             await stream.send({"fd": 1}, chunk)
+    finally:
+        start(bulkhead.call(doing, chunks.close, secs=BULK_SECS))  # Closing a file can hang too.
     await stream.send({"eof": True}, volume_archive.END)
 
 
 async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Stage the archive that follows as the copy with the `id`; with `check`, only say whether."""
-    owner = await asyncio.to_thread(_check_target, volume, request)
+    owner = await _change(volume, _check_target, volume, request)
     await stream.send({"ready": True})
     if request.get("check"):
         return
@@ -173,7 +204,7 @@ async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: He
         return b"" if is_over else asyncio.run_coroutine_threadsafe(chunks.get(), loop).result()
 
     def store() -> None:
-        with volume_store.changing:
+        with volume.changing:
             volume.make_parents()
             partial.mkdir(0o700)
         volume_archive.unpack(pull, partial, owner)
@@ -189,7 +220,9 @@ async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: He
         await stream.receive()  # Raises when the server has gone.
 
     receiving.add(partial)
-    storing, taking = start(asyncio.to_thread(store)), start(take())
+    bulkhead = Bulkhead(volume.path.parent.name)
+    storing = start(bulkhead.call("importing a volume", store, secs=_IMPORT_SECS))
+    taking = start(take())
     try:
         await asyncio.wait([storing, taking], return_when=asyncio.FIRST_COMPLETED)
         (storing if storing.done() else taking).result()
@@ -230,15 +263,6 @@ def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None
 def _no_room(volume: StoredVolume, why: str) -> Refused:
     where = volume.path.parents[1]
     return Refused(f"no room in {where}: {why}; nothing was changed", code="limit_reached")
-
-
-async def _to_its_end(work: Callable[[], _T]) -> _T:
-    """Run a function in a thread, and wait for it if cancelled: it uses what is closed next."""
-    running = start(asyncio.to_thread(work))
-    try:
-        return await asyncio.shield(running)
-    finally:
-        await asyncio.wait([running])
 
 
 _VERBS = {

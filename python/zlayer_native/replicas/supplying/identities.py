@@ -14,6 +14,12 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
+from zlayer_native.replicas.isolation.faults import (
+    text_of,
+)
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
@@ -32,6 +38,8 @@ _KIND = "identity"
 _CHECK_SECS = 0.5
 #: Seconds until a failed renewal is repeated. Chosen: well below a lock's default TTL.
 _RETRY_SECS = 2.0
+#: Seconds for replacing a file, which the next renewals of other replicas wait for.
+_WRITE_SECS = 5.0
 #: Requests at a time. Chosen: with those for secrets, below what a server takes from one worker.
 _REQUESTS_MAX = 8
 
@@ -70,18 +78,23 @@ class IdentityProvider:
                 f"waiting for the replica's certificate: {error}", is_early=True
             ) from None
         files = {IDENTITY_FILE: identity, SERVERS_FILE: before[1]}
-        path = await asyncio.to_thread(self._open_folders().write, fence, files, ids)
+        write = self._open_folders().write
+        path = await Bulkhead.of(replica).call("writing its identity", write, fence, files, ids)
         self._schedule(fence, due if self._renewals_and_servers() == before else 0.0)
         return {VARIABLE: str(path)}
 
     def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
         if not self._has_looked:
-            self._has_looked = True
             self._adopt(fences)
+            self._has_looked = True
         if self._folders is not None:
             self._folders.keep_only(fences)
             self._due = {fence: due for fence, due in self._due.items() if fence in fences}
             self._failing &= self._due.keys()
+
+    async def close(self) -> None:  # noqa: D102 - see Provider
+        if self._folders is not None:
+            await self._folders.wait_for_removals()
 
     def _adopt(self, fences: Set[int]) -> None:
         """Renew the identities of an earlier process at once: the CA or a port may have changed."""
@@ -115,28 +128,32 @@ class IdentityProvider:
                 # A CA rotation makes the worker renew at each stage, and its replicas follow.
                 self._due = dict.fromkeys(self._due, 0.0)
             elif new_servers != servers:
-                for fence in self._due:
+                for fence in [*self._due]:
                     with contextlib.suppress(OSError):  # The next renewal reports it.
-                        self._open_folders().replace(fence, SERVERS_FILE, new_servers)
+                        await self._replace(fence, SERVERS_FILE, new_servers)
             renewals, servers = new_renewals, new_servers
             due = [fence for fence, at in self._due.items() if at <= time.time()]
             await asyncio.gather(*(self._renew(fence, servers) for fence in due))
             await asyncio.sleep(_CHECK_SECS)
 
     async def _renew(self, fence: int, servers: bytes) -> None:
-        folders = self._open_folders()
         try:
-            folders.replace(fence, SERVERS_FILE, servers)
+            await self._replace(fence, SERVERS_FILE, servers)
             identity, due = await self._fetch(fence)
-            folders.replace(fence, IDENTITY_FILE, identity)
+            await self._replace(fence, IDENTITY_FILE, identity)
             self._failing.discard(fence)
-        except (ZLayerError, OSError) as error:
+        except Exception as error:
             due = time.time() + _RETRY_SECS
             if fence in self._due and fence not in self._failing:
                 self._failing.add(fence)
-                _log.warning("can't renew a replica's identity", fence=fence, why=str(error))
+                _log.warning("can't renew a replica's identity", fence=fence, why=text_of(error))
         if fence in self._due:
             self._due[fence] = due
+
+    async def _replace(self, fence: int, name: str, content: bytes) -> None:
+        bulkhead = Bulkhead(str(fence), claims=[f"identity {fence}"])
+        replace = self._open_folders().replace
+        await bulkhead.call("renewing an identity", replace, fence, name, content, secs=_WRITE_SECS)
 
     async def _fetch(self, fence: int) -> tuple[bytes, float]:
         """Return a new identity, and the time of its renewal."""

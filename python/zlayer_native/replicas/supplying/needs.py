@@ -54,6 +54,9 @@ class NeedsProvider:
     def keep_only(self, fences: Set[int]) -> None:
         """Do nothing: the preparer releases what is in the cache."""
 
+    async def close(self) -> None:
+        """Do nothing, for the same reason."""
+
     async def _fetch(self, fence: int) -> tuple[dict[str, str], list[Any]]:
         outputs: list[Any] = []
         try:

@@ -8,21 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import os
 from collections.abc import Awaitable, Callable, Sequence
 from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
 from zlayer_native.replicas.account import Account, account_of
 from zlayer_native.replicas.additions import NOTHING, Additions, Provider
 from zlayer_native.replicas.assigned import is_contained
-from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.isolation.bulkhead import (
+    BULK_SECS,
+    Bulkhead,
+    activity,
+)
 from zlayer_native.replicas.progress import Progress
-from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.storage.host_paths import HostPaths, host_paths_of
 from zlayer_native.replicas.storage.volumes import fill_from_image, to_seed
 from zlayer_native.replicas.supplying.needs import reads_stored_files
@@ -59,7 +62,7 @@ class _Job:
                 self.result = await work(self.progress)
                 return
             except Exception as error:
-                self.error = failure = _sorted(error)
+                self.error = failure = CannotStart.of(error)
                 await self.progress.note(str(failure))
                 self.progress.begin_again()
             finally:
@@ -71,16 +74,6 @@ class _Job:
             if not failure.is_early:
                 self.error = None
                 self.progress.changed.set()
-
-
-def _sorted(error: Exception) -> CannotStart:
-    if isinstance(error, CannotStart):
-        return error
-    if isinstance(error, Unsupported):
-        return CannotStart(str(error), cause="unsupported")
-    if not isinstance(error, ZLayerError | OSError):
-        _log.error("preparing a replica has failed unexpectedly", exc_info=error)
-    return CannotStart(f"{NODE_FAULT}{error}", is_early=True, cause="node")
 
 
 class Preparer:
@@ -133,7 +126,11 @@ class Preparer:
             is_special = _has_program(replica) or is_contained(replica) or host_paths_of(replica)
             if not (is_special or any(one.wants(replica) for one in self._providers)):
                 return NOTHING
-            work = functools.partial(self._prepare, replica)
+
+            async def work(progress: Progress) -> Additions:
+                with activity(fence, "preparing it"):
+                    return await self._prepare(replica, progress)
+
             self._jobs[fence] = _Job(work, self._progress(replica), never_gives_up=False)
         job = self._jobs[fence]
         if job.result is not None:
@@ -204,6 +201,8 @@ class Preparer:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        for provider in self._providers:
+            await provider.close()
         if self._roots is not None:
             await self._roots.close()
         if self._has_cache:
@@ -223,7 +222,9 @@ class Preparer:
     ) -> Account:
         if self._roots is not None and is_contained(replica):
             return await self._roots.account(replica, self._user, progress, is_successor)
-        return await asyncio.to_thread(account_of, replica["spec"]["user"] or self._user)
+        name = replica["spec"]["user"] or self._user
+        subject = f"the account {name or os.geteuid()}"
+        return await Bulkhead.of(replica).look_up(subject, account_of, name)
 
     async def _prepare_ahead(self, replica: NewReplica, progress: Progress) -> Additions:
         if self._check_successor is not None:
@@ -260,13 +261,17 @@ class Preparer:
     ) -> dict[str, Path]:
         """Copy the image's files for new volumes here, where it holds up no other replica."""
         receiving, copies = self._driver.disk.receiving, dict[str, Path]()
-        for name, volume in [*to_seed(replica, self._driver.folder)]:
+        if not any(volume.get("seed") for volume in replica["spec"].get("volumes", {}).values()):
+            return copies
+        bulkhead, unseeded = Bulkhead.of(replica), to_seed(replica, self._driver.folder)
+        for name, volume in await bulkhead.call("looking at its volumes", lambda: [*unseeded]):
             known = self._first_data.setdefault(replica["fence"], {})
             receiving -= {known[name]} if name in known else set()  # Of a failed attempt.
             copies[name] = known[name] = volume.new_copy()
             receiving.add(copies[name])
             progress.enter("fetching", lambda: "copying the image's files into a volume")
-            await asyncio.to_thread(fill_from_image, replica, account, name, volume, copies[name])
+            fill = functools.partial(fill_from_image, replica, account, name, volume, copies[name])
+            await bulkhead.call("filling a volume", fill, secs=BULK_SECS)
         return copies
 
 

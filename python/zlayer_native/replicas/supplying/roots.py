@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
 import os
@@ -12,6 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.assigned import low_ports
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.workdir import images_folder
 
 if TYPE_CHECKING:
@@ -56,10 +58,14 @@ class Roots:
 
         spec, fence = replica["spec"], replica["fence"]
         if not spec.get("image"):
-            return await asyncio.to_thread(in_sandbox, spec["user"] or user, self._private)
+            name = spec["user"] or user
+            subject = f"the account {name or os.geteuid()}"
+            return await Bulkhead.of(replica).look_up(subject, in_sandbox, name, self._private)
         secret = functools.partial(self._secret, fence, is_successor)
         image = await self._open().get(spec, fence, secret, progress)
-        account = await asyncio.to_thread(in_image, spec, image, self._private)
+        account = await Bulkhead.of(replica).call(
+            "reading its image's accounts", in_image, spec, image, self._private
+        )
         if os.geteuid() != 0 and account.root and account.root.user.uid == 0 and not is_successor:
             await progress.note(_ONE_USER)
         return account

@@ -14,6 +14,9 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.isolation.bulkhead import (
+    Bulkhead,
+)
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.log import get_logger
@@ -60,13 +63,14 @@ class SecretsProvider:
             name: values[file["secret"]] if "secret" in file else base64.b64decode(file["content"])
             for name, file in files.items()
         }
-        await _check(spec, contents)
+        await _check(replica, contents)
+        bulkhead, doing = Bulkhead.of(replica), "writing its files"
         folders = self._folders = self._folders or self._open_folders()
         try:
             if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
-                path = await asyncio.to_thread(folders.write_for_image, fence, contents)
+                path = await bulkhead.call(doing, folders.write_for_image, fence, contents)
             else:
-                path = await asyncio.to_thread(folders.write, fence, contents, ids)
+                path = await bulkhead.call(doing, folders.write, fence, contents, ids)
         except OSError as error:
             told = f"{NODE_FAULT}its files can't be written: {error}"
             raise CannotStart(told, is_early=True, cause="node") from None
@@ -97,7 +101,7 @@ class SecretsProvider:
                 )
             except CannotStart as error:  # An election must not roll the version back.
                 raise CannotStart(str(error), is_early=True, cause="node") from None
-        await _check(spec, contents)
+        await _check(successor, contents)
 
     async def text(self, fence: int, of_successor: bool, name: str) -> str:
         """Return a secret of a replica, or of the version that will replace it, as a variable."""
@@ -106,6 +110,10 @@ class SecretsProvider:
     def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
         if self._folders is not None:
             self._folders.keep_only(fences)
+
+    async def close(self) -> None:  # noqa: D102 - see Provider
+        if self._folders is not None:
+            await self._folders.wait_for_removals()
 
     def _open_folders(self) -> PrivateFolders:
         # An idle worker does without what this module imports.
@@ -125,12 +133,14 @@ class SecretsProvider:
             raise CannotStart(told, is_early=True) from None
 
 
-async def _check(spec: Mapping[str, Any], contents: Mapping[str, bytes]) -> None:
-    if spec.get("certificates"):
+async def _check(replica: NewReplica, contents: Mapping[str, bytes]) -> None:
+    if (spec := replica["spec"]).get("certificates"):
         # Most workers do without what this module imports.
         from zlayer_native.replicas.supplying.certificates import check_certificates
 
-        await asyncio.to_thread(check_certificates, spec, contents)
+        await Bulkhead.of(replica).call(
+            "checking its certificates", check_certificates, spec, contents
+        )
 
 
 def _text(name: str, value: bytes) -> str:

@@ -124,6 +124,11 @@ class Folder:
         with _closing(self.open(name, _LISTING)) as listed:
             return sorted(os.listdir(listed))  # noqa: PTH208 - of a descriptor
 
+    def is_empty(self) -> bool:
+        """Return whether nothing is in it. That is quick however much is."""
+        with _closing(self.open("", _LISTING)) as folder, os.scandir(folder) as listed:
+            return next(listed, None) is None
+
     def children(self, name: str | Path = "") -> dict[str, bool]:
         """Return the names in a folder, each with whether it is a folder itself."""
         with _closing(self.open(name, _LISTING)) as folder, os.scandir(folder) as listed:

@@ -216,6 +216,9 @@ def _run(config: Config, live: LiveConfig[Config]) -> None:
             process.announce(config)
             notify.ready()
             await process.wait(stopping)
+        except Exception:
+            keeping.set()  # As if it were killed. One that was removed stops them all the same.
+            raise
         finally:
             notify.stopping()
             if keeping.is_set():

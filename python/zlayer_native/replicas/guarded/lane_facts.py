@@ -1,0 +1,71 @@
+"""`tasks/FENCE.json`: what the next process of a worker needs to go on with an attended lane."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import NotRequired, TypedDict
+
+from zlayer_native.system.files.state_files import read_state
+
+
+class _Ids(TypedDict):
+    uid: int
+    gid: int
+    groups: list[int]
+
+
+class _Task(TypedDict):
+    seq: int
+    first: int
+
+
+class LaneFacts(TypedDict):
+    """The content of the file. Keys that 0.2.0 lacked are optional, and so must new ones be."""
+
+    #: Patterns.
+    outputs: list[str]
+    #: Where its tasks start, and whether the worker has made that.
+    folder: str
+    is_own: bool
+    #: Its account, if that is not the worker's.
+    ids: _Ids | None
+    #: The lane's copy of it.
+    artifact: str | None
+    #: Unix time of the lane's start.
+    since: float
+    #: The sequence number of the task that the folder was made for.
+    clean_for: int | None
+    interactive: bool
+    #: `JOB.SLOT.FENCE`.
+    lane: NotRequired[str]
+    version: NotRequired[int]
+    is_fresh: NotRequired[bool]
+    is_contained: NotRequired[bool]
+    #: Where below `folder` the tasks in an image start.
+    below: NotRequired[str]
+    #: Patterns. The other keys from here on are for a lane that has some.
+    checkpoint: NotRequired[list[str]]
+    is_gang: NotRequired[bool]
+    layers: NotRequired[list[str]]
+    #: Id of the machine's boot.
+    boot: NotRequired[str]
+    has_resumed: NotRequired[bool]
+    #: A task that has ended with its guard.
+    cut_short: NotRequired[_Task]
+
+
+def has_fresh_folders(facts: LaneFacts) -> bool:
+    """Return whether each task gets a folder of its own."""
+    return facts.get("is_fresh", bool(facts["outputs"]) and facts["is_own"])
+
+
+def read_facts(file: Path) -> LaneFacts | None:
+    """Return the facts in a file; None if it is damaged or can't be read."""
+    try:
+        facts: LaneFacts | None = read_state(file, LaneFacts)
+    except OSError:
+        return None
+    # That folder is deleted before each task, so it must be the lane's own.
+    if facts and has_fresh_folders(facts) and Path(facts["folder"]).name != file.stem:
+        return None
+    return facts

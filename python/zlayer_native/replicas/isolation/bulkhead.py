@@ -1,0 +1,195 @@
+"""The only way in which this package runs blocking calls: in threads, bounded, with deadlines.
+
+A call that is cancelled or passes its deadline is abandoned. It keeps its share of the threads,
+and all that it has claimed, until it really ends. Nothing follows from its result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import time
+import weakref
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Self, TypeVar, TypeVarTuple
+
+from zlayer_native.system import spare_threads
+from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.session import NewReplica
+
+#: Seconds for looking up a path or an account; for other calls; and for those that take as long
+#: as a user's data is large. Chosen.
+LOOK_UP_SECS, CALL_SECS, BULK_SECS = 20.0, 600.0, 86_400.0
+#: Threads for one kind of call, abandoned ones included: of one job or path, and of all.
+THREADS_PER_JOB, THREADS_PER_KIND = 4, 128
+#: Calls of one kind that run at a time, not counting those older than so many seconds. A burst of
+#: quick calls thus needs few threads.
+_QUICK_MAX, _QUICK_SECS = 2, 0.05
+#: Seconds after which a replica's status says what it waits for.
+_SHOWN_AFTER_SECS = 3.0
+#: Seconds that a runner's end waits for calls.
+_CLOSE_SECS = 2.0
+
+_T = TypeVar("_T")
+_Arguments = TypeVarTuple("_Arguments")
+
+#: By event loop and subject. Each lasts while a call holds it or waits for it.
+_limits: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
+#: The number of calls that have a thread, by event loop.
+_running: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
+#: What is under way, the oldest first: event loop, fence, description and start.
+_activities: dict[object, tuple[object, int, str, float]] = {}
+
+
+class Overdue(OSError):
+    """A blocking call has passed its deadline, and was abandoned."""
+
+
+class Bulkhead:
+    """Runs the blocking calls for one replica, or for one other subject. It has no state itself.
+
+    Args:
+        job: whose share of the threads they use.
+        fence: of the replica whose status says when one is slow.
+        claims: names of what they change. Calls with a common claim never overlap.
+    """
+
+    def __init__(self, job: str, fence: int = 0, claims: Iterable[str] = ()) -> None:
+        self._job, self._fence = job, fence
+        self._claims = sorted({*claims})
+
+    @classmethod
+    def of(cls, replica: NewReplica, claims: Iterable[str] = ()) -> Self:
+        """Return that of a replica. A retry waits for the calls that an earlier try has left."""
+        fence = replica["fence"]
+        return cls(replica["service"], fence, [f"replica {fence}", *claims])
+
+    async def call(
+        self,
+        doing: str,
+        function: Callable[[*_Arguments], _T],
+        *arguments: *_Arguments,
+        secs: float | None = None,
+    ) -> _T:
+        """Call a function in a thread. `doing`, such as "deleting its folder", is also its kind.
+
+        Raises:
+            Overdue: it has not ended within `secs`, by default `CALL_SECS`.
+            OSError: there is no thread for it.
+        """
+        limits = [_limit(claim, 1) for claim in self._claims]
+        limits.append(_limit((doing, self._job), THREADS_PER_JOB))
+        work = functools.partial(function, *arguments)
+        return await self._run(doing, doing, work, limits, secs or CALL_SECS)
+
+    async def look_up(
+        self,
+        subject: str,
+        function: Callable[[*_Arguments], _T],
+        *arguments: *_Arguments,
+        secs: float | None = None,
+    ) -> _T:
+        """Like `call`, for a function that only reads about `subject`, a path or an account.
+
+        It claims nothing and counts for the subject, so a job that no longer names that can start.
+        """
+        work, limits = functools.partial(function, *arguments), [_limit(subject, THREADS_PER_JOB)]
+        kind = getattr(function, "__qualname__", "")
+        return await self._run(kind, f"waiting for {subject}", work, limits, secs or LOOK_UP_SECS)
+
+    async def _run(
+        self,
+        kind: str,
+        doing: str,
+        work: Callable[[], _T],
+        limits: list[asyncio.Semaphore],
+        secs: float,
+    ) -> _T:
+        try:
+            with activity(self._fence, doing):
+                async with time_limit(secs):
+                    result, error = await _in_thread(kind, work, limits)
+        except TimeoutError:
+            raise Overdue(f"timed out after {secs:g} s {doing}") from None
+        if error is not None:
+            raise error
+        value: _T = result
+        return value
+
+
+@contextlib.contextmanager
+def activity(fence: int, doing: str) -> Iterator[None]:
+    """Have a replica's status say what the block does, if that takes long."""
+    _activities[key := object()] = (asyncio.get_running_loop(), fence, doing, time.monotonic())
+    try:
+        yield
+    finally:
+        del _activities[key]
+
+
+def slow_activities() -> dict[int, str]:
+    """Return the innermost activity that takes long, by fence."""
+    own, before = asyncio.get_running_loop(), time.monotonic() - _SHOWN_AFTER_SECS
+    return {
+        fence: f"still {doing}"
+        for loop, fence, doing, began in _activities.copy().values()
+        if loop is own and began < before
+    }
+
+
+async def end_threads() -> None:
+    """Give this loop's calls a moment to end, and leave no thread but those that hang."""
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + _CLOSE_SECS
+    while True:
+        await asyncio.sleep(0.005)  # One call may follow another.
+        if not _running.get(loop) or loop.time() >= deadline:
+            break
+    spare_threads.end_idle()
+
+
+def _limit(subject: Hashable, count: int) -> asyncio.Semaphore:
+    key = (asyncio.get_running_loop(), subject, count)
+    return _limits.setdefault(key, asyncio.Semaphore(count))
+
+
+async def _in_thread(
+    kind: str, work: Callable[[], object], limits: list[asyncio.Semaphore]
+) -> tuple[Any, BaseException | None]:
+    """Return the result and the error of a call. The limits are released when its thread is."""
+    loop = asyncio.get_running_loop()
+    ended: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
+    held, while_quick = contextlib.ExitStack(), contextlib.ExitStack()
+
+    def end(result: object, error: BaseException | None) -> None:
+        held.close()
+        _running[loop] -= 1
+        if not ended.done():
+            ended.set_result((result, error))
+
+    def announce(result: object, error: BaseException | None) -> None:
+        with contextlib.suppress(RuntimeError):  # The loop has ended.
+            loop.call_soon_threadsafe(end, result, error)
+
+    def run() -> Callable[[], None]:
+        try:
+            return functools.partial(announce, work(), None)
+        except BaseException as error:
+            return functools.partial(announce, None, error)
+
+    try:
+        for limit in (*limits, _limit(kind, THREADS_PER_KIND)):
+            await limit.acquire()
+            held.callback(limit.release)
+        await (quick := _limit(kind, _QUICK_MAX)).acquire()
+        held.enter_context(while_quick).callback(quick.release)
+        held.callback(loop.call_later(_QUICK_SECS, while_quick.close).cancel)
+        spare_threads.submit(run)
+    except BaseException:
+        held.close()
+        raise
+    _running[loop] = _running.get(loop, 0) + 1
+    return await ended

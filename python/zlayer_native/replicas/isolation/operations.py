@@ -1,0 +1,69 @@
+"""The start, stop or removal of each replica is a task of its own, which the runner can leave."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, KeysView
+
+from zlayer_native.replicas.isolation.bulkhead import activity
+from zlayer_native.replicas.isolation.faults import Faults
+from zlayer_native.system.supervision import spawn
+
+#: Seconds for which the runner waits while no operation ends, and how often at most. Most take
+#: milliseconds, so one report tells of an assignment and of what came of it.
+_WAIT_SECS, _WAITS_MAX = 0.5, 4
+
+
+class Operations:
+    """At most one for each replica. `faults` gets their errors; `wake` asks for a step."""
+
+    def __init__(self, faults: Faults, wake: Callable[[], None]) -> None:
+        self._faults, self._wake = faults, wake
+        self._tasks: dict[int, asyncio.Task[None]] = {}
+        #: Those that `settle` has yet to wait for.
+        self._new: set[asyncio.Task[None]] = set()
+
+    @property
+    def fences(self) -> KeysView[int]:
+        """The replicas that have an operation under way."""
+        return self._tasks.keys()
+
+    def begin(self, fence: int, doing: str, operation: Callable[[], Awaitable[object]]) -> None:
+        """Begin an operation, unless the replica has one."""
+
+        async def run() -> None:
+            with activity(fence, doing):
+                await self._faults.wait(fence, doing, operation)
+
+        def end(task: asyncio.Task[None]) -> None:
+            del self._tasks[fence]
+            if task not in self._new:
+                self._wake()
+
+        if fence not in self._tasks:
+            task = self._tasks[fence] = spawn(run(), "zlayer-replica")
+            task.add_done_callback(end)
+            self._new.add(task)
+
+    def cancel(self, fence: int) -> None:
+        """Cancel an operation. It stays under way until it is sure of what it has done."""
+        if (task := self._tasks.get(fence)) and not task.cancelling() and task.cancel():
+            self._new.add(task)
+
+    async def settle(self) -> None:
+        """Wait a moment for what was just begun or cancelled. What ends later wakes the runner."""
+        try:
+            for _ in range(_WAITS_MAX):
+                if not self._new:
+                    return
+                ended, self._new = await asyncio.wait(self._new, timeout=_WAIT_SECS)
+                if not ended:
+                    return
+        finally:
+            self._new = set()
+
+    async def close(self) -> None:
+        """Cancel all operations."""
+        for fence in self._tasks:
+            self.cancel(fence)
+        await self.settle()

@@ -1,0 +1,24 @@
+"""Makes a daemon turn text into the same bytes as the core and the guard do, whatever the locale.
+
+Under Latin-1, Python would otherwise check one path, and the guard would enter another.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+#: An option of the interpreter which says that the variable is ours, and not the user's.
+OPTION, VARIABLE = "zlayer_utf8", "PYTHONUTF8"
+
+
+def enter() -> None:
+    """Start this process again in UTF-8 mode if it has another encoding. Its helpers inherit it."""
+    if sys.getfilesystemencoding() != "utf-8" and not was_entered():
+        command = [sys.executable, "-Xutf8", f"-X{OPTION}", *sys.orig_argv[1:]]
+        os.execve(sys.executable, command, {**os.environ, VARIABLE: "1"})  # noqa: S606 - itself
+
+
+def was_entered() -> bool:
+    """Return whether `enter` has started this process."""
+    return OPTION in sys._xoptions

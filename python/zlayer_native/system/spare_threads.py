@@ -1,0 +1,58 @@
+"""Threads that are reused, and that neither another call nor the program's end waits for."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import queue
+import threading
+from collections.abc import Callable
+
+#: Threads that stay while there is no work. They serve when the system gives no new ones.
+_IDLE_MAX = 4
+
+#: Does the work, and returns what announces its end. Neither may raise.
+Work = Callable[[], Callable[[], None]]
+
+_idle: list[tuple[threading.Thread, queue.SimpleQueue[Work | None]]] = []
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_idle.clear)
+
+
+def submit(work: Work) -> None:
+    """Begin work at once, in an idle thread or a new one.
+
+    Raises:
+        OSError: the system gives no new thread.
+    """
+    try:
+        _, inbox = _idle.pop()
+    except IndexError:
+        inbox = queue.SimpleQueue()
+        try:
+            threading.Thread(target=_serve, args=[inbox], name="zlayer-files", daemon=True).start()
+        except RuntimeError:
+            why = "can't start a thread: the daemon has reached its limit of processes"
+            raise OSError(errno.EAGAIN, why) from None
+    inbox.put(work)
+
+
+def end_idle() -> None:
+    """End the threads that have no work."""
+    with contextlib.suppress(IndexError):
+        while True:
+            thread, inbox = _idle.pop()
+            inbox.put(None)
+            thread.join()
+
+
+def _serve(inbox: queue.SimpleQueue[Work | None]) -> None:
+    stays = True
+    while stays and (work := inbox.get()) is not None:
+        announce = work()
+        # First, so that the caller's next call finds this thread.
+        if stays := len(_idle) < _IDLE_MAX:
+            _idle.append((threading.current_thread(), inbox))
+        announce()
+        del work, announce
