@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 #: as a user's data is large. Chosen.
 LOOK_UP_SECS, CALL_SECS, BULK_SECS = 20.0, 600.0, 86_400.0
 #: Threads for one kind of call, abandoned ones included: of one job or path, and of all.
-THREADS_PER_JOB, THREADS_PER_KIND = 4, 128
+THREADS_PER_JOB = 4
+THREADS_PER_KIND = 128
 #: Calls of one kind that run at a time, not counting those older than so many seconds. A burst of
 #: quick calls thus needs few threads.
 _QUICK_MAX, _QUICK_SECS = 2, 0.05
