@@ -12,6 +12,8 @@ from zlayer_native.system.supervision import spawn
 #: Seconds for which the runner waits while no operation ends, and how often at most. Most take
 #: milliseconds, so one report tells of an assignment and of what came of it.
 _WAIT_SECS, _WAITS_MAX = 0.5, 4
+#: Seconds after a slow operation in which its replica's next one is taken for a retry.
+_RETRY_SECS = 2.0
 
 
 class Operations:
@@ -20,6 +22,8 @@ class Operations:
     def __init__(self, faults: Faults, wake: Callable[[], None]) -> None:
         self._faults, self._wake = faults, wake
         self._tasks: dict[int, asyncio.Task[None]] = {}
+        #: Replicas whose last operation was slow. Their retries would hold up step after step.
+        self._slow: set[int] = set()
         #: Those that `settle` has yet to wait for.
         self._new: set[asyncio.Task[None]] = set()
 
@@ -30,6 +34,8 @@ class Operations:
 
     def begin(self, fence: int, doing: str, operation: Callable[[], Awaitable[object]]) -> None:
         """Begin an operation, unless the replica has one."""
+        loop = asyncio.get_running_loop()
+        slow_from = loop.time() + _WAIT_SECS
 
         async def run() -> None:
             with activity(fence, doing):
@@ -37,13 +43,18 @@ class Operations:
 
         def end(task: asyncio.Task[None]) -> None:
             del self._tasks[fence]
+            if loop.time() >= slow_from:
+                self._slow.add(fence)
+                loop.call_later(_RETRY_SECS, self._slow.discard, fence)
             if task not in self._new:
                 self._wake()
 
         if fence not in self._tasks:
             task = self._tasks[fence] = spawn(run(), "zlayer-replica")
             task.add_done_callback(end)
-            self._new.add(task)
+            if fence not in self._slow:
+                self._new.add(task)
+            self._slow.discard(fence)
 
     def cancel(self, fence: int) -> None:
         """Cancel an operation. It stays under way until it is sure of what it has done."""

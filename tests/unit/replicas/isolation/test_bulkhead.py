@@ -10,8 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.patience import PATIENCE
 from zlayer_native import replicas
+from zlayer_native.replicas.isolation import operations
 from zlayer_native.replicas.isolation.bulkhead import THREADS_PER_JOB, Bulkhead, Overdue
+from zlayer_native.replicas.isolation.faults import (
+    Faults,
+)
 from zlayer_native.system import spare_threads
 
 
@@ -58,6 +63,25 @@ async def test_an_abandoned_call_keeps_its_claim_until_it_has_ended(hang: Hang) 
     assert await other.look_up("a path", int, "1") == 1
     hang.released.set()
     assert await other.call("deleting", int, "2") == 2
+
+
+async def test_the_retry_of_a_slow_operation_is_not_waited_for(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(operations, "_RETRY_SECS", 2 * PATIENCE)
+    monkeypatch.setattr(operations, "_WAIT_SECS", 0)
+    woken, go = asyncio.Event(), asyncio.Event()
+    running = operations.Operations(Faults(), woken.set)
+    running.begin(1, "starting it", go.wait)
+    await running.settle()
+    go.set()
+    await woken.wait()
+    monkeypatch.setattr(operations, "_WAIT_SECS", 2 * PATIENCE)
+    running.begin(1, "starting it", asyncio.Event().wait)
+    await asyncio.wait_for(running.settle(), PATIENCE)
+    assert [*running.fences] == [1]
+    await running.close()
+    assert not running.fences
 
 
 def test_no_work_for_replicas_uses_the_threads_that_the_whole_process_shares() -> None:
