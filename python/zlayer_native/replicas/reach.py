@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import os
 import stat
 from collections.abc import Iterable
@@ -34,15 +35,20 @@ class Reach:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
         #: The owner whose links are refused wherever they are.
         self._suspect = self._ids.uid if self._ids else None if is_complete else os.geteuid()
-        #: By device and inode, since a folder may have several paths.
-        self._folders: dict[tuple[int, int], bool] = {}
-        for folder, has_all_rights in folders:
+        self._given = [*folders]
+        self._folders = functools.cache(self._identify)
+
+    def _identify(self) -> dict[tuple[int, int], bool]:
+        """By device and inode, since a folder may have several paths. Any of them may hang."""
+        folders: dict[tuple[int, int], bool] = {}
+        for folder, has_all_rights in self._given:
             with contextlib.suppress(OSError):
                 # Who has all of the machine needs no link. Counting that would refuse every link.
                 if not os.path.samestat(found := Path(folder).stat(), Path("/").stat()):
                     key = found.st_dev, found.st_ino
                     is_open = has_all_rights or os.geteuid() != 0
-                    self._folders[key] = self._folders.get(key, False) or is_open
+                    folders[key] = folders.get(key, False) or is_open
+        return folders
 
     def resolve(self, path: str) -> str:
         """Return a path with each link replaced by its target. It need not exist.
@@ -76,7 +82,8 @@ class Reach:
         is_given = False
         for one in (*reversed(folder.parents), folder):
             found = one.lstat()
-            has_all_rights = self._folders.get((found.st_dev, found.st_ino))
+            given = self._folders() if one.name else {}  # The root never counts.
+            has_all_rights = given.get((found.st_dev, found.st_ino))
             is_given |= has_all_rights is not None
             # In a sticky folder such as /tmp, only its owner can replace the folders of others.
             mode = 0 if found.st_mode & stat.S_ISVTX and one != folder else found.st_mode

@@ -84,6 +84,7 @@ class HostPaths:
             allowed = await self._allowed_paths(replica["fence"])
             folders = [*(allowed or {}).items(), *((path, has_all_rights) for path in written)]
             is_complete = allowed is not None or not replica["spec"].get("project")
+            subject += ", or another folder that replicas may use"
             found = await bulkhead.look_up(subject, self._follow, paths, folders, ids, is_complete)
         if written:
             await bulkhead.call(

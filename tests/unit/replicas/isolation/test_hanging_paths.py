@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import signal
@@ -99,6 +100,18 @@ async def test_before_its_outputs_are_stored(
         mount.resume()
         await node.so(lambda: node.end_of(fence) == "succeeded")
         assert node.reports[-1]["outcomes"][0]["output"]
+
+
+async def test_as_a_folder_of_others_it_holds_up_only_links_that_might_be_in_it(
+    node: Node, mount: HangingMount
+) -> None:
+    (node.folder / "mounted.json").write_text(json.dumps([[f"{mount.path}/home", True]]))
+    (link := mount.source / "link").symlink_to("home")
+    mount.hang()
+    fence = node.add("true", job={}, workdir=str(link), project="lab")
+    await node.so(lambda: "or another folder" in node.detail(fence))
+    await node.run(workdir="/bin/..", project="lab")  # A link on most systems.
+    await node.cancel(fence)
 
 
 async def test_as_a_named_volume(
