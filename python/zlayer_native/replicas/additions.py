@@ -26,6 +26,7 @@ class Additions(NamedTuple):
         warnings: about its installation.
         account: with its container, if it has one.
         host_paths: where its `workdir` and its volumes' paths lead, without links.
+        anchors: for each of those paths, the folder from which its account must reach it.
         first_data: the copies that its image has filled for new volumes, by their names.
     """
 
@@ -37,6 +38,7 @@ class Additions(NamedTuple):
     account: Account | None = None
     host_paths: Mapping[str, str] = {}
     first_data: Mapping[str, Path] = {}
+    anchors: Mapping[str, str] = {}
 
 
 NOTHING = Additions()

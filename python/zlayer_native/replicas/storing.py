@@ -193,6 +193,7 @@ async def store_files(
         "below": facts.get("below", ""),
         "ids": facts["ids"],
         "is_contained": facts.get("is_contained", False),
+        "anchor": facts.get("anchor"),
         "max_bytes": max_bytes,
     }
 

@@ -46,6 +46,16 @@ def pinned(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mo
     return {**bind(source, str(at), read_only=read_only), "pinned": True}
 
 
+def anchored(mounts: Iterable[Mount], anchors: Mapping[str, str]) -> list[Mount]:
+    """Have the launcher open these sources of pinned mounts as the user, from their anchors."""
+    return [
+        {**mount, "pinned": anchors.get(mount["source"], mount["pinned"])}
+        if "pinned" in mount
+        else mount
+        for mount in mounts
+    ]
+
+
 def special(kind: str, at: str, *options: str) -> Mount:
     """Return the mount of a file system without a device."""
     return {"type": kind, "source": kind, "destination": at, "options": [*options]}

@@ -91,6 +91,7 @@ def contain(
         mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
     if hosts := _hosts(replica, additions) if version >= _HOSTS_FROM else {}:
         mounts.insert(0, oci.bind(own / "bundle/hosts", "/etc/hosts", read_only=True))
+    mounts = oci.anchored(mounts, additions.anchors)
     config = view.configuration(root, own, cwd, mounts, declared["place"]["memory_bytes"])
     has_account = declared.get("project") and declared["user"]
     if root.layers and spec["user"] and low_ports(replica) and not has_account:

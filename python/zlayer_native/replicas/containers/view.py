@@ -65,9 +65,12 @@ def of_environment(venv: str | Path) -> list[oci.Mount]:
     bases = {python.resolve(), python.readlink() if python.is_symlink() else python}
     prefixes = (one.parent.parent for one in bases if one.is_absolute())
     sources = {str(one): real for one in prefixes if _is_python(real := os.path.realpath(one))}
+    # A package's build may have pointed the link at a Python in somebody's closed home.
+    foreign = {*sources.values()} - {*map(os.path.realpath, (sys.prefix, sys.base_prefix))}
     real = without_own_links(venv)  # A package's build may have replaced the environment.
     sources |= {str(venv): real, real: real}
-    return [oci.pinned(sources[at], at, read_only=True) for at in sorted(sources.keys() - {"/"})]
+    mounts = [oci.pinned(sources[at], at, read_only=True) for at in sorted(sources.keys() - {"/"})]
+    return oci.anchored(mounts, dict.fromkeys(foreign, "/"))
 
 
 def _is_python(prefix: str) -> bool:

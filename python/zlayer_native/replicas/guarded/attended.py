@@ -180,6 +180,8 @@ class AttendedLanes:
             "is_fresh": is_fresh,
             "is_contained": is_contained(replica),
         }
+        if anchor := spec.get("anchors", {}).get(spec["workdir"]):
+            facts["anchor"] = anchor
         if place:
             facts["below"] = place[1]
         if checkpoint:

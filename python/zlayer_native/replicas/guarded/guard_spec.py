@@ -30,7 +30,7 @@ from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Version of the specification that this daemon writes for a guard that reads it.
-SPEC_VERSION = 4
+SPEC_VERSION = 5
 
 
 def guard_spec(
@@ -107,6 +107,8 @@ def guard_spec(
     if lane and version >= 3 and "TMPDIR" not in {*spec["env"], *additions.variables}:
         # Short, since programs put sockets there. The guard makes it exclusively.
         fields["tasks"]["tmp_prefix"] = f"/tmp/zlayer-{os.urandom(5).hex()}-"  # noqa: S108
+    if additions.anchors and version >= 5:
+        fields["anchors"] = dict(additions.anchors)
     if workdir:
         start = additions.host_paths.get(workdir, workdir)
     else:

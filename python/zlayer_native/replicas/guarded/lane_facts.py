@@ -41,6 +41,8 @@ class LaneFacts(TypedDict):
     version: NotRequired[int]
     is_fresh: NotRequired[bool]
     is_contained: NotRequired[bool]
+    #: From where on the way to `folder` is taken with the rights of its account.
+    anchor: NotRequired[str]
     #: Where below `folder` the tasks in an image start.
     below: NotRequired[str]
     #: Patterns. The other keys from here on are for a lane that has some.

@@ -32,6 +32,7 @@ def collect(
     has_succeeded: bool,
     below: str = "",
     artifact: str | None = None,
+    anchor: str | None = None,
     is_contained: bool = False,
     is_checkpoint: bool = False,
     replaces: bool = False,
@@ -41,6 +42,8 @@ def collect(
     Returns None if there is nothing to store. The task started in `folder/below`, which
     was a copy of the folder `artifact` if there is one. `left_out` has a line for each odd entry
     that is not packed, and `problem` says which name without a wildcard is missing, if one is.
+
+    With an `anchor`, the way from there to `folder` is also taken with the task's rights.
 
     A checkpoint includes what its links lead to within the folder. Empty folders are no checkpoint,
     and one that `replaces` another must have all its files.
@@ -55,7 +58,9 @@ def collect(
             with contextlib.suppress(OSError), Folder.own(Path(artifact).parent) as around:
                 shipped = opened.enter_context(around.folder(Path(artifact).name))
         try:
-            top = opened.enter_context(_open(folder, ids, is_contained=is_contained))
+            top = opened.enter_context(
+                _open(folder, anchor or folder, ids, is_contained=is_contained)
+            )
             opened.enter_context(as_user(ids))
             root = _start(top, below)
         except (LinkRefused, PermissionError, FileNotFoundError, NotADirectoryError) as error:
@@ -98,10 +103,13 @@ def _raise_first(problems: list[str]) -> None:
         raise Failure(printable(problems[0]), "version")
 
 
-def _open(folder: str, ids: Mapping[str, Any] | None, *, is_contained: bool) -> Folder:
+def _open(folder: str, anchor: str, ids: Mapping[str, Any] | None, *, is_contained: bool) -> Folder:
     """Open a task's folder. A plain process follows links in its path, with its own rights."""
     try:
-        return Folder(folder)
+        if anchor == folder:
+            return Folder(folder)
+        with Folder(anchor if Path(folder).is_relative_to(anchor) else "/") as top, as_user(ids):
+            return top.folder(Path(folder).relative_to(top.path))
     except LinkRefused:
         if is_contained:
             raise

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.errors import InvalidRequest, ZLayerError
 from zlayer_native.model.generated.session import NewReplica
-from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.account import Ids, is_kept_apart
 from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
@@ -67,8 +67,43 @@ class HostPaths:
         self._file = folder / "mounted.json"
         self._lock = threading.Lock()
 
-    async def resolve(self, replica: NewReplica, ids: Ids | None) -> dict[str, str]:
-        """Return where each of a replica's paths leads; `ids` is its user, if not this process's.
+    async def anchors(self, replica: NewReplica, ids: Ids | None) -> dict[str, str]:
+        """Return for each of a replica's paths the folder from which its account must reach it.
+
+        There are none if the replica's author could have chosen the worker's own account.
+
+        Raises:
+            Unsupported: the account can't reach a path.
+            CannotStart: the servers can't be asked yet.
+        """
+        spec, paths = replica["spec"], host_paths_of(replica)
+        is_bound = is_kept_apart(spec, ids) and (spec["user"] or not spec.get("image"))
+        if ids is None or not (paths and is_bound):
+            return {}
+        from zlayer_native.replicas.storage import anchors  # An idle worker does without it.
+
+        named = [*paths, *anchors.places_in_volumes(spec)]
+
+        def is_open() -> bool:
+            return not (_has_link(paths) or any(anchors.closed_folders(at, ids) for at in named))
+
+        bulkhead, subject = Bulkhead("", replica["fence"]), " or ".join(paths)
+        if await bulkhead.look_up(subject, is_open):
+            return dict.fromkeys(paths, "/")
+        of_all, own = await self._allowed_paths(replica["fence"])
+        allowed = anchors.outermost(of_all or ()) if own is None else own
+
+        def check() -> dict[str, str]:
+            for path in named:
+                anchors.check_reachable(path, anchors.anchor_of(path, allowed), ids)
+            return {path: anchors.anchor_of(path, allowed) for path in paths}
+
+        return await bulkhead.look_up(subject, check)
+
+    async def resolve(
+        self, replica: NewReplica, ids: Ids | None, anchors: Iterable[str] = ()
+    ) -> dict[str, str]:
+        """Return where a replica's paths and their anchors lead; `ids` is its user, if another.
 
         Raises:
             Unsupported: a path has a link that a replica could have made.
@@ -76,12 +111,13 @@ class HostPaths:
         """
         if not (paths := host_paths_of(replica)):
             return {}
+        subject, paths = " or ".join(paths), dict.fromkeys(anchors, False) | paths
         has_all_rights = ids is None or ids.uid == os.geteuid()
         written = [path for path in paths if paths[path] and is_contained(replica)]
         found = {path: path for path in paths}
-        bulkhead, subject = Bulkhead("", replica["fence"], ["mounted.json"]), " or ".join(paths)
+        bulkhead = Bulkhead("", replica["fence"], ["mounted.json"])
         if await bulkhead.look_up(subject, _has_link, paths):
-            allowed = await self._allowed_paths(replica["fence"])
+            allowed, _ = await self._allowed_paths(replica["fence"])
             folders = [*(allowed or {}).items(), *((path, has_all_rights) for path in written)]
             is_complete = allowed is not None or not replica["spec"].get("project")
             subject += ", or another folder that replicas may use"
@@ -111,8 +147,8 @@ class HostPaths:
         except OSError as error:
             raise Unsupported(f"{error}: name the path that it leads to") from None
 
-    async def _allowed_paths(self, fence: int) -> dict[str, bool] | None:
-        """Return the folders of all projects; None if the server is too old to say."""
+    async def _allowed_paths(self, fence: int) -> tuple[dict[str, bool] | None, list[str] | None]:
+        """Return the folders of all projects and of the replica's; None from too old a server."""
         paths: dict[str, bool] = {}
         try:
             with contextlib.closing(self._session.client()) as client:
@@ -123,11 +159,11 @@ class HostPaths:
                     )
                     paths |= page["paths"]
                     if not page["more"]:
-                        return paths
+                        return paths, page.get("own")
         except InvalidRequest:
-            return None
+            return None, None
         except ZLayerError as error:
-            why = f"can't check the links in its paths yet: {error}"
+            why = f"can't check its paths yet: {error}"
             raise CannotStart(why, is_early=True) from None
 
     def _mounted(self) -> dict[str, bool]:

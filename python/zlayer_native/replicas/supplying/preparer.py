@@ -236,7 +236,10 @@ class Preparer:
 
     async def _prepare(self, replica: NewReplica, progress: Progress) -> Additions:
         account, additions = await self._account(replica, progress), NOTHING
-        paths = await self._host_paths.resolve(replica, account.ids) if self._host_paths else {}
+        paths, anchors = dict[str, str](), dict[str, str]()
+        if self._host_paths is not None:
+            anchors = await self._host_paths.anchors(replica, account.ids)
+            paths = await self._host_paths.resolve(replica, account.ids, anchors.values())
         if _has_program(replica):
             additions = await self._programs().for_replica(replica, account, progress)
         variables: dict[str, str] = {}
@@ -253,6 +256,7 @@ class Preparer:
             variables=variables,
             account=account if account.root else None,
             host_paths=paths,
+            anchors={paths[path]: paths[anchor] for path, anchor in anchors.items()},
             first_data=first_data,
         )
 

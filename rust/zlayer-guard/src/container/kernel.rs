@@ -6,11 +6,18 @@
 use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 
-use rustix::process::{DumpableBehavior, getegid, geteuid, set_dumpable_behavior};
+use rustix::process::{
+    DumpableBehavior, getegid, geteuid, getgroups, parent_process_death_signal,
+    set_dumpable_behavior, set_parent_process_death_signal,
+};
+
+use crate::policy::spec::User;
 
 fn checked(what: &str, result: i32) -> io::Result<i32> {
     if result < 0 {
@@ -37,6 +44,47 @@ pub(super) fn map_ids(process: &str, inner: (u32, u32), outer: (u32, u32)) -> io
     write("setgroups", "deny".into())?;
     write("uid_map", format!("{} {} 1", inner.0, outer.0))?;
     write("gid_map", format!("{} {} 1", inner.1, outer.1))
+}
+
+/// Do some work with only a user's rights to files. This process must be root.
+pub(super) fn with_rights_of<T>(user: &User, work: impl FnOnce() -> T) -> io::Result<T> {
+    let groups = getgroups()?.iter().map(|group| group.as_raw()).collect();
+    let own = User { uid: 0, gid: getegid().as_raw(), groups };
+    let at_guards_end = parent_process_death_signal()?;
+    let result = set_file_rights(user).map(|()| work());
+    set_file_rights(&own)?;
+    // The kernel resets both whenever the rights change.
+    set_parent_process_death_signal(at_guards_end)?;
+    set_dumpable_behavior(DumpableBehavior::Dumpable)?;
+    result
+}
+
+fn set_file_rights(User { uid, gid, groups }: &User) -> io::Result<()> {
+    // SAFETY: plain system calls; the list lives until they are done.
+    let now = unsafe {
+        checked("setgroups", libc::setgroups(groups.len(), groups.as_ptr()))?;
+        libc::setfsgid(*gid);
+        libc::setfsuid(*uid);
+        // They report no error, only the value before the call.
+        (libc::setfsuid(*uid) as u32, libc::setfsgid(*gid) as u32)
+    };
+    if now == (*uid, *gid) {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!("can't act as user {uid}")))
+    }
+}
+
+/// Give a command an open file as its descriptor 3.
+pub(super) fn pass_as_third(command: &mut Command, file: OwnedFd) {
+    // SAFETY: the closure makes plain system calls alone.
+    unsafe {
+        command.pre_exec(move || {
+            let is_passed =
+                libc::dup2(file.as_raw_fd(), 3) == 3 && libc::fcntl(3, libc::F_SETFD, 0) == 0;
+            if is_passed { Ok(()) } else { Err(io::Error::last_os_error()) }
+        });
+    }
 }
 
 /// Enter a new mount namespace, whose mounts the host does not get.

@@ -8,6 +8,7 @@
 //! The launcher passes signals on, and ends as the program did. So the guard treats it like any other main process. All mounts
 //! and crun's state are in the launcher's own mount namespace, and go with its processes, however those end.
 
+mod account;
 mod init;
 mod kernel;
 mod root;
@@ -95,7 +96,7 @@ fn run(launch: &Launch) -> Result<WaitStatus, Failure> {
     if launch.role == Role::Beside {
         kernel::join(main_launcher(container)?, is_rootless)?;
         std::env::set_current_dir(root::bundle(container))?;
-        return Ok(attend(runtime::exec(launch)?, &signals, launch.role));
+        return Ok(attend(runtime::exec(launch, is_rootless)?, &signals, launch.role));
     }
     root::mount(container, is_rootless)?;
     let init = Init::start(is_rootless)?;

@@ -3,16 +3,17 @@
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener;
-use std::path::Path;
 use std::{fs, process};
 
 use rustix::fs::{FileType, fstat};
 use serde_json::{Value, json};
 
 use super::terminal::{self, Terminal};
-use super::{kernel, root};
+use super::{account, kernel, root};
 use crate::policy::container::{Launch, Role};
-use crate::sys::paths::{self, NotOpened};
+use crate::policy::spec::User;
+use crate::sys::paths::{Anchored, NotOpened};
+use crate::sys::process::signal;
 
 /// Words of crun's errors that would be the same on any machine.
 const OF_THE_PROGRAM: [&str; 5] =
@@ -39,7 +40,8 @@ pub(super) struct Program {
 /// Make the container in the namespaces of the process `init`, and start its main process.
 pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Program, Failure> {
     let mut config = config(launch)?;
-    pin_mounts(&mut config)?;
+    let confined = account::confined_user(&config, is_rootless)?;
+    pin_mounts(&mut config, confined.as_ref())?;
     let of_init = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
     let pids = if launch.container.init { of_init("pid") } else { json!({"type": "pid"}) };
     let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), pids];
@@ -56,25 +58,50 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     config["linux"]["namespaces"] = namespaces.into();
     fs::write("config.json", config.to_string())?;
     // Keyrings have a quota for each user; the filter of system calls keeps the program from them.
-    call(launch, ".", &["run", "--no-new-keyring"])
+    let Some(user) = confined else {
+        return call(launch, ".", crun(launch, ".", &["run", "--detach", "--no-new-keyring"])?);
+    };
+    // crun enters the working directory as root, so that is checked before the program starts.
+    let program = call(launch, ".", crun(launch, ".", &["create", "--no-new-keyring"])?)?;
+    account::check_workdir(program.pid, &user)
+        .map_err(|error| unusable_workdir(&config, &error))
+        .and_then(|()| complete(launch, ".", crun(launch, ".", &["start"])?))
+        .inspect_err(|_| signal(program.pid, libc::SIGKILL, false))?;
+    Ok(program)
+}
+
+fn workdir(config: &Value) -> &str {
+    config["process"]["cwd"].as_str().unwrap_or("/")
+}
+
+fn unusable_workdir(config: &Value, error: &io::Error) -> Failure {
+    refusal(format!("working directory {}: {error}", workdir(config)))
+}
+
+/// Blame the program, and say why on standard error, as crun does.
+fn refusal(why: String) -> Failure {
+    let _ = writeln!(io::stderr(), "{why}");
+    Failure::Program(why)
 }
 
 /// Put a mount of its own in place of each source that a replica can change, since crun would follow links to it.
-fn pin_mounts(config: &mut Value) -> Result<(), Failure> {
+fn pin_mounts(config: &mut Value, confined: Option<&User>) -> Result<(), Failure> {
     let mounts = config["mounts"].as_array_mut().into_iter().flatten();
     for (index, mount) in mounts.filter_map(Value::as_object_mut).enumerate() {
-        if mount.remove("pinned").is_none() {
-            continue;
-        }
+        let Some(pinned) = mount.remove("pinned") else { continue };
         let source = mount.get("source").and_then(Value::as_str).unwrap_or_default();
-        let opened = match paths::open(Path::new(source)) {
-            Ok(opened) => opened,
-            Err(link @ NotOpened::Link(_)) => {
-                let _ = writeln!(io::stderr(), "{link}");
-                return Err(Failure::Program(link.to_string()));
-            }
-            Err(error) => return Err(Failure::Machine(error.to_string())),
+        let opened = match (Anchored::new(source, pinned.as_str().unwrap_or(source)), confined) {
+            (Ok(path), Some(user)) => kernel::with_rights_of(user, || path.open())?,
+            (path, _) => path.and_then(Anchored::open),
         };
+        let opened = opened.map_err(|error| match &error {
+            NotOpened::Failed(_, cause)
+                if confined.is_none() || cause.kind() != io::ErrorKind::PermissionDenied =>
+            {
+                Failure::Machine(error.to_string())
+            }
+            _ => refusal(error.to_string()),
+        })?;
         let place = root::pin(&opened, index)?;
         mount.insert("source".into(), place.to_string_lossy().into());
     }
@@ -82,12 +109,24 @@ fn pin_mounts(config: &mut Value) -> Result<(), Failure> {
 }
 
 /// Start a further process in the container.
-pub(super) fn exec(launch: &Launch) -> Result<Program, Failure> {
+pub(super) fn exec(launch: &Launch, is_rootless: bool) -> Result<Program, Failure> {
     let folder = format!("exec-{}", process::id());
     let file = format!("{folder}/process.json");
+    let mut config = config(launch)?;
+    let mut command = crun(launch, &folder, &["exec", "--detach", "--process", &file])?;
+    if let Some(user) = account::confined_user(&config, is_rootless)? {
+        // By its descriptor, since a link may take its place before crun enters it.
+        let opened = account::open_workdir(workdir(&config), &user);
+        kernel::pass_as_third(
+            &mut command,
+            opened.map_err(|error| unusable_workdir(&config, &error))?,
+        );
+        command.arg("--preserve-fds=1");
+        config["process"]["cwd"] = "/proc/self/fd/3".into();
+    }
     fs::create_dir_all(&folder)?;
-    fs::write(&file, config(launch)?["process"].to_string())?;
-    let started = call(launch, &folder, &["exec", "--process", &file]);
+    fs::write(&file, config["process"].to_string())?;
+    let started = call(launch, &folder, command);
     let _ = fs::remove_dir_all(folder);
     started
 }
@@ -105,14 +144,31 @@ fn config(launch: &Launch) -> io::Result<Value> {
     Ok(config)
 }
 
-/// Run a verb of crun, whose files go into `folder`.
-fn call(launch: &Launch, folder: &str, verb: &[&str]) -> Result<Program, Failure> {
-    let [log, pid, socket] = ["log", "pid", "console"].map(|name| format!("{folder}/{name}"));
-    let runtime = &launch.container.runtime;
-    let mut command = process::Command::new(runtime);
+/// Return the command for a verb of crun, whose files go into `folder`.
+fn crun(launch: &Launch, folder: &str, verb: &[&str]) -> io::Result<process::Command> {
+    let mut command = process::Command::new(&launch.container.runtime);
     command.arg("--root").arg(std::env::current_dir()?.join("state"));
-    command.args(["--cgroup-manager=disabled", "--log-format=json", "--log", &log]);
-    command.args(verb).args(["--detach", "--pid-file", &pid]);
+    command.args(["--cgroup-manager=disabled", "--log-format=json", "--log"]);
+    command.arg(format!("{folder}/log")).args(verb);
+    Ok(command)
+}
+
+/// Run a command of crun to its end.
+fn complete(launch: &Launch, folder: &str, mut command: process::Command) -> Result<(), Failure> {
+    let runtime = launch.container.runtime.display();
+    let status = command.arg("replica").status();
+    let status = status.map_err(|error| Failure::Machine(format!("{runtime}: {error}")))?;
+    if status.success() {
+        return Ok(());
+    }
+    let text = last_message(&format!("{folder}/log"));
+    Err(failure(launch, text.unwrap_or_else(|| format!("crun has ended with {status}"))))
+}
+
+/// Run a command of crun that makes a process.
+fn call(launch: &Launch, folder: &str, mut command: process::Command) -> Result<Program, Failure> {
+    let [pid, socket] = ["pid", "console"].map(|name| format!("{folder}/{name}"));
+    command.args(["--pid-file", &pid]);
     let console = io::stdin().is_terminal().then(|| UnixListener::bind(&socket)).transpose()?;
     if console.is_some() {
         command.args(["--console-socket", &socket]);
@@ -120,13 +176,7 @@ fn call(launch: &Launch, folder: &str, verb: &[&str]) -> Result<Program, Failure
     if launch.role == Role::Beside {
         keep_null_device(&mut command)?;
     }
-    let status = command.arg("replica").status();
-    let status =
-        status.map_err(|error| Failure::Machine(format!("{}: {error}", runtime.display())))?;
-    if !status.success() {
-        let text = last_message(&log).unwrap_or_else(|| format!("crun has ended with {status}"));
-        return Err(failure(launch, text));
-    }
+    complete(launch, folder, command)?;
     Ok(Program {
         pid: fs::read_to_string(pid)?.trim().parse().map_err(io::Error::other)?,
         terminal: console.as_ref().map(Terminal::receive).transpose()?,

@@ -31,7 +31,7 @@ use crate::sys::tree::{Session, Tree};
 use crate::wire::message::{Isolation, Refusal};
 
 /// The version of the state that one program leaves to the next. This one reads all earlier versions too.
-pub(crate) const STATE_VERSION: u32 = 4;
+pub(crate) const STATE_VERSION: u32 = 5;
 
 /// How long the new program may take to say that it reads this state.
 const CHECK_MS: u64 = 10_000;

@@ -15,7 +15,8 @@ pub(crate) struct Container {
     /// The folder of one run. The launcher makes it, and the guard deletes it.
     pub(crate) folder: PathBuf,
     /// The text of an OCI configuration, without namespaces, and without the process's arguments and variables.
-    /// A mount with the key `pinned` has a source without links, and none is followed to it.
+    /// A mount with the key `pinned` has a source without links, and none is followed to it. If the key's value is a path,
+    /// that is the source's anchor: the rest is opened as the container's user.
     pub(crate) config: String,
     /// The folders of the image's layers, the top one first. Without any, the root is empty.
     pub(crate) layers: Vec<PathBuf>,

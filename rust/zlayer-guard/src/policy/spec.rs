@@ -76,6 +76,9 @@ pub(crate) struct Spec {
     pub(crate) ports: BTreeMap<String, u16>,
     #[serde(default)]
     pub(crate) workdir: Option<String>,
+    /// For paths that a project has named, the folder from which on they are opened with the user's rights alone.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) anchors: BTreeMap<String, String>,
     #[serde(default)]
     pub(crate) umask: Option<u32>,
     #[serde(default)]
@@ -108,8 +111,8 @@ pub(crate) struct Spec {
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
 /// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`.
-pub(crate) const SPEC_VERSION: u32 = 4;
+/// and `hosts` of `container`; 5 brought `anchors`.
+pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;
 const MAX_STRINGS: usize = 4_096;

@@ -28,9 +28,39 @@ const PLACE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
 /// Open a file or folder without reading it. The descriptor stays that file, whatever happens to the path.
 pub(crate) fn open(path: &Path) -> Result<OwnedFd, NotOpened> {
-    let at_once = |flags| openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
+    open_in(CWD, Path::new(""), path)
+}
+
+/// A path whose first part is open, so that the rest can be opened with fewer rights.
+pub(crate) struct Anchored<'a> {
+    folder: OwnedFd,
+    anchor: &'a Path,
+    rest: &'a Path,
+}
+
+impl<'a> Anchored<'a> {
+    /// Open the anchor of a path. One that an administrator's link has led out of its anchor is walked from `/`.
+    pub(crate) fn new(path: &'a str, anchor: &'a str) -> Result<Self, NotOpened> {
+        let (path, anchor) = (Path::new(path), Path::new(anchor));
+        let anchor = if path.starts_with(anchor) { anchor } else { Path::new("/") };
+        let rest = path.strip_prefix(anchor).unwrap_or(path);
+        Ok(Self { folder: open(anchor)?, anchor, rest })
+    }
+
+    /// Open the rest with the rights that this process has now.
+    pub(crate) fn open(self) -> Result<OwnedFd, NotOpened> {
+        if self.rest.as_os_str().is_empty() {
+            return Ok(self.folder);
+        }
+        open_in(self.folder.as_fd(), self.anchor, self.rest)
+    }
+}
+
+/// Open a path in a folder, which errors call `shown`.
+fn open_in(folder: BorrowedFd<'_>, shown: &Path, path: &Path) -> Result<OwnedFd, NotOpened> {
+    let at_once = |flags| openat2(folder, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
     // Linux before 5.6 has no openat2. After any other error, the walk finds the part to blame.
-    folder_or_file(at_once).or_else(|_| open_part_by_part(path))
+    folder_or_file(at_once).or_else(|_| open_part_by_part(folder, shown, path))
 }
 
 /// Return a path of exactly this file, for calls that take no descriptor.
@@ -46,15 +76,19 @@ fn folder_or_file(open: impl Fn(OFlags) -> Result<OwnedFd, Errno>) -> Result<Own
     }
 }
 
-fn open_part_by_part(path: &Path) -> Result<OwnedFd, NotOpened> {
-    let (mut reached, mut opened) = (PathBuf::new(), None::<OwnedFd>);
+fn open_part_by_part(
+    folder: BorrowedFd<'_>,
+    shown: &Path,
+    path: &Path,
+) -> Result<OwnedFd, NotOpened> {
+    let (mut reached, mut opened) = (shown.to_owned(), None::<OwnedFd>);
     for part in path.components() {
         reached.push(part);
-        let parent = opened.as_ref().map_or(CWD, AsFd::as_fd);
+        let parent = opened.as_ref().map_or(folder, AsFd::as_fd);
         opened = match open_part(parent, part) {
             Ok(Some(next)) => Some(next),
             Ok(None) => return Err(NotOpened::Link(reached)),
-            Err(error) => return Err(NotOpened::Failed(path.to_owned(), error.into())),
+            Err(error) => return Err(NotOpened::Failed(shown.join(path), error.into())),
         };
     }
     opened.ok_or_else(|| NotOpened::Failed(reached, Errno::NOENT.into()))
@@ -86,7 +120,7 @@ mod tests {
         fs::write(root.join("folder/file"), "").unwrap();
         symlink("folder", root.join("link")).unwrap();
         symlink("file", root.join("folder/last")).unwrap();
-        for way in [open, open_part_by_part] {
+        for way in [open, |path: &Path| open_part_by_part(CWD, Path::new(""), path)] {
             for path in ["folder", "folder/file"].map(|name| root.join(name)) {
                 assert_eq!(fs::read_link(by_descriptor(&way(&path).unwrap())).unwrap(), path);
             }

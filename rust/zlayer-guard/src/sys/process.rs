@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -19,7 +19,7 @@ use crate::policy::exit::WaitStatus;
 use crate::policy::spec::{Spec, User};
 use crate::policy::task::Usage;
 use crate::sys::group_start;
-use crate::sys::paths::{self, NotOpened};
+use crate::sys::paths::{self, Anchored, NotOpened};
 
 /// This program, also when its file was replaced meanwhile.
 pub(crate) const SELF: &str = "/proc/self/exe";
@@ -31,6 +31,8 @@ pub(crate) struct Start<'a> {
     pub(crate) written: Option<&'a str>,
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) workdir: Option<&'a str>,
+    /// The part of `workdir` that is opened with the guard's rights; without one, all of it is.
+    pub(crate) anchor: Option<&'a str>,
     pub(crate) umask: Option<u32>,
     pub(crate) user: Option<&'a User>,
     pub(crate) container: Option<&'a Container>,
@@ -66,6 +68,7 @@ impl<'a> Start<'a> {
             written: argv.first().and_then(|name| spec.written.get(name)).map(String::as_str),
             env,
             workdir: spec.workdir.as_deref(),
+            anchor: spec.workdir.as_ref().and_then(|dir| spec.anchors.get(dir)).map(String::as_str),
             umask: spec.umask,
             user: spec.user.as_ref(),
             container: spec.container.as_deref(),
@@ -86,6 +89,7 @@ impl<'a> Start<'a> {
             written: None,
             env,
             workdir: None,
+            anchor: None,
             umask: None,
             user: None,
             container: None,
@@ -145,7 +149,7 @@ impl<'a> Start<'a> {
         command.stdin(self.stdin.map_or_else(Stdio::null, Stdio::from));
         command.stdout(self.stdout.map_or_else(Stdio::null, Stdio::from));
         command.stderr(self.stderr.map_or_else(Stdio::null, Stdio::from));
-        let workdir = self.workdir.map(PathBuf::from);
+        let (workdir, anchor) = (self.workdir.map(str::to_owned), self.anchor.map(str::to_owned));
         let guard = std::process::id() as i32;
         let (umask, files, user) = (self.umask, self.files, self.user.cloned());
         let prepare = move || {
@@ -157,15 +161,7 @@ impl<'a> Start<'a> {
             // The guard's own is narrower than what programs expect.
             rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask.unwrap_or(0o022)));
             setrlimit(Resource::Nofile, files.0)?;
-            // Links on the way to the working directory are followed with the program's rights alone.
-            let opened = workdir.as_deref().and_then(|dir| paths::open(dir).ok());
-            let has_entered = opened.is_some_and(|dir| rustix::process::fchdir(dir).is_ok());
-            if let Some(user) = &user {
-                become_user(user)?;
-            }
-            if let (Some(dir), false) = (&workdir, has_entered) {
-                std::env::set_current_dir(dir)?;
-            }
+            enter_as(user.as_ref(), workdir.as_deref(), anchor.as_deref())?;
             // After the change of user, which clears it.
             // SAFETY: plain system calls.
             unsafe {
@@ -254,6 +250,17 @@ fn reset_signals() -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Change the user and the working directory. Links, and all below an anchor, are followed with that user's rights alone.
+fn enter_as(user: Option<&User>, workdir: Option<&str>, anchor: Option<&str>) -> io::Result<()> {
+    let Some(workdir) = workdir else { return user.map_or(Ok(()), become_user) };
+    let enter =
+        |path: Anchored<'_>| path.open().is_ok_and(|dir| rustix::process::fchdir(dir).is_ok());
+    let mut path = Anchored::new(workdir, anchor.unwrap_or(workdir)).ok();
+    let has_entered = path.take_if(|_| anchor.is_none()).is_some_and(enter);
+    user.map_or(Ok(()), become_user)?;
+    if has_entered || path.is_some_and(enter) { Ok(()) } else { std::env::set_current_dir(workdir) }
 }
 
 fn become_user(user: &User) -> io::Result<()> {

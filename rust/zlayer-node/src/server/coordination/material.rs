@@ -95,9 +95,10 @@ fn checkpoint(state: &State, node_id: NodeId, fence: u64, seq: u64) -> Option<Ve
     serde_json::to_vec(&saved.find(|(of, _)| *of == seq).map(|(_, one)| one)).ok()
 }
 
-/// Return a page of the folders in which the replicas of any project may have made links.
+/// Return a page of the folders in which the replicas of any project may have made links, and those of the replica's own project.
 fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Option<Vec<u8>> {
-    state.assigned_version(node_id, fence)?;
+    let (_, version) = state.assigned_version(node_id, fence)?;
+    let own = state.project(&version.spec.project).map_or(&[][..], |project| &project.allow_paths);
     let mut all = BTreeMap::<&str, bool>::new();
     for project in state.projects() {
         let has_all_rights = project.user.as_deref().is_none_or(|user| user == "root");
@@ -107,7 +108,7 @@ fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Opt
     }
     let more = all.len() > PATHS_PER_PAGE;
     let paths: BTreeMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
-    serde_json::to_vec(&json!({"paths": paths, "more": more})).ok()
+    serde_json::to_vec(&json!({"paths": paths, "own": own, "more": more})).ok()
 }
 
 /// Return what the embedding program has to produce, if the node is entitled to it.

@@ -1,0 +1,56 @@
+//! Keeps a container's user out of the closed folders in its volumes, although the launcher and crun run as root.
+
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::{fs, io};
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, fstat, open, openat, openat2, stat};
+use serde_json::{Value, json};
+
+use super::kernel;
+use crate::policy::spec::User;
+use crate::sys::paths::by_descriptor;
+
+const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+/// Return the user of a configuration that has mounts with anchors; none if the launcher has no more rights than that user.
+pub(super) fn confined_user(config: &Value, is_rootless: bool) -> io::Result<Option<User>> {
+    let mut mounts = config["mounts"].as_array().into_iter().flatten();
+    let user = &config["process"]["user"];
+    if is_rootless || user["uid"] == 0 || !mounts.any(|mount| mount["pinned"].is_string()) {
+        return Ok(None);
+    }
+    let ids = json!({"uid": user["uid"], "gid": user["gid"], "groups": user["additionalGids"]});
+    Ok(Some(serde_json::from_value(ids)?))
+}
+
+/// Check the working directory into which crun has put a process.
+pub(super) fn check_workdir(pid: i32, user: &User) -> io::Result<()> {
+    check(&open(format!("/proc/{pid}/cwd"), FOLDER, Mode::empty())?, user)
+}
+
+/// Open and check a working directory in the running container.
+pub(super) fn open_workdir(path: &str, user: &User) -> io::Result<OwnedFd> {
+    let root = format!("/proc/{}/root", fs::read_to_string("pid")?.trim());
+    let root = open(root, FOLDER, Mode::empty())?;
+    let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let attempt = || openat2(&root, path, FOLDER, Mode::empty(), within);
+    // On NFS, root may have fewer rights than the user.
+    let folder = kernel::with_rights_of(user, attempt)?.or_else(|_| attempt())?;
+    check(&folder, user).map(|()| folder)
+}
+
+/// Check that the user may enter a folder and those above it, up to the container's own files.
+///
+/// Going upwards gives the same answer whichever links have led there.
+fn check(folder: &OwnedFd, user: &User) -> io::Result<()> {
+    let (own_files, mut folder) = (stat("root")?.st_dev, folder.try_clone()?);
+    kernel::with_rights_of(user, || {
+        while fstat(&folder)?.st_dev != own_files
+            && fs::read_link(by_descriptor(&folder))? != Path::new("/")
+        {
+            folder = openat(&folder, "..", FOLDER, Mode::empty())?;
+        }
+        Ok(())
+    })?
+}
