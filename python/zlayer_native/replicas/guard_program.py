@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 from pathlib import Path
 
@@ -50,13 +51,21 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
         ZLayerError: it could not start; the text is its own.
     """
     limits = ",".join(f"{name}={soft}" for name, soft in soft_limits.at_start().items())
-    child = await start_process(
-        *_command(folder, cgroup),
-        env={**os.environ, "ZLAYER_GUARD_SOFT_LIMITS": limits},
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.DEVNULL,
-        stderr=asyncio.subprocess.PIPE,
-    )
+    try:
+        child = await start_process(
+            *_command(folder, cgroup),
+            env={**os.environ, "ZLAYER_GUARD_SOFT_LIMITS": limits},
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.PIPE,
+        )
+    except OSError as error:
+        if error.errno != errno.ENOEXEC:
+            raise
+        raise ZLayerError(
+            f"the guard did not start: {error.filename} is damaged, or built for another"
+            " processor: install zlayer-native again on this machine, without an emulator"
+        ) from None
     try:
         async with time_limit(_START_SECS):
             _, said = await child.communicate()

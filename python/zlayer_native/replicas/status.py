@@ -23,6 +23,10 @@ _REFUSED = re.compile(r"(\S+): .*Connection refused")
 
 def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
     """Return what the cluster is told of a replica while it wants it, from the guard's state."""
+    if fault := state.get("start_fault"):
+        # To the cluster, it is like the pause after a start that the machine has failed.
+        failure = {"reason": "machine", "detail": fault}
+        state = {**state, "phase": "backoff", "cause": None, "exit": failure}
     if "outcomes" in state:
         state = _as_replica(state)
     status: ReplicaStatus = {
@@ -43,7 +47,7 @@ def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:
         return lane
     if lane["phase"] != "ended":
         return {**lane, "phase": "running", "health": "healthy"}
-    if lane["exit"] is not None and lane["exit"]["reason"] in ("fence", "port_taken"):
+    if lane["exit"] is not None and lane["exit"]["reason"] in ("fence", "port_taken", "machine"):
         return lane
     return {**lane, "exit": {"reason": "stopped"}}
 
@@ -73,7 +77,8 @@ def detail_of(state: Mapping[str, Any]) -> str:
     phase, left = state["phase"], ", ".join(str(pid) for pid, _ in state["left"])
     if phase == "running" and state["health"] in ("healthy", None):
         warnings = (_unenforced(state["limits_missing"]), _on_loopback(state, "warning: "))
-        return "; ".join(filter(None, warnings))
+        unprobed = f"warning: {state['health_detail']}" if state.get("is_unprobed") else ""
+        return "; ".join(filter(None, (unprobed, *warnings)))
     if phase == "running":
         found = str(state["health_detail"] or "")
         if state["health"] == "unhealthy" or _REFUSED.match(found):

@@ -12,6 +12,7 @@ mod start;
 mod sys;
 mod wire;
 
+use std::ffi::OsStr;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -41,7 +42,11 @@ fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let outcome = match arguments.split_first() {
         Some((verb, rest)) if verb == "hold" => hold::run(rest),
-        _ => run(&std::env::args().skip(1).collect::<Vec<_>>()),
+        _ => arguments
+            .iter()
+            .map(|word| text_of(word))
+            .collect::<Result<Vec<_>, _>>()
+            .and_then(|words| run(&words)),
     };
     match outcome {
         Ok(code) => ExitCode::from(code),
@@ -51,6 +56,11 @@ fn main() -> ExitCode {
             ExitCode::from(1)
         }
     }
+}
+
+fn text_of(argument: &OsStr) -> Result<String, String> {
+    let refusal = || format!("{} is not UTF-8: use a path that is", argument.display());
+    argument.to_str().map(str::to_owned).ok_or_else(refusal)
 }
 
 fn run(arguments: &[String]) -> Result<u8, String> {

@@ -29,6 +29,9 @@ pub(crate) const READY: &[u8] = b"ready\n";
 /// What lists of processes show.
 const NAME: &str = "zlayer-guard";
 
+/// The way out of the errors that an emulator causes.
+const RUN_NATIVELY: &str = "an emulator such as qemu-user does not support this; use a package or an image for this machine's processor, or a virtual machine";
+
 /// How long the watching process tries to end what is left.
 const CLEAN_MS: u64 = 30_000;
 
@@ -41,6 +44,8 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
         OpenOptions::new().append(true).create(true).mode(0o600).open(&path).map_err(failed)?;
     keep_to_self().map_err(failed)?;
     crate::sys::soft_limits::restore()?;
+    // Here too, since only this process can tell the caller.
+    adopt_orphans()?;
     let mut watch = Command::new(SELF)
         .arg0(NAME)
         .arg("watch")
@@ -49,7 +54,7 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::from(output))
         .spawn()
-        .map_err(|error| format!("the watching process: {error}"))?;
+        .map_err(|error| not_started("the watching process", &error))?;
     let mut said = Vec::new();
     if let Some(output) = &mut watch.stdout {
         output.read_to_end(&mut said).map_err(|error| error.to_string())?;
@@ -70,14 +75,14 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
 pub(crate) fn watch(dir: &Path, arguments: &[String]) -> Result<u8, String> {
     // Not a part of the daemon's session: a terminal's signals end the daemon alone.
     let _ = setsid();
-    set_child_subreaper(Some(getpid())).map_err(|error| error.to_string())?;
+    adopt_orphans()?;
     let signals = Signals::block().map_err(|error| error.to_string())?;
     let guard = Command::new(SELF)
         .arg0(NAME)
         .arg("run")
         .args(arguments)
         .spawn()
-        .map_err(|error| format!("the guard: {error}"))?
+        .map_err(|error| not_started("the guard", &error))?
         .id() as i32;
     // The pipe to `start` stays with the guard alone.
     close_stdout();
@@ -98,6 +103,20 @@ pub(crate) fn watch(dir: &Path, arguments: &[String]) -> Result<u8, String> {
     }
     clean(dir);
     Ok(code)
+}
+
+fn adopt_orphans() -> Result<(), String> {
+    set_child_subreaper(Some(getpid())).map_err(|error| {
+        format!("it can't adopt orphans (PR_SET_CHILD_SUBREAPER): {error}: {RUN_NATIVELY}")
+    })
+}
+
+/// Say why this program could not start itself again.
+fn not_started(what: &str, error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(libc::ENOEXEC) => format!("{what}: {SELF}: {error}: {RUN_NATIVELY}"),
+        _ => format!("{what}: {error}"),
+    }
 }
 
 fn guard_ended(guard: i32) -> Option<u8> {

@@ -163,3 +163,35 @@ async def test_a_guard_that_is_emptied_stays(client: GuardClient, tmp_path: Path
         os.kill(started["pid"], 0)
     await empty_guard(tmp_path)
     assert await client.list() == []
+
+
+async def test_a_variable_that_is_not_utf8_does_not_end_the_guard(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(os.environb, b"NOTE", b"\xe9")
+    client = await GuardClient.open(tmp_path)
+    await client.upgrade(find_guard())  # That starts a helper with the guard's variables.
+    assert client.hello["upgrades"] == 1
+    await client.shutdown()
+    await client.close()
+
+
+async def test_a_guard_that_cannot_start_names_the_cause_and_the_way_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with pytest.raises(ZLayerError, match="is not UTF-8: use a path"):
+        await start_guard(tmp_path / os.fsdecode(b"\xe9"))
+    (foreign := tmp_path / "foreign").write_bytes(b"\x7fELF" + bytes(60))
+    foreign.chmod(0o755)
+    monkeypatch.setenv(VARIABLE, str(foreign))
+    with pytest.raises(ZLayerError, match="built for another processor: install"):
+        await start_guard(tmp_path)
+
+
+async def test_the_oom_killer_prefers_a_replica_to_its_guard(client: GuardClient) -> None:
+    await client.start(script("cat /proc/self/oom_score_adj /proc/$PPID/oom_score_adj"))
+    await until_ended(client)
+    records = (await client.logs("web.1")).records
+    output = b"".join(record.data for record in records if record.stream == "stdout")
+    of_replica, of_guard = map(int, output.split())
+    assert of_replica > max(of_guard, -1) or of_replica == 1000

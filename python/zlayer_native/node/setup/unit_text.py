@@ -46,6 +46,8 @@ RestartSec=2
 # Wrong usage, and a machine that the cluster does not admit: another start would not help.
 RestartPreventExitStatus={prevent}
 WatchdogSec=60
+# When memory runs out, the kernel kills other processes first. Replicas do not inherit this.
+OOMScoreAdjust=-900
 """
 
 _WITH_REPLICAS = """
@@ -98,6 +100,8 @@ Type=forking
 ExecStart={command}
 User={user}
 {settings}
+# When memory runs out, the kernel kills other processes first. Replicas do not inherit this.
+OOMScoreAdjust=-900
 
 # The kernel enforces limits below a control group that has no process itself, so the guard is in
 # one beside the replicas'. systemd before 254 ignores this, and no limit is enforced.

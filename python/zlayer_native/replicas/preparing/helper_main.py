@@ -10,11 +10,14 @@ import resource
 import signal
 import sys
 import threading
+from pathlib import Path
 
 from zlayer_native.replicas.preparing.failure import Failure, of_os_error
 
 #: Memory for an archive's headers, which the libraries read whole. Chosen: ample for a million.
 _UNPACK_MEMORY_BYTES = 1 << 30
+#: Added to `oom_score_adj`, as the guard does for replicas (`sys/oom.rs`).
+_OOM_MARGIN = 500
 #: The module of each step, and what a fault of the system has interrupted.
 _STEPS = {
     "download": ("download", "saving the artifact"),
@@ -41,6 +44,7 @@ def main() -> None:
     watcher = threading.Thread(target=_end_with_daemon, daemon=True)
     watcher.start()
     os.umask(0o022)
+    _raise_oom_score()
     module, doing = _STEPS[step]
     function = getattr(importlib.import_module(f"{__package__}.{module}"), step)
     if step in ("install", "build", "pull"):
@@ -56,6 +60,13 @@ def main() -> None:
         fault = of_os_error(error, doing)
         _say(failed=str(fault), blame=fault.blame)
     watcher.join()
+
+
+def _raise_oom_score() -> None:
+    """Have the OOM killer take a build or an installation before the daemon."""
+    with contextlib.suppress(OSError):
+        file = Path("/proc/self/oom_score_adj")
+        file.write_text(str(min(max(int(file.read_text()) + _OOM_MARGIN, 0), 1000)))
 
 
 def _say(**fields: object) -> None:

@@ -14,6 +14,7 @@ use rustix::process::{WaitOptions, wait};
 use super::kernel;
 use crate::policy::container::INIT_NAME;
 use crate::sys::process::signal;
+use crate::sys::start_report::Reporter;
 
 /// Time between two looks at the processes that outlive the program.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -26,12 +27,12 @@ pub(super) struct Init {
 
 impl Init {
     /// Start it in a new PID namespace and, without root, in a new user namespace.
-    pub(super) fn start(is_rootless: bool) -> io::Result<Self> {
+    pub(super) fn start(is_rootless: bool, reporter: &mut Option<Reporter>) -> io::Result<Self> {
         std::fs::create_dir("empty")?;
         let (channel, theirs) = UnixStream::pair()?;
         let pid = kernel::fork_into_namespaces(is_rootless)?;
         if pid == 0 {
-            drop(channel);
+            drop((channel, reporter.take()));
             std::process::exit(i32::from(serve(theirs).is_err()));
         }
         Ok(Self { pid, channel })

@@ -29,6 +29,7 @@ use crate::policy::container::{CANCEL_SIGNAL, Container, LAUNCHER_NAME, Launch, 
 use crate::policy::exit::{Reason, WaitStatus};
 use crate::sys::process::{OpenFiles, reap, signal};
 use crate::sys::signals::Signals;
+use crate::sys::start_report::{NotStarted, Reporter};
 
 /// How long a command waits for a container that is being made.
 const START_WITHIN: Duration = Duration::from_secs(30);
@@ -40,21 +41,35 @@ const NOT_STARTED: u8 = 127;
 pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
     let launch = read(descriptor).map_err(|error| format!("descriptor {descriptor}: {error}"))?;
     let container = &launch.container;
-    let ended = run(&launch);
+    let mut reporter =
+        launch.report.and_then(|number| crate::sys::fds::inherit(number).ok()).map(Reporter);
+    let ended = run(&launch, &mut reporter);
     if launch.role == Role::Alone {
         root::unmount(container);
         delete(&container.folder);
     }
-    let reason = match ended {
+    let failure = match ended {
         Ok(WaitStatus::Code(code)) => return Ok(code as u8),
         Ok(WaitStatus::Signal(number)) => kernel::die_of(number),
-        // Its standard error says why.
-        Err(Failure::Program(_)) if launch.role != Role::Main => return Ok(NOT_STARTED),
-        Err(Failure::Machine(text)) if launch.role != Role::Main => return Err(text),
-        Err(Failure::Program(detail)) => Reason::Spawn { detail },
-        Err(Failure::Machine(text)) => Reason::Machine { detail: format!("container: {text}") },
+        Err(failure) => failure,
     };
-    let text = serde_json::to_string(&reason).unwrap_or_default();
+    let why = match &failure {
+        Failure::Program(text) => NotStarted { detail: text.clone(), is_passing: false },
+        Failure::Machine(text) => {
+            NotStarted { detail: format!("container: {text}"), is_passing: true }
+        }
+    };
+    if let Some(reporter) = &reporter {
+        reporter.failed(&why);
+    }
+    let text = match failure {
+        _ if launch.role == Role::Main => {
+            serde_json::to_string(&Reason::from(why)).unwrap_or_default()
+        }
+        // Its standard error says why.
+        Failure::Program(_) => return Ok(NOT_STARTED),
+        Failure::Machine(text) => return Err(text),
+    };
     // On a full disk, the replica's log may still get it.
     fs::write(container.failure_file(), &text).map(|()| NOT_STARTED).map_err(|_| text)
 }
@@ -87,7 +102,8 @@ fn read(descriptor: &str) -> io::Result<Launch> {
     Ok(serde_json::from_str(&io::read_to_string(fs::File::from(file))?)?)
 }
 
-fn run(launch: &Launch) -> Result<WaitStatus, Failure> {
+/// Run the program to its end. The reporter is closed as soon as it has started.
+fn run(launch: &Launch, reporter: &mut Option<Reporter>) -> Result<WaitStatus, Failure> {
     let (container, is_rootless) = (&launch.container, !geteuid().is_root());
     let signals = Signals::block_all()?;
     terminal::make_raw();
@@ -96,14 +112,15 @@ fn run(launch: &Launch) -> Result<WaitStatus, Failure> {
     if launch.role == Role::Beside {
         kernel::join(main_launcher(container)?, is_rootless)?;
         std::env::set_current_dir(root::bundle(container))?;
-        return Ok(attend(runtime::exec(launch, is_rootless)?, &signals, launch.role));
+        let program = runtime::exec(launch, is_rootless)?;
+        *reporter = None;
+        return Ok(attend(program, &signals, launch.role));
     }
     root::mount(container, is_rootless)?;
-    let init = Init::start(is_rootless)?;
+    let init = Init::start(is_rootless, reporter)?;
     let ended = runtime::run(launch, init.pid, is_rootless).and_then(|program| {
         std::os::unix::fs::symlink(process::id().to_string(), container.started_link())?;
-        // Makes the guard look.
-        signal(std::os::unix::process::parent_id() as i32, libc::SIGCHLD, false);
+        *reporter = None;
         Ok(attend(program, &signals, launch.role))
     });
     if launch.role == Role::Main && ended.is_ok() {

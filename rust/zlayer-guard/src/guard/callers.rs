@@ -8,13 +8,16 @@ use std::os::fd::OwnedFd;
 use serde::Serialize;
 
 use super::Guard;
+use super::abandoned::{AbandonedStart, StartKind};
 use super::command::Command;
 use super::entry::Attached;
+use super::starts::obstacle;
 use crate::policy::Now;
 use crate::policy::exit::WaitStatus;
 use crate::policy::lane::Lane;
 use crate::policy::phase::{Phase, ReplicaEvent};
 use crate::policy::spec::User;
+use crate::policy::start::SLOW_MS;
 use crate::sys::poller::Token;
 use crate::sys::process::Start;
 use crate::sys::process_table;
@@ -41,6 +44,7 @@ impl Guard {
     /// Starts a command as a replica's program is started, beside it.
     pub(super) fn exec(
         &mut self,
+        now: Now,
         caller: (Token, u64),
         (name, fence): (&str, u64),
         argv: &[String],
@@ -49,6 +53,9 @@ impl Guard {
     ) -> Result<(), Refusal> {
         let (stdio, files, instance) =
             (self.take_stdio(caller.0)?, self.files, self.instance.clone());
+        self.abandoned
+            .admit(name, StartKind::Command)
+            .map_err(|error| Refusal::new("spawn", error.detail))?;
         let entry = self.find(name, fence)?;
         if !matches!(entry.replica.phase, Phase::Running { .. }) {
             return Err(Refusal::new("not_running", "its program is not running"));
@@ -74,13 +81,21 @@ impl Guard {
         // An interactive shell ignores SIGTERM.
         let signal = if stdio[0].is_terminal() { libc::SIGHUP } else { libc::SIGTERM };
         start.attach(stdio);
-        let pid = start.spawn().map_err(|error| Refusal::new("spawn", error.detail))?;
+        let (pid, report) = start.spawn().map_err(|error| Refusal::new("spawn", error.detail))?;
         let tree = Tree::Session(Session::new(pid, vec![format!("ZLAYER_COMMAND={mark}")]));
-        let (replica, signalled) = (name.to_owned(), BTreeSet::new());
-        self.commands.insert(
-            pid,
-            Command { replica, caller, tree, signal, signalled, status: None, ending: None },
-        );
+        let command = Command {
+            replica: name.to_owned(),
+            caller,
+            tree,
+            program: argv[0].clone(),
+            report,
+            start_deadline: Some(spec.start_deadline(now.boot)),
+            signal,
+            signalled: BTreeSet::new(),
+            status: None,
+            ending: None,
+        };
+        self.commands.insert(pid, command);
         Ok(())
     }
 
@@ -130,20 +145,60 @@ impl Guard {
     pub(super) fn stop_commands(&mut self, now: Now, which: impl Fn(&Command) -> bool) {
         for command in self.commands.values_mut().filter(|command| which(command)) {
             command.ending.get_or_insert((now.boot + STOP_MS, now.boot));
+            command.start_deadline = command.start_deadline.map(|at| at.min(now.boot + SLOW_MS));
         }
     }
 
     /// Notes the end of a child, if it is the main process of a command. What outlives it is stopped.
     pub(super) fn command_ended(&mut self, now: Now, pid: i32, status: WaitStatus) {
-        if let Some(command) = self.commands.get_mut(&pid) {
-            command.status = Some(status);
-            command.ending =
-                Some((command.ending.map_or(now.boot + STOP_MS, |(at, _)| at), now.boot));
+        let Some(command) = self.commands.get_mut(&pid) else { return };
+        (command.status, command.start_deadline) = (Some(status), None);
+        command.ending = Some((command.ending.map_or(now.boot + STOP_MS, |(at, _)| at), now.boot));
+        // A launcher has told the caller itself.
+        let is_plain = self
+            .replicas
+            .get(&command.replica)
+            .is_none_or(|entry| entry.replica.spec.container.is_none());
+        if let Some(failure) = command.report.failure().filter(|_| is_plain) {
+            self.refuse_command(pid, failure.detail);
+        }
+    }
+
+    /// Forgets a command whose program has not started, and tells its caller why.
+    fn refuse_command(&mut self, pid: i32, why: String) {
+        if let Some(Command { caller: (token, id), .. }) = self.commands.remove(&pid)
+            && let Some(connection) = self.connections.get_mut(&token)
+        {
+            connection.refuse(id, Refusal::new("spawn", why));
+        }
+    }
+
+    /// Gives up the commands that have had their time without getting to their program.
+    fn abandon_commands(&mut self, now: Now) {
+        let mut refused = Vec::new();
+        for (&pid, command) in &mut self.commands {
+            if command.start_deadline.take_if(|at| *at <= now.boot).is_none()
+                || command.report.has_begun()
+            {
+                continue;
+            }
+            let (replica, argv) = (command.replica.clone(), [command.program.clone()]);
+            let spec = self.replicas.get(&replica).map(|entry| &entry.replica.spec);
+            let detail =
+                spec.map(|spec| obstacle(spec, &argv, &command.report)).unwrap_or_default();
+            refused.push((pid, detail.clone()));
+            let (kind, processes) = (StartKind::Command, command.tree.processes());
+            self.abandoned
+                .add(now, AbandonedStart { replica, kind, detail, processes, tree: None });
+        }
+        for (pid, why) in refused {
+            self.refuse_command(pid, why);
         }
     }
 
     /// Signals or kills the commands that are ending, and answers the callers of those that are gone.
     pub(super) fn tick_commands(&mut self, now: Now) {
+        self.abandon_commands(now);
         let mut ended = Vec::new();
         self.commands.retain(|_, command| {
             let Some((kill_at, _)) = command.ending.filter(|(_, at)| *at <= now.boot) else {

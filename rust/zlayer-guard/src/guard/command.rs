@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::policy::exit::WaitStatus;
 use crate::sys::poller::Token;
+use crate::sys::start_report::StartReport;
 use crate::sys::tree::Tree;
 
 /// A command in a replica: a tree of processes of its own, within the replica's cgroup.
@@ -12,6 +13,10 @@ pub(super) struct Command {
     /// The caller's connection, and the id of its request.
     pub(super) caller: (Token, u64),
     pub(super) tree: Tree,
+    pub(super) program: String,
+    pub(super) report: StartReport,
+    /// When it is given up unless its program has started.
+    pub(super) start_deadline: Option<u64>,
     /// The signal that asks it to stop.
     pub(super) signal: i32,
     /// Processes that got the signal, each with the time of its start.
@@ -20,4 +25,11 @@ pub(super) struct Command {
     pub(super) status: Option<WaitStatus>,
     /// Once it is ending: when all of it is killed, and when it is looked at again.
     pub(super) ending: Option<(u64, u64)>,
+}
+
+impl Command {
+    /// When it is looked at next.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        self.ending.map(|(_, look_at)| look_at).into_iter().chain(self.start_deadline).min()
+    }
 }

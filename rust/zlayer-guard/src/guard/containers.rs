@@ -11,20 +11,6 @@ use crate::policy::exit::Reason;
 use crate::sys::process::{OpenFiles, SELF, Start};
 
 impl Guard {
-    /// Tell watchers of the replicas whose program has started since the last look.
-    pub(super) fn notice_launches(&mut self) {
-        let mut started = Vec::new();
-        for (name, entry) in self.replicas.iter_mut().filter(|(_, entry)| entry.is_launching) {
-            if entry.replica.spec.container.iter().all(|one| one.started_link().is_symlink()) {
-                entry.is_launching = false;
-                started.push(name.clone());
-            }
-        }
-        for name in started {
-            self.changed(&name);
-        }
-    }
-
     /// Begin to delete the folders of all containers, none of which may run; return the process that does it.
     pub(super) fn discard_containers(&self) -> Option<i32> {
         let found = fs::read_dir(self.settings.dir.join("containers")).ok()?;
@@ -47,8 +33,7 @@ impl Entry {
     }
 
     /// Begin to delete the container of the run that has ended.
-    pub(super) fn discard_container(&mut self, files: OpenFiles) {
-        self.is_launching = false;
+    pub(super) fn discard_container(&self, files: OpenFiles) {
         if let Some(container) = &self.replica.spec.container {
             discard(std::slice::from_ref(&container.folder), files);
         }
@@ -62,7 +47,7 @@ fn discard(folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
     argv.get(2)?;
     let mut start = Start::helper(&argv, files);
     start.stderr = std::io::stderr().as_fd().try_clone_to_owned().ok();
-    start.spawn().inspect_err(|error| super::eprintln_line(&error.detail)).ok()
+    start.spawn().inspect_err(|error| super::eprintln_line(&error.detail)).ok().map(|(pid, _)| pid)
 }
 
 fn set_aside(folder: &Path) -> String {

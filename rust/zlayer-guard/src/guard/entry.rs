@@ -12,6 +12,7 @@ use crate::policy::lane::Lane;
 use crate::policy::phase::Phase;
 use crate::policy::replica::Replica;
 use crate::sys::poller::Token;
+use crate::sys::start_report::StartReport;
 use crate::sys::tree::Tree;
 use crate::wire::message::Status;
 
@@ -36,7 +37,7 @@ pub(super) enum ProbeRun {
         answer: Vec<u8>,
     },
     /// A process, and the pipe on which it says why it failed.
-    Exec { pid: i32, output: Option<OwnedFd> },
+    Exec { pid: i32, report: StartReport, output: Option<OwnedFd> },
 }
 
 /// One replica.
@@ -68,8 +69,8 @@ pub(super) struct Entry {
     pub(super) tmp: Option<String>,
     /// That of the task before, while the next one waits.
     pub(super) spare_tmp: Option<SpareFolder>,
-    /// Its container is being made: the launcher runs, and the program not yet. Never set for a lane.
-    pub(super) is_launching: bool,
+    /// Until its main process has started the program: the report of that, and its place in the poller.
+    pub(super) start: Option<(StartReport, Option<Token>)>,
 }
 
 /// The caller of an interactive task.
@@ -92,7 +93,7 @@ impl Entry {
         Self {
             hold: (log_run, replica.started.boot + HOLD_MS),
             attached: None,
-            is_launching: false,
+            start: None,
             spare_tmp: None,
             tmp: running.and_then(|task| replica.spec.tmp_of(task)),
             replica,
@@ -111,9 +112,10 @@ impl Entry {
         }
     }
 
-    /// What watchers are told of when it changes: the phase, the verdict, what the last probe found, and the ports on loopback.
+    /// What watchers are told of when it changes: the phase, the verdict, what the start or the last probe found, and the ports on loopback.
     pub(super) fn outline(&self) -> (Phase, Option<Verdict>, Option<String>, Vec<u16>) {
         let found = self.replica.health.as_ref().and_then(|health| health.detail.clone());
+        let found = self.replica.start_fault().cloned().or(found);
         let on_loopback = self.replica.listening.on_loopback.values().copied().collect();
         (self.replica.phase.clone(), self.replica.verdict(), found, on_loopback)
     }
@@ -128,9 +130,9 @@ impl Entry {
             replica: replica.spec.replica.clone(),
             fence: replica.spec.fence,
             phase: replica.phase.clone(),
-            health: replica
-                .verdict()
-                .map(|one| if self.is_launching { Verdict::Starting } else { one }),
+            health: replica.verdict(),
+            is_unprobed: replica.health.as_ref().is_some_and(|health| health.is_unprobed),
+            start_fault: replica.start_fault().cloned(),
             health_detail: replica.health.as_ref().and_then(|health| health.detail.clone()),
             on_loopback: replica.listening.on_loopback.clone(),
             restarts: replica.restarts,

@@ -5,24 +5,37 @@
 
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
 use crate::policy::spec::Spec;
-use crate::policy::task::Task;
+use crate::policy::task::{INPUT_MARK, Task};
 
 /// Most bytes of an input: what Linux takes for one variable.
 const BYTES_MAX: u32 = 128 << 10;
+
+/// Most bytes of all copies of an input in a task: Linux starts no program with more.
+const FILLED_BYTES_MAX: usize = 6 << 20;
 
 /// Return what a replica runs now: for a lane, the spec of its task.
 pub(super) fn spec_for(spec: &Spec, task: Option<Task>) -> std::result::Result<Spec, String> {
     let Some(task) = task else { return Ok(spec.clone()) };
     let path = spec.tasks.as_ref().and_then(|tasks| tasks.inputs.as_deref());
     let input = path.map_or(Ok(String::new()), |path| read(path, task.index));
-    input.map(|input| spec.of_task(task, &input)).map_err(|error| format!("TASK_INPUT: {error}"))
+    let input = input.map_err(|error| format!("TASK_INPUT: {error}"))?;
+    let texts = spec.argv.iter().map(String::as_str).chain(spec.env.iter().map(|(_, value)| value));
+    let uses = texts.flat_map(|text| text.matches(INPUT_MARK));
+    if !input.is_empty() && uses.count() > FILLED_BYTES_MAX / input.len() {
+        return Err(format!(
+            "TASK_INPUT: its copies in the command and the variables exceed {FILLED_BYTES_MAX} bytes"
+        ));
+    }
+    Ok(spec.of_task(task, &input))
 }
 
 fn read(path: &str, index: u32) -> Result<String> {
-    let (file, mut offsets) = (File::open(path)?, [[0; 4]; 2]);
+    // A task with the worker's account could put a pipe in its place.
+    let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
+    let mut offsets = [[0; 4]; 2];
     file.read_exact_at(offsets.as_flattened_mut(), 4 * u64::from(index))?;
     let [start, end] = offsets.map(u32::from_le_bytes);
     let length = end.checked_sub(start).filter(|length| *length <= BYTES_MAX);

@@ -1,4 +1,4 @@
-//! What the guard does for lanes alone. A short task costs a process, two pipes, a folder and two lines of the journal, and nothing else.
+//! What the guard does for lanes alone. A short task costs a process, three pipes, a folder and two lines of the journal, and nothing else.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
@@ -13,7 +13,8 @@ use crate::policy::exit::Reason;
 use crate::policy::lane::Handed;
 use crate::policy::phase::Phase;
 use crate::policy::task::{Outcome, TaskEnd};
-use crate::sys::process::{NotStarted, OpenFiles, SELF, Start, reap_one};
+use crate::sys::process::{OpenFiles, SELF, Start, reap_one};
+use crate::sys::start_report::NotStarted;
 use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 

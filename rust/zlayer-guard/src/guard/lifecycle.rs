@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 
+use super::abandoned::StartKind;
 use super::entry::{Entry, Output};
 use super::{Child, Guard, Source};
 use crate::logs::Stream;
@@ -14,7 +15,8 @@ use crate::policy::phase::{Action, ReplicaEvent};
 use crate::policy::spec::{Spec, User};
 use crate::policy::task::Usage;
 use crate::sys::poller::{CHANGE, READ};
-use crate::sys::process::{NotStarted, Start, marks};
+use crate::sys::process::{Start, marks};
+use crate::sys::start_report::NotStarted;
 use crate::sys::tree::{Session, Tree};
 
 impl Guard {
@@ -38,6 +40,8 @@ impl Guard {
             for action in actions {
                 match action {
                     Action::Spawn => events.push(self.spawn(now, name)),
+                    Action::ExamineStart => events.extend(self.examine_start(now, name)),
+                    Action::AbandonStart => events.extend(self.abandon_start(now, name)),
                     Action::Signal => self.signal(name),
                     Action::SignalRest => events.extend(self.signal_rest(now, name)),
                     Action::SignalOrphans => events.extend(self.signal_orphans(name)),
@@ -87,21 +91,20 @@ impl Guard {
         if let Some(reason) = taken_port(&spec) {
             return ReplicaEvent::NotSpawned { reason };
         }
+        if let Err(refusal) = self.abandoned.admit(name, StartKind::Main) {
+            entry.replica.give_up();
+            return ReplicaEvent::NotSpawned { reason: refusal.into() };
+        }
         entry.tmp = task.and_then(|task| spec.tmp_of(task));
-        entry.is_launching = spec.container.is_some() && task.is_none();
         match self.try_spawn(name, &spec) {
             Ok(pid) => {
                 self.children.insert(pid, Child::Main { replica: name.to_owned() });
                 if task.is_none() {
                     self.note(now, name, &format!("started as process {pid}"));
                 }
-                ReplicaEvent::Spawned { pid }
+                ReplicaEvent::Forked { pid }
             }
-            Err(NotStarted { detail, is_passing }) => {
-                let reason =
-                    if is_passing { Reason::Machine { detail } } else { Reason::Spawn { detail } };
-                ReplicaEvent::NotSpawned { reason }
-            }
+            Err(failure) => ReplicaEvent::NotSpawned { reason: failure.into() },
         }
     }
 
@@ -152,9 +155,8 @@ impl Guard {
         if let Some(stdio) = stdio.flatten() {
             start.attach(stdio);
         }
-        let spawned = start.spawn();
-        let pid = match spawned {
-            Ok(pid) => pid,
+        let (pid, report) = match start.spawn() {
+            Ok(child) => child,
             Err(error) => {
                 if let Some(group) = group {
                     let _ = group.remove();
@@ -168,6 +170,7 @@ impl Guard {
             let marks = marks(&self.instance, &spec.replica, spec.fence);
             self.watch_tree(name, Tree::Session(Session::new(pid, marks)));
         }
+        self.watch_start(name, report);
         let stdout = self.watch_output(name, Stream::Stdout, out_read);
         let stderr = self.watch_output(name, Stream::Stderr, err_read);
         if let Some(entry) = self.replicas.get_mut(name) {
@@ -216,11 +219,19 @@ impl Guard {
 
     pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus, used: Usage) {
         self.stop_commands(now, |command| command.replica == name);
+        if self.replicas.get(name).is_some_and(|entry| entry.replica.is_start_slow()) {
+            self.notice_start(now, name);
+        }
+        let failure = self.take_start(name).and_then(|report| report.failure());
         let Some(entry) = self.replicas.get_mut(name) else { return };
-        entry.replica.lane.iter_mut().for_each(|lane| lane.usage = Some(used));
+        if let (Some(lane), None) = (&mut entry.replica.lane, &failure) {
+            lane.usage = Some(used);
+        }
         let oom = entry.tree.as_ref().and_then(Tree::out_of_memory);
-        if oom.is_none() {
-            entry.note_failed_launch();
+        match (oom, failure) {
+            (None, Some(failure)) => _ = entry.replica.cause.get_or_insert(failure.into()),
+            (None, None) => entry.note_failed_launch(),
+            (Some(_), _) => {}
         }
         self.drive(now, name, ReplicaEvent::Exited { status, oom });
     }
@@ -267,16 +278,21 @@ impl Guard {
         }
     }
 
-    /// Gives back what held the processes of a run together.
-    fn release_tree(&mut self, name: &str) {
-        let Some(entry) = self.replicas.get_mut(name) else { return };
+    /// Takes its tree away from a replica.
+    pub(super) fn take_tree(&mut self, name: &str) -> Option<Tree> {
+        let entry = self.replicas.get_mut(name)?;
         if let (Some(tree), Some(token)) = (&entry.tree, entry.tree_token.take()) {
             if let Tree::Cgroup(group) = tree {
                 self.poller.remove(group.events());
             }
             self.sources.remove(&token);
         }
-        if let Some(tree) = entry.tree.take()
+        entry.tree.take()
+    }
+
+    /// Gives back what held the processes of a run together.
+    fn release_tree(&mut self, name: &str) {
+        if let Some(tree) = self.take_tree(name)
             && let Err(error) = tree.remove()
         {
             super::eprintln_line(&format!("{name}: its cgroup stays: {error}"));

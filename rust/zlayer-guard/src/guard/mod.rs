@@ -1,5 +1,6 @@
 //! The guard at work: one loop over everything that can happen.
 
+mod abandoned;
 mod callers;
 mod check;
 mod command;
@@ -18,6 +19,7 @@ mod own_log;
 mod probes;
 mod requests;
 mod spare_folder;
+mod starts;
 mod stopping;
 pub(crate) mod upgrade;
 
@@ -29,6 +31,7 @@ use std::path::PathBuf;
 use rustix::process::{Pid, WaitOptions, waitpid};
 use serde::{Deserialize, Serialize};
 
+use self::abandoned::Abandoned;
 use self::check::Check;
 use self::command::Command;
 use self::connection::Connection;
@@ -86,6 +89,7 @@ enum Source {
     Watcher,
     Connection,
     Output { replica: String, stream: Stream },
+    Start { replica: String },
     Tree { replica: String },
     Probe { replica: String },
 }
@@ -124,6 +128,7 @@ pub(crate) struct Guard {
     held: BTreeSet<String>,
     /// When which replica has something to do.
     due: BTreeSet<(u64, String)>,
+    abandoned: Abandoned,
     kept: Kept,
     lane_changes: LaneChanges,
     /// When the cap of the logs is looked at next.
@@ -183,6 +188,7 @@ impl Guard {
             commands: BTreeMap::new(),
             held: BTreeSet::new(),
             due: BTreeSet::new(),
+            abandoned: Abandoned::default(),
             kept,
             lane_changes: LaneChanges::default(),
             cap_due: Some(now.boot),
@@ -230,6 +236,7 @@ impl Guard {
                     Source::Watcher => self.watcher_ended(now),
                     Source::Connection => self.serve(now, token),
                     Source::Output { replica, stream } => self.read_output(now, &replica, stream),
+                    Source::Start { replica } => self.notice_start(now, &replica),
                     Source::Tree { replica } => self.look_whether_empty(now, &replica),
                     Source::Probe { replica } => self.go_on_with_probe(now, &replica),
                 }
@@ -259,9 +266,12 @@ impl Guard {
         let follow = self.connections.values().filter_map(Connection::deadline).min();
         let check = self.check.as_ref().map(|check| check.until);
         let own = [self.kept.deadline(), self.cap_due, self.idle_until, self.lane_changes.due];
-        let command = self.commands.values().filter_map(|one| Some(one.ending?.1)).min();
+        let command = self.commands.values().filter_map(Command::deadline).min();
         let hold = self.held.iter().filter_map(|name| Some(self.replicas.get(name)?.hold.1)).min();
-        own.into_iter().chain([replica, follow, check, command, hold]).flatten().min()
+        own.into_iter()
+            .chain([replica, follow, check, command, hold, self.abandoned.due])
+            .flatten()
+            .min()
     }
 
     fn tick(&mut self, now: Now) {
@@ -272,8 +282,11 @@ impl Guard {
             let Some(entry) = self.replicas.get_mut(&name) else { continue };
             entry.due.take_if(|due| *due == at);
             self.notice_exit(now, &name);
+            self.notice_start(now, &name);
+            self.abandon_probe(now, &name);
             self.drive(now, &name, ReplicaEvent::Tick);
         }
+        self.abandoned.tick(now);
         self.tell_lane_changes(now);
         self.answer_waiting(now);
         self.give_up_check(now);
@@ -292,7 +305,6 @@ impl Guard {
     }
 
     fn reap(&mut self, now: Now) {
-        self.notice_launches();
         let ended = reap();
         let mut checked = None;
         for (pid, status, used) in &ended {

@@ -8,8 +8,10 @@ use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
 
+use super::abandoned::{AbandonedStart, StartKind};
 use super::entry::ProbeRun;
 use super::lifecycle::pipe;
+use super::starts::awaited;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
 use crate::policy::container::CANCEL_SIGNAL;
@@ -18,6 +20,7 @@ use crate::policy::health::{HealthSpec, Probe, Verdict};
 use crate::policy::phase::ReplicaEvent;
 use crate::sys::poller::READ;
 use crate::sys::process::{Start, signal};
+use crate::sys::process_table;
 use crate::sys::tree::Tree;
 
 impl Guard {
@@ -38,9 +41,9 @@ impl Guard {
                 let target = self.target(now, name, address, port)?;
                 client.extend([target.ip().to_string(), port.to_string(), path.clone()]);
                 client.extend((!headers.is_empty()).then(|| request(target, &path, &headers)));
-                self.spawn_client(name, &client)
+                self.spawn_client(name, &client).map_err(ReplicaEvent::NotProbed)
             }
-            Probe::Exec { argv } => self.spawn_probe(name, &argv),
+            Probe::Exec { argv } => self.spawn_probe(name, &argv).map_err(ReplicaEvent::NotProbed),
         };
         match started {
             Ok(run) => {
@@ -48,7 +51,7 @@ impl Guard {
                 entry.probe = Some(run);
                 None
             }
-            Err(detail) => Some(ReplicaEvent::Probed(Err(detail))),
+            Err(event) => Some(event),
         }
     }
 
@@ -88,16 +91,20 @@ impl Guard {
         name: &str,
         target: SocketAddr,
         request: Option<String>,
-    ) -> Result<ProbeRun, String> {
+    ) -> Result<ProbeRun, ReplicaEvent> {
         let text = |error: Errno| format!("{target}: {}", std::io::Error::from(error));
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let family = if target.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-        let fd = socket_with(family, SocketType::STREAM, flags, None).map_err(text)?;
+        let fd = socket_with(family, SocketType::STREAM, flags, None)
+            .map_err(|error| ReplicaEvent::NotProbed(text(error)))?;
         match connect(&fd, &target) {
             Ok(()) | Err(Errno::INPROGRESS) => {}
-            Err(error) => return Err(text(error)),
+            Err(error) => return Err(ReplicaEvent::Probed(Err(text(error)))),
         }
-        let token = self.poller.add(&fd, EventFlags::OUT).map_err(|error| error.to_string())?;
+        let token = self
+            .poller
+            .add(&fd, EventFlags::OUT)
+            .map_err(|error| ReplicaEvent::NotProbed(error.to_string()))?;
         self.sources.insert(token, Source::Probe { replica: name.to_owned() });
         Ok(ProbeRun::Socket { fd, token, target, request, sent: false, answer: Vec::new() })
     }
@@ -110,9 +117,10 @@ impl Guard {
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(group.directory().map_err(|error| format!("cgroup: {error}"))?);
         }
-        let pid = start.spawn().map_err(|error| error.detail)?;
+        self.abandoned.admit(name, StartKind::Probe).map_err(|error| error.detail)?;
+        let (pid, report) = start.spawn().map_err(|error| error.detail)?;
         self.children.insert(pid, Child::Probe { replica: name.to_owned() });
-        Ok(ProbeRun::Exec { pid, output: None })
+        Ok(ProbeRun::Exec { pid, report, output: None })
     }
 
     /// Starts the client of an HTTPS probe. It is the guard's own: the replica's user and limits do not apply.
@@ -120,9 +128,36 @@ impl Guard {
         let (output, stdout) = pipe(None).map_err(|error| format!("pipe: {error}"))?;
         let mut start = Start::helper(argv, self.files);
         start.stdout = Some(stdout);
-        let pid = start.spawn().map_err(|error| error.detail)?;
+        self.abandoned.admit(name, StartKind::Probe).map_err(|error| error.detail)?;
+        let (pid, report) = start.spawn().map_err(|error| error.detail)?;
         self.children.insert(pid, Child::Probe { replica: name.to_owned() });
-        Ok(ProbeRun::Exec { pid, output: Some(output) })
+        Ok(ProbeRun::Exec { pid, report, output: Some(output) })
+    }
+
+    /// Gives up a probe that has had its time without getting to its program.
+    pub(super) fn abandon_probe(&mut self, now: Now, name: &str) {
+        let Some(entry) = self.replicas.get(name) else { return };
+        let Some(ProbeRun::Exec { pid, report, .. }) = &entry.probe else { return };
+        let (spec, health) = (&entry.replica.spec, entry.replica.health.as_ref());
+        if !health.is_some_and(|health| health.is_overdue(now.boot)) || report.has_begun() {
+            return;
+        }
+        let Some(HealthSpec { probe, timeout_ms, .. }) = &spec.health else { return };
+        let source = match probe {
+            Probe::Exec { argv } => awaited(spec, argv, report),
+            _ => "the file system of the worker's Python".into(),
+        };
+        let detail = format!("no answer within {timeout_ms} ms from {source}");
+        let table = process_table::all();
+        let pids = process_table::descendants(&table, *pid).into_iter().chain([*pid]);
+        let processes = pids.filter_map(|pid| table.get(&pid).copied()).collect();
+        let (replica, kind) = (name.to_owned(), StartKind::Probe);
+        self.abandoned.add(
+            now,
+            AbandonedStart { replica, kind, detail: detail.clone(), processes, tree: None },
+        );
+        self.cancel_probe(name);
+        self.drive(now, name, ReplicaEvent::NotProbed(detail));
     }
 
     /// Gives up the probe under way.
@@ -135,7 +170,7 @@ impl Guard {
                 self.poller.remove(&fd);
                 self.sources.remove(&token);
             }
-            ProbeRun::Exec { pid, output } => {
+            ProbeRun::Exec { pid, output, .. } => {
                 self.children.remove(&pid);
                 if output.is_none() && self.replicas[name].replica.spec.container.is_some() {
                     signal(pid, CANCEL_SIGNAL, false);
@@ -147,10 +182,12 @@ impl Guard {
     }
 
     pub(super) fn exec_probe_ended(&mut self, now: Now, name: &str, status: WaitStatus) {
-        let said = match self.replicas.get_mut(name).and_then(|entry| entry.probe.take()) {
-            Some(ProbeRun::Exec { output: Some(output), .. }) => read_text(&output),
-            _ => None,
-        };
+        let run = self.replicas.get_mut(name).and_then(|entry| entry.probe.take());
+        let Some(ProbeRun::Exec { report, output, .. }) = run else { return };
+        if let Some(failure) = report.failure() {
+            return self.drive(now, name, ReplicaEvent::NotProbed(failure.detail));
+        }
+        let said = output.as_ref().and_then(read_text);
         let result = match status {
             WaitStatus::Code(0) => Ok(()),
             WaitStatus::Code(code) => {

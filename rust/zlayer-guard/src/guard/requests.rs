@@ -172,7 +172,7 @@ impl Guard {
             }
             Request::Logs(request) => self.logs(now, token, id, request)?,
             Request::Exec { replica, fence, argv, env, user } => {
-                self.exec((token, id), (&replica, fence), &argv, env, user)?;
+                self.exec(now, (token, id), (&replica, fence), &argv, env, user)?;
             }
             Request::Attach { replica, fence, env } => {
                 self.attach((token, id), (&replica, fence), env)?;

@@ -27,6 +27,7 @@ use crate::sys::fds::{inherit, keep_on_exec};
 use crate::sys::poller::Token;
 use crate::sys::process::{OpenFiles, Start, exec, marks, signal};
 use crate::sys::signals::Signals;
+use crate::sys::start_report::StartReport;
 use crate::sys::tree::{Session, Tree};
 use crate::wire::message::{Isolation, Refusal};
 
@@ -89,6 +90,7 @@ struct ReplicaState {
     log_run: u64,
     stdout: Option<RawFd>,
     stderr: Option<RawFd>,
+    start_report: Option<RawFd>,
     cgroup: Option<PathBuf>,
     session: Option<i32>,
     limits_missing: Vec<String>,
@@ -126,11 +128,11 @@ impl Guard {
         }
         let argv = [path.clone(), "accepts".into(), STATE_VERSION.to_string()];
         let start = Start::helper(&argv, self.files);
-        let pid = start
+        let (pid, report) = start
             .spawn()
             .map_err(|error| Refusal::new("upgrade_failed", format!("{path}: {error}")))?;
         self.children.insert(pid, Child::Check);
-        self.check = Some(Check { pid, path, token, id, until: now.boot + CHECK_MS });
+        self.check = Some(Check { pid, report, path, token, id, until: now.boot + CHECK_MS });
         Ok(())
     }
 
@@ -143,6 +145,9 @@ impl Guard {
 
     pub(super) fn check_ended(&mut self, status: WaitStatus) {
         let Some(check) = self.check.take() else { return };
+        if let Some(failure) = check.report.failure() {
+            return self.upgrade_failed(&check, &failure.detail);
+        }
         if status != WaitStatus::Code(0) {
             let text = format!("it does not read state of version {STATE_VERSION} ({status:?})");
             return self.upgrade_failed(&check, &text);
@@ -206,6 +211,7 @@ impl Guard {
             log_run: entry.log_run,
             stdout: entry.stdout.as_ref().map(|output| output.fd.as_raw_fd()),
             stderr: entry.stderr.as_ref().map(|output| output.fd.as_raw_fd()),
+            start_report: entry.start.as_ref().map(|(report, _)| report.0.as_raw_fd()),
             cgroup: match &entry.tree {
                 Some(Tree::Cgroup(group)) => Some(group.path.clone()),
                 _ => None,
@@ -253,6 +259,9 @@ impl Guard {
         keep_on_exec(&self.lock, keep)?;
         keep_on_exec(&self.listener, keep)?;
         for entry in self.replicas.values() {
+            if let Some((report, _)) = &entry.start {
+                keep_on_exec(&report.0, keep)?;
+            }
             for output in [&entry.stdout, &entry.stderr].into_iter().flatten() {
                 keep_on_exec(&output.fd, keep)?;
             }
@@ -330,6 +339,9 @@ impl Guard {
         let stderr = stderr.and_then(|fd| self.watch_output(&name, Stream::Stderr, fd));
         if let Some(entry) = self.replicas.get_mut(&name) {
             (entry.stdout, entry.stderr) = (stdout, stderr);
+        }
+        if let Some(report) = state.start_report {
+            self.watch_start(&name, StartReport(inherit(report)?));
         }
         if let Some(path) = state.cgroup {
             self.watch_tree(&name, Tree::Cgroup(Cgroup::open(path)?));

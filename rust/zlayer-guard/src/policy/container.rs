@@ -104,6 +104,9 @@ pub(crate) struct Launch {
     /// What errors call the program, if not by its name.
     #[serde(default)]
     pub(crate) written: Option<String>,
+    /// The descriptor on which the guard is told how the start goes.
+    #[serde(default)]
+    pub(crate) report: Option<i32>,
 }
 
 /// The process names of a launcher, and of the first process of its container.

@@ -86,6 +86,9 @@ pub(crate) struct Health {
     pub(crate) failures: u32,
     /// What the last probe found, when it failed.
     pub(crate) detail: Option<String>,
+    /// The last probe could not be started, so the verdict may be out of date.
+    #[serde(default)]
+    pub(crate) is_unprobed: bool,
     next_at: u64,
     in_flight_until: Option<u64>,
     start_until: u64,
@@ -98,6 +101,7 @@ impl Health {
             verdict: Verdict::Starting,
             failures: 0,
             detail: None,
+            is_unprobed: false,
             next_at: now,
             in_flight_until: None,
             start_until: now.saturating_add(spec.start_within_ms),
@@ -110,9 +114,14 @@ impl Health {
         if self.verdict == Verdict::Starting { probe.min(self.start_until) } else { probe }
     }
 
+    /// Whether the probe under way has had its time.
+    pub(crate) fn is_overdue(&self, now: u64) -> bool {
+        self.in_flight_until.is_some_and(|until| now >= until)
+    }
+
     /// What is due at `now`. A probe that was under way is `forget`-ed by whoever could not finish it.
     pub(crate) fn due(&mut self, now: u64, spec: &HealthSpec) -> Option<Due> {
-        if self.in_flight_until.is_some_and(|until| now >= until) {
+        if self.is_overdue(now) {
             return Some(Due::TimedOut);
         }
         if self.verdict == Verdict::Starting && now >= self.start_until {
@@ -139,7 +148,7 @@ impl Health {
         spec: &HealthSpec,
         result: Result<(), String>,
     ) -> bool {
-        self.in_flight_until = None;
+        (self.in_flight_until, self.is_unprobed) = (None, false);
         match result {
             Ok(()) => {
                 if self.verdict != Verdict::Healthy {
@@ -160,6 +169,13 @@ impl Health {
                 false
             }
         }
+    }
+
+    /// Takes a probe that could not be started. That says nothing about the replica, so it is no failure.
+    pub(crate) fn not_probed(&mut self, why: &str) {
+        self.in_flight_until = None;
+        self.detail = Some(format!("its health check can't start: {why}"));
+        self.is_unprobed = true;
     }
 
     /// Turns a replica unhealthy that did not become healthy in time.

@@ -12,6 +12,7 @@ pub(crate) mod phase;
 pub(crate) mod replica;
 pub(crate) mod rotation;
 pub(crate) mod spec;
+pub(crate) mod start;
 pub(crate) mod task;
 #[cfg(test)]
 #[allow(clippy::expect_used)] // A test fails by panicking.

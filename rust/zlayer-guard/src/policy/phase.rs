@@ -32,6 +32,12 @@ pub(crate) enum Phase {
 /// What happened.
 #[derive(Debug, Clone)]
 pub(crate) enum ReplicaEvent {
+    /// The main process exists, and has yet to start the program.
+    Forked { pid: i32 },
+    /// It still has not done so, for this reason.
+    Slow { detail: String },
+    /// The processes of a start that hangs are no longer the replica's.
+    Abandoned,
     /// The start succeeded.
     Spawned { pid: i32 },
     /// The start failed.
@@ -44,6 +50,8 @@ pub(crate) enum ReplicaEvent {
     Stop { timeout_ms: u64 },
     /// A probe found this.
     Probed(Result<(), String>),
+    /// A probe could not be started, for this reason.
+    NotProbed(String),
     /// Its ports are listened on like this.
     Listening(BTreeMap<u16, Scope>),
     /// Time went by.
@@ -55,6 +63,10 @@ pub(crate) enum ReplicaEvent {
 pub(crate) enum Action {
     /// Start the program.
     Spawn,
+    /// Find out what the start waits for.
+    ExamineStart,
+    /// Stop waiting for a start that was killed, and does not end.
+    AbandonStart,
     /// Send the stop signal to the main process.
     Signal,
     /// The main process has ended: send the stop signal to the processes that it leaves without a parent.

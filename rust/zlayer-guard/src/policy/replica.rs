@@ -10,6 +10,7 @@ use super::lease::Lease;
 use super::listening::Listening;
 use super::phase::{Action, Phase, ReplicaEvent};
 use super::spec::Spec;
+use super::start::{ABANDON_MS, PendingStart, SLOW_MS};
 use super::task::TaskEnd;
 use super::{Chance, Now};
 
@@ -27,6 +28,9 @@ const RETRY: u64 = 1_000;
 pub(crate) struct Replica {
     pub(crate) spec: Spec,
     pub(crate) phase: Phase,
+    /// Until the main process has started the program.
+    #[serde(default)]
+    start: Option<PendingStart>,
     pub(crate) health: Option<Health>,
     #[serde(default)]
     pub(crate) listening: Listening,
@@ -56,6 +60,7 @@ impl Replica {
             spec,
             phase: if lane.is_some() { Phase::Idle } else { Phase::Starting },
             lane,
+            start: None,
             health: None,
             listening: Listening::default(),
             restarts: 0,
@@ -104,6 +109,7 @@ impl Replica {
     pub(crate) fn deadline(&self, lease: Lease) -> Option<u64> {
         let own = match self.phase {
             Phase::Starting | Phase::Ended => None,
+            Phase::Running { .. } if self.start.is_some() => self.timeout_at(),
             Phase::Running { .. } => {
                 let own = self.health.as_ref().map(Health::deadline).or(self.timeout_at());
                 own.into_iter().chain(self.listening.check_at).min()
@@ -115,7 +121,33 @@ impl Replica {
             Phase::Killing { again_at, .. } => Some(again_at),
             Phase::Backoff { until } => Some(until),
         };
-        own.into_iter().chain(self.fence_at(lease)).chain(self.return_at(lease)).min()
+        [own, self.start_due(), self.fence_at(lease), self.return_at(lease)]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// When the pending start counts as slow, is killed, or is abandoned.
+    fn start_due(&self) -> Option<u64> {
+        let deadline = self.spec.start_deadline(self.started.boot);
+        match (self.start.as_ref()?, &self.phase) {
+            (PendingStart::Fresh, _) => Some(deadline.min(self.started.boot + SLOW_MS)),
+            (_, Phase::Running { .. }) => Some(deadline),
+            (_, Phase::Killing { since, .. }) => Some(since + ABANDON_MS),
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn is_start_slow(&self) -> bool {
+        matches!(self.start, Some(PendingStart::Slow(_)))
+    }
+
+    /// Which fault of the machine holds up the pending start. That of the last try counts until this one gets further.
+    pub(crate) fn start_fault(&self) -> Option<&String> {
+        match (self.start.as_ref()?, self.exit.as_ref().map(|exit| &exit.reason)) {
+            (PendingStart::Slow(detail), _) | (_, Some(Reason::Machine { detail })) => Some(detail),
+            _ => None,
+        }
     }
 
     /// Whether it is a lane with tasks that have not started.
@@ -156,8 +188,23 @@ impl Replica {
         out: &mut Vec<Action>,
     ) {
         match event {
+            ReplicaEvent::Forked { pid } => {
+                (self.started, self.start, self.health) = (now, Some(PendingStart::Fresh), None);
+                self.phase = Phase::Running { pid };
+            }
+            ReplicaEvent::Slow { detail } => {
+                self.start = Some(PendingStart::Slow(detail));
+                if matches!(self.phase, Phase::Stopping { .. }) {
+                    self.kill(now, out);
+                }
+            }
+            ReplicaEvent::Abandoned => self.end(now, chance),
+            // It is being ended already.
+            ReplicaEvent::Spawned { .. } if self.cause.is_some() => self.start = None,
             ReplicaEvent::Spawned { pid } => {
-                self.started = now;
+                if self.start.take() != Some(PendingStart::Fresh) {
+                    self.started = now;
+                }
                 self.health = self.spec.health.as_ref().map(|spec| Health::new(now.boot, spec));
                 if self.spec.listening.is_some() {
                     self.listening = Listening::begin(now.boot);
@@ -181,12 +228,20 @@ impl Replica {
             }
             ReplicaEvent::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
             ReplicaEvent::Probed(result) => self.probed(now, result, out),
+            ReplicaEvent::NotProbed(why) => {
+                self.health.iter_mut().for_each(|health| health.not_probed(&why))
+            }
             ReplicaEvent::Listening(scopes) => {
                 let (started, ports) = (self.started.boot, &self.spec.ports);
                 self.listening = Listening::found(now.boot, started, ports, &scopes);
             }
             ReplicaEvent::Tick => self.tick(now, lease, out),
         }
+    }
+
+    /// Make this run the last one, so that the cluster tries another node.
+    pub(crate) const fn give_up(&mut self) {
+        self.last_run = true;
     }
 
     /// Takes new policies; the program stays as it is.
@@ -222,7 +277,8 @@ impl Replica {
         self.cause = Some(cause);
         self.phase = Phase::Stopping { pid, kill_at: now.boot.saturating_add(timeout_ms) };
         out.extend([Action::CancelProbe, Action::Signal]);
-        if timeout_ms == 0 {
+        // After SIGKILL, a start that hangs can never get to its program.
+        if timeout_ms == 0 || self.is_start_slow() {
             self.kill(now, out);
         }
     }
@@ -235,6 +291,7 @@ impl Replica {
         out: &mut Vec<Action>,
     ) {
         self.status = Some((status, oom));
+        self.start.take_if(|start| *start == PendingStart::Fresh);
         let kill_at = match &mut self.phase {
             Phase::Running { .. } => now.boot.saturating_add(self.spec.stop.timeout_ms),
             Phase::Stopping { kill_at, .. } => *kill_at,
@@ -292,12 +349,23 @@ impl Replica {
         if let Some(at) = self.fence_at(lease).filter(|&at| now.boot >= at) {
             return self.fence(now, lease, now.boot - at, out);
         }
+        if self.start_due().is_some_and(|at| now.boot >= at) {
+            return match (self.start.clone(), &self.phase) {
+                (Some(PendingStart::Slow(detail)), Phase::Running { .. }) => {
+                    self.give_up();
+                    self.begin_stop(now, Reason::Machine { detail }, 0, out);
+                }
+                (Some(PendingStart::Slow(_)), _) => out.push(Action::AbandonStart),
+                _ => out.push(Action::ExamineStart),
+            };
+        }
         match self.phase {
             Phase::Running { .. } => match self.timeout_at() {
                 Some(at) if now.boot >= at => {
                     let cause = Reason::Timeout { after_ms: at - self.started.boot };
                     self.begin_stop(now, cause, self.spec.stop.timeout_ms, out);
                 }
+                _ if self.start.is_some() => {}
                 _ => self.probe(now, out),
             },
             Phase::Idle => self.begin_task(out),
@@ -414,10 +482,10 @@ impl Replica {
         {
             lane.finish(end, ran_ms);
         }
-        self.exit = Some(exit);
+        (self.exit, self.start) = (Some(exit), None);
         self.listening = Listening::default();
         self.phase = match delay {
-            Some(delay) => Phase::Backoff { until: now.boot + delay },
+            Some(delay) => Phase::Backoff { until: now.boot.saturating_add(delay) },
             None if self.lane.is_some() && !self.last_run => Phase::Idle,
             None => Phase::Ended,
         };
@@ -433,6 +501,7 @@ impl Replica {
         let required = self.spec.listening.as_ref().and_then(|policy| policy.required.as_ref());
         let is_hidden = required.is_some_and(|port| self.listening.on_loopback.contains_key(port));
         Some(match self.health.as_ref().map_or(Verdict::Healthy, |health| health.verdict) {
+            _ if self.start.is_some() => Verdict::Starting,
             Verdict::Healthy if is_hidden => Verdict::Unhealthy,
             verdict => verdict,
         })

@@ -85,6 +85,9 @@ pub(crate) struct Spec {
     pub(crate) user: Option<User>,
     #[serde(default)]
     pub(crate) limits: Limits,
+    /// Milliseconds after which a process that has not got to its program is killed; null for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) start_timeout_ms: Option<u64>,
     #[serde(default)]
     pub(crate) stop: StopPolicy,
     #[serde(default)]
@@ -111,7 +114,7 @@ pub(crate) struct Spec {
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
 /// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`; 5 brought `anchors`.
+/// and `hosts` of `container`; 5 brought `anchors` and `start_timeout_ms`.
 pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;
@@ -177,6 +180,11 @@ impl Spec {
         }
         self.user = Some(user);
         Ok(())
+    }
+
+    /// Return when a start that began at `since` is given up.
+    pub(crate) fn start_deadline(&self, since: u64) -> u64 {
+        since.saturating_add(self.start_timeout_ms.unwrap_or(super::start::TIMEOUT_MS))
     }
 
     /// Return the temporary folder of a task, if it gets one.

@@ -11,7 +11,7 @@ const INDEX_MARK: &str = "\0index\0";
 const ATTEMPT_MARK: &str = "\0attempt\0";
 
 /// Stands for the task's input.
-const INPUT_MARK: &str = "\0input\0";
+pub(crate) const INPUT_MARK: &str = "\0input\0";
 
 /// Most characters of the reason why a task did not start.
 const DETAIL_MAX: usize = 200;

@@ -460,3 +460,43 @@ fn a_containers_names_replace_those_of_the_machine() {
     let text = container.hosts_file("127.0.0.1\tlocalhost # db\n127.0.1.1 DB\n\n::1 db ip6");
     assert_eq!(text, "127.0.0.1 localhost\n::1 ip6\n10.0.0.5 db\n");
 }
+
+/// A replica whose start has been found to be slow, after being asked to stop at once or not.
+fn slow_start(is_stopped: bool) -> (Bench, Vec<Action>) {
+    let mut bench = Bench::new(spec());
+    bench.on(0, ReplicaEvent::Forked { pid: 5 });
+    assert_eq!(bench.replica.verdict(), Some(Verdict::Starting));
+    if is_stopped {
+        assert!(!bench.on(1, ReplicaEvent::Stop { timeout_ms: 90_000 }).contains(&Action::Kill));
+    }
+    assert_eq!(bench.replica.deadline(bench.lease), Some(3_000));
+    assert_eq!(bench.on(3_000, ReplicaEvent::Tick), [Action::ExamineStart]);
+    let actions = bench.on(3_000, ReplicaEvent::Slow { detail: "hangs".into() });
+    (bench, actions)
+}
+
+#[test]
+fn a_start_that_hangs_is_killed_after_a_minute_and_then_abandoned() {
+    let (mut bench, _) = slow_start(false);
+    assert_eq!(bench.replica.deadline(bench.lease), Some(60_000));
+    assert!(bench.on(60_000, ReplicaEvent::Tick).contains(&Action::Kill));
+    assert_eq!(bench.on(61_000, ReplicaEvent::Tick), [Action::AbandonStart]);
+    bench.on(61_000, ReplicaEvent::Abandoned);
+    assert!(bench.replica.is_ended());
+    let reason = bench.replica.exit.map(|exit| exit.reason);
+    assert_eq!(reason, Some(Reason::Machine { detail: "hangs".into() }));
+}
+
+#[test]
+fn a_stop_kills_a_slow_start_but_not_the_program_that_it_has_got_to() {
+    assert!(slow_start(true).1.contains(&Action::Kill));
+    for has_begun in [false, true] {
+        let (mut bench, _) = slow_start(false);
+        if has_begun {
+            bench.on(4_000, ReplicaEvent::Spawned { pid: 5 });
+            assert_eq!(bench.replica.deadline(bench.lease), None);
+        }
+        let actions = bench.on(5_000, ReplicaEvent::Stop { timeout_ms: 90_000 });
+        assert_eq!(actions.contains(&Action::Kill), !has_begun);
+    }
+}

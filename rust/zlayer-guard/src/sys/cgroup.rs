@@ -129,7 +129,11 @@ impl Cgroup {
             wanted.push(("memory_bytes", "memory.oom.group", "1".into()));
         }
         if let Some(millis) = limits.cpu_millis {
-            wanted.push(("cpu_millis", "cpu.max", format!("{} 100000", millis * 100)));
+            wanted.push((
+                "cpu_millis",
+                "cpu.max",
+                format!("{} 100000", millis.saturating_mul(100)),
+            ));
         }
         let mut missing = Vec::new();
         for (name, file, value) in wanted {
@@ -202,7 +206,8 @@ fn hand_on_controllers(path: &Path) -> io::Result<Vec<String>> {
 
 /// The cgroup of this process, as a directory.
 fn own_cgroup() -> Result<PathBuf, String> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(|error| error.to_string())?;
+    let mounts = fs::read("/proc/self/mountinfo").map_err(|error| error.to_string())?;
+    let mounts = String::from_utf8_lossy(&mounts);
     let (root, mount) =
         mounts.lines().find_map(cgroup2_mount).ok_or("no cgroup2 file system is mounted")?;
     let groups = fs::read_to_string("/proc/self/cgroup").map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! File descriptors that outlive an `execve` of the guard.
+//! File descriptors that outlive an `execve`, and those that must not.
 
 // Taking over a descriptor by its number needs it.
 #![allow(unsafe_code)]
@@ -35,15 +35,37 @@ pub(crate) fn inherit(number: RawFd) -> std::io::Result<OwnedFd> {
 /// Keeps every descriptor but the standard ones from the programs that this one starts: a daemon may have left some open,
 /// and would wait for ever for the end of a pipe that a replica holds.
 pub(crate) fn keep_to_self() -> std::io::Result<()> {
-    for entry in std::fs::read_dir("/proc/self/fd")? {
-        let name = entry?.file_name();
-        let Some(number) = name.to_str().and_then(|name| name.parse::<RawFd>().ok()) else {
-            continue;
-        };
-        if number > 2 {
-            // SAFETY: a plain system call; the directory's own descriptor may be gone already, which is no error.
-            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+    for number in above_standard()? {
+        // SAFETY: a plain system call; the directory's own descriptor is gone already, which is no error.
+        unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+    }
+    Ok(())
+}
+
+/// Closes every descriptor but the standard ones and `kept`, which is sorted.
+///
+/// # Safety
+/// Nothing may use or drop the others afterwards, as in a child on its way to `exec`.
+pub(super) unsafe fn close_others(kept: &[RawFd]) -> std::io::Result<()> {
+    let mut first: RawFd = 3;
+    let is_done = kept.iter().chain(&[RawFd::MAX]).all(|&next| {
+        let from = first;
+        first = first.max(next.saturating_add(1));
+        // SAFETY: the caller gives these descriptors up.
+        from >= next || unsafe { libc::syscall(libc::SYS_close_range, from, next - 1, 0) } == 0
+    });
+    // Linux before 5.9 does not have that call.
+    if !is_done {
+        for number in above_standard()?.into_iter().filter(|number| !kept.contains(number)) {
+            // SAFETY: as above.
+            unsafe { libc::close(number) };
         }
     }
     Ok(())
+}
+
+fn above_standard() -> std::io::Result<Vec<RawFd>> {
+    let entries = std::fs::read_dir("/proc/self/fd")?;
+    let numbers = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    Ok(numbers.filter(|&number| number > 2).collect())
 }

@@ -3,12 +3,14 @@
 pub(crate) mod cgroup;
 pub(crate) mod clock;
 pub(crate) mod fds;
-mod group_start;
+mod fork;
 pub(crate) mod listeners;
+mod oom;
 pub(crate) mod paths;
 pub(crate) mod poller;
 pub(crate) mod process;
 pub(crate) mod process_table;
 pub(crate) mod signals;
 pub(crate) mod soft_limits;
+pub(crate) mod start_report;
 pub(crate) mod tree;

@@ -1,4 +1,6 @@
 //! Starting a program as a child that dies with the guard, and waiting for children.
+//!
+//! Only the child touches the paths of a program, since any of them may be on a file system that hangs.
 
 // What happens between fork and exec has no safe wrapper.
 #![allow(unsafe_code)]
@@ -6,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IsTerminal};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -18,8 +20,9 @@ use crate::policy::container::{Container, Launch, Role};
 use crate::policy::exit::WaitStatus;
 use crate::policy::spec::{Spec, User};
 use crate::policy::task::Usage;
-use crate::sys::group_start;
 use crate::sys::paths::{self, Anchored, NotOpened};
+use crate::sys::start_report::{NotStarted, Reporter, StartReport};
+use crate::sys::{fds, fork, oom};
 
 /// This program, also when its file was replaced meanwhile.
 pub(crate) const SELF: &str = "/proc/self/exe";
@@ -30,6 +33,8 @@ pub(crate) struct Start<'a> {
     /// What errors call the program, if not by its name.
     pub(crate) written: Option<&'a str>,
     pub(crate) env: BTreeMap<String, String>,
+    /// It is the guard's own, and inherits the guard's variables and its standing with the OOM killer.
+    is_helper: bool,
     pub(crate) workdir: Option<&'a str>,
     /// The part of `workdir` that is opened with the guard's rights; without one, all of it is.
     pub(crate) anchor: Option<&'a str>,
@@ -52,8 +57,8 @@ impl<'a> Start<'a> {
     /// The start of the replica's own program.
     pub(crate) fn of(spec: &'a Spec, argv: &'a [String], instance: &str, files: OpenFiles) -> Self {
         let mut env = spec.env.to_map();
-        if let (false, Some(path)) = (env.contains_key("PATH"), std::env::var("PATH").ok()) {
-            env.insert("PATH".into(), path);
+        if let (false, Some(path)) = (env.contains_key("PATH"), std::env::var_os("PATH")) {
+            env.insert("PATH".into(), path.to_string_lossy().into_owned());
         }
         for (name, port) in &spec.ports {
             env.insert(format!("PORT_{}", name.to_uppercase().replace('-', "_")), port.to_string());
@@ -67,6 +72,7 @@ impl<'a> Start<'a> {
             argv,
             written: argv.first().and_then(|name| spec.written.get(name)).map(String::as_str),
             env,
+            is_helper: false,
             workdir: spec.workdir.as_deref(),
             anchor: spec.workdir.as_ref().and_then(|dir| spec.anchors.get(dir)).map(String::as_str),
             umask: spec.umask,
@@ -83,11 +89,11 @@ impl<'a> Start<'a> {
 
     /// The start of a program of the guard's own, in the guard's environment.
     pub(crate) fn helper(argv: &'a [String], files: OpenFiles) -> Self {
-        let env = std::env::vars().collect();
         Self {
             argv,
             written: None,
-            env,
+            env: BTreeMap::new(),
+            is_helper: true,
             workdir: None,
             anchor: None,
             umask: None,
@@ -112,7 +118,7 @@ impl<'a> Start<'a> {
     }
 
     /// Starts a launcher in its place. Of the variables, that gets only the marks of its tree.
-    fn spawn_launcher(self, container: &Container) -> Result<i32, NotStarted> {
+    fn spawn_launcher(self, container: &Container, reporter: &Reporter) -> Result<i32, NotStarted> {
         let mut env = self.env.clone();
         env.retain(|name, _| name.starts_with("ZLAYER_"));
         let launch = Launch {
@@ -121,9 +127,11 @@ impl<'a> Start<'a> {
             argv: self.argv.to_vec(),
             env: self.env,
             written: self.written.map(str::to_owned),
+            report: Some(reporter.0.as_raw_fd()),
         };
         let write = || -> io::Result<File> {
-            // Open across `exec`; no other child is started before it is closed.
+            // Open across `exec`; no other child is started before they are closed.
+            fds::keep_on_exec(&reporter.0, true)?;
             let flags = rustix::fs::MemfdFlags::empty();
             let file = File::from(rustix::fs::memfd_create("zlayer-launch", flags)?);
             file.write_all_at(&serde_json::to_vec(&launch)?, 0).map(|()| file)
@@ -132,98 +140,104 @@ impl<'a> Start<'a> {
         let input = write().map_err(failed)?;
         let argv = &[SELF.into(), "launch".into(), input.as_raw_fd().to_string()];
         let (written, workdir, umask, user) = (None, None, None, None);
-        Start { argv, written, env, workdir, umask, user, container: None, ..self }.spawn()
+        Start { argv, written, env, workdir, umask, user, container: None, ..self }
+            .fork(reporter, Some(input.as_raw_fd()))
     }
 
-    /// Starts it; returns its pid. The error names what could not be used: the program, or its working directory.
-    pub(crate) fn spawn(self) -> Result<i32, NotStarted> {
-        let Some((program, arguments)) = self.argv.split_first() else {
+    /// Makes the child, and returns at once with its pid. The report says later whether its program has started.
+    pub(crate) fn spawn(self) -> Result<(i32, StartReport), NotStarted> {
+        if self.argv.is_empty() {
             return Err(NotStarted { detail: "there is no program".into(), is_passing: false });
-        };
-        if let Some(container) = self.container {
-            return self.spawn_launcher(container);
         }
-        let mut command = Command::new(program);
-        command.args(arguments).env_clear().envs(&self.env);
-        let has_terminal = self.stdin.as_ref().is_some_and(IsTerminal::is_terminal);
-        command.stdin(self.stdin.map_or_else(Stdio::null, Stdio::from));
-        command.stdout(self.stdout.map_or_else(Stdio::null, Stdio::from));
-        command.stderr(self.stderr.map_or_else(Stdio::null, Stdio::from));
-        let (workdir, anchor) = (self.workdir.map(str::to_owned), self.anchor.map(str::to_owned));
-        let guard = std::process::id() as i32;
-        let (umask, files, user) = (self.umask, self.files, self.user.cloned());
-        let prepare = move || {
-            rustix::process::setsid()?;
-            if has_terminal {
-                rustix::process::ioctl_tiocsctty(rustix::stdio::stdin())?;
-            }
-            reset_signals()?;
-            // The guard's own is narrower than what programs expect.
-            rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask.unwrap_or(0o022)));
-            setrlimit(Resource::Nofile, files.0)?;
-            enter_as(user.as_ref(), workdir.as_deref(), anchor.as_deref())?;
-            // After the change of user, which clears it.
-            // SAFETY: plain system calls.
-            unsafe {
-                if libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) != 0 {
-                    return Err(io::Error::last_os_error());
-                }
-                if libc::getppid() != guard {
-                    libc::_exit(127);
-                }
-            }
-            Ok(())
+        let (report, reporter) =
+            StartReport::pair().map_err(|error| NotStarted::of("pipe", &error))?;
+        let pid = match self.container {
+            Some(container) => self.spawn_launcher(container, &reporter),
+            None => self.fork(&reporter, None),
         };
-        // SAFETY: the guard has one thread, so the child's memory is whole; the closure makes system calls alone.
-        unsafe { command.pre_exec(prepare) };
-        let spawned = match &self.cgroup {
-            Some(group) => group_start::spawn(group, &mut command),
-            None => command.spawn().map(|child| child.id() as i32),
+        Ok((pid?, report))
+    }
+
+    fn fork(mut self, reporter: &Reporter, passed: Option<RawFd>) -> Result<i32, NotStarted> {
+        let name = self.written.unwrap_or(&self.argv[0]);
+        let mut command = Command::new(&self.argv[0]);
+        command.args(&self.argv[1..]);
+        if !self.is_helper {
+            command.env_clear().envs(&self.env);
+        }
+        let stdio = [&self.stdin, &self.stdout, &self.stderr].into_iter().flatten();
+        let mut kept: Vec<RawFd> =
+            stdio.chain([&reporter.0]).map(AsRawFd::as_raw_fd).chain(passed).collect();
+        kept.sort_unstable();
+        let (guard, oom_score) = (std::process::id() as i32, oom::of_replicas());
+        let cgroup = self.cgroup.take();
+        let failed = |error: io::Error| NotStarted::of(name, &error);
+        let child = |joined: io::Result<()>| {
+            let prepared = joined
+                .map_err(|error| NotStarted::of("cgroup", &error))
+                .and_then(|()| self.detach(&kept, oom_score).map_err(failed))
+                .and_then(|()| self.enter(name, reporter))
+                // After the change of user, which clears it.
+                .and_then(|()| die_with(guard).map_err(failed));
+            let stream = |fd: &mut Option<OwnedFd>| fd.take().map_or_else(Stdio::null, Stdio::from);
+            command.stdin(stream(&mut self.stdin));
+            command.stdout(stream(&mut self.stdout)).stderr(stream(&mut self.stderr));
+            reporter.failed(&prepared.err().unwrap_or_else(|| failed(command.exec())));
         };
-        let name = self.written.unwrap_or(program);
-        spawned.map_err(|error| NotStarted {
-            detail: self
-                .workdir
-                .and_then(|dir| unusable(dir, &error, name))
-                .unwrap_or_else(|| format!("{name}: {error}")),
-            is_passing: error.raw_os_error().is_some_and(|number| PASSING.contains(&number)),
-        })
+        fork::fork(cgroup.as_ref(), child).map_err(failed)
+    }
+
+    /// In the child: give up all that is the guard's.
+    fn detach(&self, kept: &[RawFd], oom_score: &str) -> io::Result<()> {
+        // A child that hangs must not hold the guard's lock, its connections, or the terminals of others.
+        // SAFETY: the child never returns to the code that owns them.
+        unsafe { fds::close_others(kept) }?;
+        rustix::process::setsid()?;
+        if let Some(terminal) = self.stdin.as_ref().filter(|stdin| stdin.is_terminal()) {
+            rustix::process::ioctl_tiocsctty(terminal)?;
+        }
+        reset_signals()?;
+        if !self.is_helper {
+            oom::adjust(oom_score);
+        }
+        // The guard's own is narrower than what programs expect.
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(self.umask.unwrap_or(0o022)));
+        Ok(setrlimit(Resource::Nofile, self.files.0)?)
+    }
+
+    /// In the child: change the user and the working directory. Links, and all below an anchor, are followed as that user.
+    fn enter(&self, name: &str, reporter: &Reporter) -> Result<(), NotStarted> {
+        let enter =
+            |path: Anchored<'_>| path.open().is_ok_and(|dir| rustix::process::fchdir(dir).is_ok());
+        let mut path =
+            self.workdir.and_then(|dir| Anchored::new(dir, self.anchor.unwrap_or(dir)).ok());
+        let has_entered = path.take_if(|_| self.anchor.is_none()).is_some_and(enter);
+        self.user.map_or(Ok(()), become_user).map_err(|error| NotStarted::of(name, &error))?;
+        let Some(workdir) = self.workdir else { return Ok(()) };
+        if !has_entered && !path.is_some_and(enter) {
+            std::env::set_current_dir(workdir).map_err(|error| unusable(workdir, &error))?;
+        }
+        reporter.entered_workdir();
+        Ok(())
     }
 }
 
-/// Why a program was not started.
-#[derive(Debug, thiserror::Error)]
-#[error("{detail}")]
-pub(crate) struct NotStarted {
-    pub(crate) detail: String,
-    /// The cause is the machine's state, not the program: the same start may succeed later.
-    pub(crate) is_passing: bool,
+/// Say why a working directory can't be entered.
+fn unusable(workdir: &str, error: &io::Error) -> NotStarted {
+    let way = match (error.kind(), paths::open(Path::new(workdir))) {
+        (io::ErrorKind::PermissionDenied, Err(NotOpened::Link(link))) => {
+            format!(", through the link {}", link.display())
+        }
+        _ => String::new(),
+    };
+    NotStarted::of(&format!("working directory {workdir}{way}"), error)
 }
 
-/// Errors of a start that say nothing about the program. `ETXTBSY`: its file is being written.
-const PASSING: [i32; 9] = [
-    libc::EAGAIN,
-    libc::EDQUOT,
-    libc::EIO,
-    libc::EMFILE,
-    libc::ENFILE,
-    libc::ENOMEM,
-    libc::ENOSPC,
-    libc::ESTALE,
-    libc::ETXTBSY,
-];
-
-/// Say why a working directory can't be used; nothing if it can. The child's error does not tell it from the program's.
-fn unusable(workdir: &str, error: &io::Error, program: &str) -> Option<String> {
-    if error.kind() == io::ErrorKind::PermissionDenied
-        && let Err(NotOpened::Link(link)) = paths::open(Path::new(workdir))
-    {
-        let link = link.display();
-        return Some(format!("{program}, or the link {link} to its working directory: {error}"));
-    }
-    // The `.` asks for a directory that can be entered.
-    let error = Path::new(workdir).join(".").metadata().err()?;
-    Some(format!("working directory {workdir}: {error}"))
+/// Have this process killed when its parent, the guard, ends.
+fn die_with(guard: i32) -> io::Result<()> {
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    let is_there = std::os::unix::process::parent_id() as i32 == guard;
+    if is_there { Ok(()) } else { Err(io::Error::other("the guard has ended")) }
 }
 
 /// How a process of a replica can be told from all others: variables in its environment.
@@ -250,17 +264,6 @@ fn reset_signals() -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Change the user and the working directory. Links, and all below an anchor, are followed with that user's rights alone.
-fn enter_as(user: Option<&User>, workdir: Option<&str>, anchor: Option<&str>) -> io::Result<()> {
-    let Some(workdir) = workdir else { return user.map_or(Ok(()), become_user) };
-    let enter =
-        |path: Anchored<'_>| path.open().is_ok_and(|dir| rustix::process::fchdir(dir).is_ok());
-    let mut path = Anchored::new(workdir, anchor.unwrap_or(workdir)).ok();
-    let has_entered = path.take_if(|_| anchor.is_none()).is_some_and(enter);
-    user.map_or(Ok(()), become_user)?;
-    if has_entered || path.is_some_and(enter) { Ok(()) } else { std::env::set_current_dir(workdir) }
 }
 
 fn become_user(user: &User) -> io::Result<()> {
@@ -333,7 +336,12 @@ pub(crate) fn reap_one(pid: i32) -> Option<Ended> {
 pub(crate) fn signal(pid: i32, signal: i32, group: bool) {
     if pid > 1 {
         // SAFETY: a plain system call. That it is gone already is no error.
-        unsafe { libc::kill(if group { -pid } else { pid }, signal) };
+        unsafe {
+            // A child that was only just made has no group of its own yet.
+            if !group || libc::kill(-pid, signal) != 0 {
+                libc::kill(pid, signal);
+            }
+        }
     }
 }
 

@@ -143,6 +143,8 @@ impl Session {
                 self.seen.contains_key(&process.pid)
                     || (process.session == self.leader && below.contains(&process.pid))
                     || (process.started >= self.since
+                        // Reading its variables may wait for as long as the process does.
+                        && (process.state != 'D' || process.parent == self.reaper)
                         && process_table::is_marked(process.pid, &self.marks))
             })
             .collect();

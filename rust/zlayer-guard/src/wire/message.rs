@@ -168,6 +168,12 @@ pub(crate) struct Status {
     pub(crate) health: Option<Verdict>,
     /// What the last failed probe found.
     pub(crate) health_detail: Option<String>,
+    /// The last probe could not be started; `health_detail` says why.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unprobed: bool,
+    /// The fault of the machine that keeps the main process from starting its program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) start_fault: Option<String>,
     /// Ports of the present run that are listened on at loopback addresses alone, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) on_loopback: BTreeMap<String, u16>,

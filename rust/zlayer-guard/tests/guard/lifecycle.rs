@@ -123,7 +123,8 @@ fn a_working_directory_that_can_not_be_used_is_named() {
         [("/no/such/place", "No such file"), ("/bin/sh", "Not a directory")].iter().enumerate()
     {
         let spec = with(script(&format!("no.{index}"), 1, "true"), json!({"workdir": workdir}));
-        let state = client.start(spec);
+        client.start(spec);
+        let state = client.until(&format!("no.{index}"), |state| state["phase"] == "ended");
         assert_eq!(state["exit"]["reason"], "spawn");
         let detail = state["exit"]["detail"].as_str().expect("a text");
         assert!(detail.starts_with(&format!("working directory {workdir}: {why}")), "{detail}");
@@ -135,8 +136,8 @@ fn a_program_that_is_not_there_is_named() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let spec = with(script("no.1", 1, ""), json!({"argv": ["/no/such/program"]}));
-    let state = client.start(spec);
-    assert_eq!(state["phase"], "ended");
+    client.start(spec);
+    let state = client.until("no.1", |state| state["phase"] == "ended");
     assert_eq!(state["exit"]["reason"], "spawn");
     assert!(
         state["exit"]["detail"]

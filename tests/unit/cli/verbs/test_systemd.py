@@ -90,6 +90,12 @@ def test_a_daemon_with_replicas_has_time_to_move_them(alone: Zlayerd):
         assert found["NoNewPrivileges"] == "yes"
 
 
+def test_the_oom_killer_spares_the_daemons_and_the_guard(alone: Zlayerd):
+    worker = ["worker", *SERVER, "--data-dir", "/srv/zlayer"]
+    for args in (["server"], worker, [*worker, "--guard"]):
+        assert int(service_settings(alone("systemd", "print", *args).out)["OOMScoreAdjust"]) < -500
+
+
 def test_only_the_unit_of_the_guard_puts_it_beside_the_replicas(alone: Zlayerd):
     args = ["systemd", "print", "worker", *SERVER, "--data-dir", "/srv/zlayer"]
     guard = alone(*args, "--guard").out

@@ -1,4 +1,4 @@
-//! Starting a program in a cgroup.
+//! Making a child, maybe in a cgroup, without waiting for anything that it does.
 //!
 //! A process that moves to another cgroup makes the kernel wait for all processors, 10 ms and more if that was not done a moment ago.
 //! One that is born there does not.
@@ -7,40 +7,28 @@
 #![allow(unsafe_code)]
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// `CLONE_INTO_CGROUP` of `linux/sched.h`.
 const INTO_CGROUP: u64 = 0x2_0000_0000;
 
-/// Start a command in the cgroup with this directory; return its pid.
-pub(super) fn spawn(group: &File, command: &mut Command) -> io::Result<i32> {
-    // Closed by the child's `exec`: once the program runs there is nothing to read.
-    let (mut failure, mut report) = io::pipe()?;
-    let (pid, must_move) = match clone(Some(group)) {
+/// Run `child` in a new process, which exits with 127 if that returns; return its pid.
+///
+/// `child` is told whether it has got into the cgroup with this directory.
+pub(super) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> io::Result<i32> {
+    let (pid, move_into) = match clone(group) {
         // A kernel before 5.7, or a sandbox that does not know the call.
-        Err(_) => (clone(None)?, true),
-        Ok(pid) => (pid, false),
+        Err(_) if group.is_some() => (clone(None)?, group),
+        made => (made?, None),
     };
     if pid == 0 {
-        let moved = if must_move { move_to(group) } else { Ok(()) };
-        let error = moved.err().unwrap_or_else(|| command.exec());
-        let number = error.raw_os_error().unwrap_or(libc::EINVAL);
-        // Without a reader the guard is gone, and this child is about to be.
-        let _ = report.write_all(&number.to_ne_bytes());
+        let _ = catch_unwind(AssertUnwindSafe(|| child(move_into.map_or(Ok(()), move_to))));
         // SAFETY: a plain system call. Nothing of the guard's may run in its child.
         unsafe { libc::_exit(127) };
     }
-    drop(report);
-    let mut number = [0; 4];
-    if failure.read_exact(&mut number).is_err() {
-        return Ok(pid);
-    }
-    // SAFETY: a plain system call; the child ends by itself.
-    unsafe { libc::waitpid(pid, std::ptr::null_mut(), 0) };
-    Err(io::Error::from_raw_os_error(i32::from_ne_bytes(number)))
+    Ok(pid)
 }
 
 /// Make a child like `fork` does, in a cgroup or in that of the guard. Returns 0 in the child.
@@ -71,12 +59,19 @@ fn move_to(group: &File) -> io::Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+    use rustix::process::{Pid, WaitOptions, waitpid};
+
     use super::*;
+    use crate::sys::process::{OpenFiles, Start};
 
     #[test]
     fn without_a_cgroup_nothing_is_started() {
-        let no_group = File::open("/proc/self").unwrap();
-        let error = spawn(&no_group, &mut Command::new("/bin/true")).unwrap_err();
-        assert!(error.raw_os_error().is_some(), "{error}");
+        let argv = ["/bin/true".to_owned()];
+        let mut start = Start::helper(&argv, OpenFiles::raise());
+        start.cgroup = Some(File::open("/proc/self").unwrap());
+        let (pid, report) = start.spawn().unwrap();
+        let (_, status) = waitpid(Pid::from_raw(pid), WaitOptions::empty()).unwrap().unwrap();
+        assert_eq!(status.exit_status(), Some(127));
+        assert!(report.failure().unwrap().detail.starts_with("cgroup: "));
     }
 }

@@ -1,0 +1,86 @@
+//! Starts that hang, were killed, and have not ended: the kernel may hold a process until its file system answers.
+//!
+//! They run no further code. Each still takes a pid and some memory, so their number is limited.
+
+use crate::policy::Now;
+use crate::sys::process_table::{self, Process};
+use crate::sys::start_report::NotStarted;
+use crate::sys::tree::Tree;
+
+/// Number of abandoned starts of one kind at which a service or job gets no further start of that kind.
+const PER_JOB_MAX: usize = 8;
+
+/// Time between two looks at them, in milliseconds.
+const LOOK_MS: u64 = 1_000;
+
+/// What was to be started. Probes and commands that hang must not keep a replica from starting.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StartKind {
+    Main,
+    Probe,
+    Command,
+}
+
+/// One abandoned start.
+pub(super) struct AbandonedStart {
+    pub(super) replica: String,
+    pub(super) kind: StartKind,
+    /// What it waits for.
+    pub(super) detail: String,
+    pub(super) processes: Vec<Process>,
+    /// Is removed once they have ended.
+    pub(super) tree: Option<Tree>,
+}
+
+/// All abandoned starts of a guard.
+#[derive(Default)]
+pub(super) struct Abandoned {
+    starts: Vec<AbandonedStart>,
+    /// When they are looked at next.
+    pub(super) due: Option<u64>,
+}
+
+impl Abandoned {
+    /// Kill the processes of a start, and count it until they have ended.
+    pub(super) fn add(&mut self, now: Now, start: AbandonedStart) {
+        start.processes.iter().copied().for_each(process_table::kill);
+        self.starts.push(start);
+        self.due.get_or_insert(now.boot + LOOK_MS);
+    }
+
+    /// Refuse a start while too many of its job hang, or while the last one of this replica still has its cgroup.
+    pub(super) fn admit(&self, replica: &str, kind: StartKind) -> Result<(), NotStarted> {
+        let is_alike = |start: &&AbandonedStart| {
+            start.kind == kind && job_of(&start.replica) == job_of(replica)
+        };
+        let alike = || self.starts.iter().filter(is_alike);
+        let own = alike().find(|start| kind == StartKind::Main && start.replica == replica);
+        own.or_else(|| alike().nth(PER_JOB_MAX - 1)).map_or(Ok(()), |start| {
+            Err(NotStarted {
+                detail: format!("an earlier start still hangs: {}", start.detail),
+                is_passing: true,
+            })
+        })
+    }
+
+    /// Forget those that have ended, if it is time to look.
+    pub(super) fn tick(&mut self, now: Now) {
+        if self.due.is_none_or(|due| now.boot < due) {
+            return;
+        }
+        let is_alive = |process: &Process| {
+            process_table::read(process.pid)
+                .is_some_and(|found| found.started == process.started && found.state != 'Z')
+        };
+        for ended in self.starts.extract_if(.., |start| !start.processes.iter().any(is_alive)) {
+            // A cgroup that stays goes with the guard's own.
+            let _ = ended.tree.as_ref().map(Tree::remove);
+        }
+        self.due = (!self.starts.is_empty()).then_some(now.boot + LOOK_MS);
+    }
+}
+
+/// Return the service or job of a replica such as `vision..train.3.17`.
+fn job_of(replica: &str) -> &str {
+    replica.rsplitn(3, '.').last().unwrap_or(replica)
+}

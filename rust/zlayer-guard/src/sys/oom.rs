@@ -1,0 +1,23 @@
+//! Has the kernel's OOM killer take a replica before the guard or its daemon.
+
+use std::fs;
+use std::sync::LazyLock;
+
+const FILE: &str = "/proc/self/oom_score_adj";
+
+/// How much larger than the guard a replica counts, in thousandths of the machine's memory. Raising needs no privilege.
+const MARGIN: i32 = 500;
+
+/// Return the adjustment for replicas. They never inherit the protection of a unit.
+pub(super) fn of_replicas() -> &'static str {
+    static TEXT: LazyLock<String> = LazyLock::new(|| {
+        let own = fs::read_to_string(FILE).ok().and_then(|text| text.trim().parse().ok());
+        (own.unwrap_or(0) + MARGIN).clamp(0, 1_000).to_string()
+    });
+    &TEXT
+}
+
+/// Set this process's adjustment, unless a sandbox refuses that.
+pub(super) fn adjust(value: &str) {
+    let _ = fs::write(FILE, value);
+}

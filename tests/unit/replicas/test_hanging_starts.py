@@ -1,0 +1,171 @@
+"""The real guard, with programs and folders on a mount that stops answering."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import tempfile
+from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from tests.hanging_mount import HangingMount
+from tests.patience import PATIENCE
+from zlayer_native.replicas.guard import GuardClient
+from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.replicas.status import status_of
+from zlayer_native.replicas.streams.commands import _ask_guard
+from zlayer_native.system.time_limits import time_limit
+
+State = dict[str, Any]
+NO_ANSWER = "no answer from the file system of"
+ONE_TASK = {"ranges": [{"seq": 0, "first": 0, "count": 1, "attempt": 1}], "next_seq": 1}
+
+
+@pytest.fixture
+def mount(tmp_path: Path) -> Iterator[HangingMount]:
+    """Has `home/tool`, which makes the file `ran` beside the mount."""
+    with HangingMount(tmp_path) as mounted:
+        (tool := mounted.source / "home/tool").parent.mkdir()
+        tool.write_text(f"#!/bin/sh\n: >{tmp_path}/ran\n")
+        tool.chmod(0o755)
+        yield mounted
+
+
+@pytest.fixture(params=["auto", "none"])
+async def guard(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[GuardClient]:
+    client = await GuardClient.open(tmp_path / "guard", cgroup=request.param)
+    yield client
+    await client.close()
+    os.kill(client.hello["pid"], signal.SIGKILL)
+
+
+async def start(guard: GuardClient, name: str, *argv: object, **more: object) -> State:
+    spec = {"replica": name, "fence": 1, "argv": [*map(str, argv)], "restart": {"on": "never"}}
+    return await guard.start(spec | more)
+
+
+async def until(guard: GuardClient, name: str, is_wanted: Callable[[State], object]) -> State:
+    async with time_limit(PATIENCE):
+        while True:
+            (state,) = (found for found in await guard.list() if found["replica"] == name)
+            if is_wanted(state):
+                return state
+            await asyncio.sleep(0.05)
+
+
+def has_ended(state: State) -> bool:
+    return bool(state["phase"] == "ended")
+
+
+def holds_guards_files(pid: int) -> bool:
+    held = [str(link.readlink()) for link in Path(f"/proc/{pid}/fd").iterdir()]
+    return any("socket:" in target or "guard.lock" in target for target in held)
+
+
+def says(text: str) -> Callable[[State], bool]:
+    return lambda state: text in status_of(state)["detail"]
+
+
+@pytest.mark.parametrize("is_killable", [True, False])
+async def test_a_start_that_hangs_says_why_can_be_stopped_and_holds_up_nothing(
+    guard: GuardClient, mount: HangingMount, tmp_path: Path, is_killable: bool
+) -> None:
+    web = await start(guard, "web", "sh", "-c", "while sleep 0.1; do echo line; done")
+    mount.hang(is_killable=is_killable)
+    home, stop = mount.path / "home", {"signal": signal.SIGWINCH, "timeout_ms": 3_600_000}
+    await start(guard, "program", home / "tool", stop=stop)
+    await start(guard, "path", "tool", env={"PATH": str(home)})
+    await start(guard, "lane", "./tool", workdir=str(home), tasks={"run": 1})
+    await guard.hand_tasks("lane", 1, ONE_TASK)
+    causes = {"program": f"program {home}/tool", "path": "a folder in PATH"}
+    for name, cause in (causes | {"lane": f"working directory {home}"}).items():
+        state = await until(guard, name, says(f"node fault: {NO_ANSWER} {cause}"))
+        assert (status_of(state)["state"], status_of(state)["cause"]) == ("starting", "node")
+        assert not holds_guards_files(state["pid"])
+        await guard.stop(name, 1)
+
+    await start(guard, "other", "true")
+    assert (await until(guard, "other", has_ended))["exit"]["code"] == 0
+    written = (await until(guard, "web", bool))["log_end"]
+    assert (await until(guard, "web", lambda now: now["log_end"] > written))["pid"] == web["pid"]
+    for name in (*causes, "lane"):
+        assert (await until(guard, name, has_ended))["exit"]["reason"] == "stopped"
+    mount.resume()
+    await until(guard, "web", lambda _: len(psutil.Process(guard.hello["pid"]).children()) == 1)
+    assert not (tmp_path / "ran").exists()
+
+
+async def test_a_slow_start_outlives_an_upgrade_and_goes_on_with_its_mount(
+    guard: GuardClient, mount: HangingMount
+) -> None:
+    mount.hang()
+    await start(guard, "web", "sleep", 1000, workdir=f"{mount.path}/home")
+    await start(guard, "missing", mount.path / "none")
+    await guard.upgrade(find_guard())
+    await until(guard, "web", says(NO_ANSWER))
+    mount.resume()
+    state = await until(guard, "web", lambda state: state["health"] == "healthy")
+    assert status_of(state)["detail"] == ""
+    await until(guard, "missing", says(f"could not start: {mount.path}/none: No such file"))
+
+
+async def test_starts_end_at_their_deadline_and_a_job_leaves_only_so_many(
+    guard: GuardClient, mount: HangingMount
+) -> None:
+    mount.hang(is_killable=False)
+    for slot in range(8):
+        await start(guard, f"lab..job.{slot}.1", mount.path / f"{slot}", start_timeout_ms=3000)
+    for slot in range(8):
+        status = status_of(await until(guard, f"lab..job.{slot}.1", has_ended))
+        assert (status["cause"], NO_ANSWER in status["detail"]) == ("node", True)
+    refused = await start(guard, "lab..job.8.1", "true")
+    assert has_ended(refused)
+    assert says("an earlier start still hangs")(refused)
+    assert "pid" in await start(guard, "lab..other.0.1", "true")
+    mount.resume()
+    async with time_limit(PATIENCE):
+        while has_ended(refused):
+            await asyncio.sleep(0.1)
+            refused = await start(guard, "lab..job.8.1", "true", fence=refused["fence"] + 1)
+
+
+async def test_a_probe_that_cannot_start_kills_no_healthy_service(
+    guard: GuardClient, mount: HangingMount, tmp_path: Path
+) -> None:
+    def use_as_probe(program: str | Path) -> None:
+        (tmp_path / "next").symlink_to(program)
+        (tmp_path / "next").replace(tmp_path / "probe")
+
+    mount.hang()
+    use_as_probe("/bin/true")
+    probe = {"kind": "exec", "argv": [f"{tmp_path}/probe"]}
+    health = {"probe": probe, "every_ms": 100, "timeout_ms": 3000, "failures": 1}
+    web = await start(guard, "web", "sleep", 1000, health=health)
+    await until(guard, "web", lambda state: state["health"] == "healthy")
+    for program, why in (("none", f"{tmp_path}/probe: No such"), (mount.path / "x", "no answer")):
+        use_as_probe(program)
+        state = await until(guard, "web", says(f"warning: its health check can't start: {why}"))
+        assert (state["health"], state["pid"]) == ("healthy", web["pid"])
+    use_as_probe("/bin/false")
+    mount.resume()
+    assert (await until(guard, "web", has_ended))["exit"]["reason"] == "probe"
+
+
+async def test_a_callers_command_that_hangs_is_refused_at_the_deadline(
+    guard: GuardClient, mount: HangingMount, tmp_path: Path
+) -> None:
+    mount.hang(is_killable=False)
+    await start(guard, "web", "sleep", 1000, start_timeout_ms=3000)
+    request = {"do": "exec", "replica": "web", "fence": 1, "argv": [f"{mount.path}/home/tool"]}
+    with tempfile.TemporaryFile() as file:
+        caller = await _ask_guard(tmp_path / "guard", request | {"env": {}}, [file.fileno()] * 3)
+    with contextlib.closing(caller):
+        await caller.receive()  # The greeting.
+        answer, _ = await caller.receive()
+    assert answer["error"]["message"] == f"{NO_ANSWER} program {mount.path}/home/tool"
