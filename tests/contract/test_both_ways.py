@@ -238,6 +238,9 @@ async def test_runs_that_fail_or_are_cancelled(
     assert (await jobs.wait(name, PATIENCE, check=False)).run.state == "cancelled"
     assert (await jobs.trigger(name)).run == 3
     assert name in [one.name for one in await jobs.list()]
+    assert await jobs.remove_many([name], ended=True) == []
+    assert (await jobs.cancel(name, now=True)).run == 3
+    assert (await jobs.wait(name, PATIENCE, check=False)).run.state == "cancelled"
     await jobs.remove(name)
 
 

@@ -14,6 +14,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.support.servers import OneServer, Servers
+from tests.cluster.support.small_disk import on_small_disk
 from tests.harness import ZLAYERD, Process
 from tests.ports import free_ports_for_replicas
 from tests.requirements import require
@@ -25,14 +26,6 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
 
 WELL = Expected("ok")
 NEVER_HEALTHY = {"exec": ["false"], "every": "500ms", "start_within": "1h"}
-
-
-def on_small_disk(folder: Path, program: Sequence[str]) -> list[str]:
-    """A program that has a file system of 96 MiB at this folder, and no cgroups."""
-    mount = 'mkdir -p -m 700 "$0" && mount -t tmpfs -o size=96m,mode=700 none "$0" && exec "$@"'
-    mount = f"mount -t tmpfs none /sys/fs/cgroup && {mount}"
-    unshare = ["unshare", "--mount", *["--map-root-user"] * (os.geteuid() != 0)]
-    return [*unshare, "sh", "-c", mount, str(folder), *program]
 
 
 @contextlib.contextmanager

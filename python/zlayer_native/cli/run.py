@@ -55,6 +55,9 @@ def run() -> NoReturn:
     except Exception as error:
         if os.environ.get(_TRACEBACK_VARIABLE):
             raise
+        if isinstance(error, UnicodeEncodeError) and (position := _undecodable_argument()):
+            _print_error(f"error: argument {position} is not valid UTF-8: convert it, or retype it")
+            sys.exit(exits.USAGE)
         _print_error(
             f"error: unexpected {type(error).__name__}: {error}",
             f"hint: {_TRACEBACK_VARIABLE}=1 shows where",
@@ -63,6 +66,12 @@ def run() -> NoReturn:
     finally:
         suggested.end()
     sys.exit(code)
+
+
+def _undecodable_argument() -> int | None:
+    """Return the position of an argument with bytes that are not text. A path may have such."""
+    words = enumerate(sys.argv[1:], 1)
+    return next((at for at, word in words if word.encode(errors="replace").decode() != word), None)
 
 
 def _end_output() -> None:

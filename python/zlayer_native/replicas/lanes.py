@@ -135,6 +135,8 @@ class Lanes:
             "next_seq": lane["next_seq"],
             "recall_below": lane["recall_below"],
         }
+        if lane.get("kill"):
+            await guard.stop(name, assigned["fence"], timeout_ms=0)
         await guard.hand_tasks(name, assigned["fence"], handed)
         self._handed[assigned["fence"]] = assigned
 

@@ -84,6 +84,7 @@ def process_runner(
         host_paths=paths,
         check_successor=secrets.check_successor,
     )
+    driver.kept.store.empty_caches = preparer.empty_caches
     return ServiceRunner(
         session, driver, preparer, services.refuse if services else (), driver.disk
     )

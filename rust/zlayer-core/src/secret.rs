@@ -16,7 +16,7 @@ pub struct SealedSecret {
     pub key_id: String,
     /// Whether an environment variable can hold the value.
     pub is_text: bool,
-    /// It holds the variables of one job: only its author may name it, nobody can change it, and it is removed with the job.
+    /// It holds the variables of jobs: only its author may name it, nobody can change it, and it is removed with the last of them.
     /// Of feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_job: bool,

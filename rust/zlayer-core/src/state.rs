@@ -23,6 +23,8 @@ mod limits;
 mod record_event;
 mod restore;
 mod rules;
+mod secret_references;
+mod shared_store;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -53,5 +55,6 @@ pub use limits::{
 };
 pub use restore::{RESUME_MARGIN, RESUME_MARGIN_NODES, RESUME_MARGIN_SERVERS};
 pub use rules::{PROFILE_TEXT_MAX, USES_MAX_LIMIT};
+pub use shared_store::{RESERVE_LEVEL, SharedStore, share_of_disk};
 pub use value_changes::ValueChange;
 pub use value_cursor::{ValueCursor, ValuesNews};

@@ -40,6 +40,7 @@ pub fn guard_spec(
     let Spec {
         umask,
         limit,
+        pids,
         health,
         restart,
         stop_signal,
@@ -92,7 +93,7 @@ pub fn guard_spec(
         "umask": umask,
         "logs": logs,
         "health": health.as_ref().map(|health| health_of(health, &ports, version)).transpose()?,
-        "ports": ports,
+        "ports": ports.iter().map(|(name, port)| (port_name(name), port.clone())).collect::<Map<_, _>>(),
         "limits": {},
         "stop": {"signal": stop_signal, "timeout_ms": update.stop_within_ms},
         "restart": restart_of(restart),
@@ -104,7 +105,8 @@ pub fn guard_spec(
         headers => fields["health"]["headers"] = json!(headers),
     }
     if version >= 4 && !spec.is_job() && !place.ports.is_empty() {
-        let required = route.as_ref().filter(|_| *reachable_route).map(|route| &route.port);
+        let required =
+            route.as_ref().filter(|_| *reachable_route).map(|route| port_name(&route.port));
         fields["listening"] = json!({"required": required});
     }
     if *limit == Limit::Hard {
@@ -113,6 +115,12 @@ pub fn guard_spec(
             "memory_bytes": (memory > 0).then_some(memory),
             "cpu_millis": (cpu > 0).then_some(cpu.max(CPU_MILLIS_MIN)),
         });
+    }
+    if let Some(pids) = pids {
+        if version < 5 {
+            return Err("resources.pids");
+        }
+        fields["limits"]["pids"] = json!(pids);
     }
     if let Some(fencing) = spec.fencing().filter(|_| version >= 2) {
         fields["fence_after_ms"] = json!(fencing.stop_ms);
@@ -134,6 +142,11 @@ pub fn guard_spec(
         fields["tasks"] = tasks.into();
     }
     Ok(fields)
+}
+
+/// Return the name that the guard knows a port by. It makes a variable of it, and so accepts no dot.
+fn port_name(declared: &str) -> String {
+    declared.replace('.', "_")
 }
 
 fn restart_of(restart: &Restart) -> Value {

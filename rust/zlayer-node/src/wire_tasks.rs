@@ -19,7 +19,7 @@ const LEFT_BYTES: usize = 16 << 10;
 const ITEM_BYTES: usize = 4;
 
 pub(crate) fn lane_of(wire: v1::Lane) -> Lane {
-    let v1::Lane { run, tasks, next_seq, recall_below, gang } = wire;
+    let v1::Lane { run, tasks, next_seq, recall_below, gang, kill } = wire;
     let range =
         |v1::TaskRange { seq, first, count, attempt }| TaskRange { seq, first, count, attempt };
     let gang = gang.map(|gang| GangMember {
@@ -31,7 +31,7 @@ pub(crate) fn lane_of(wire: v1::Lane) -> Lane {
         master_addr: gang.master_addr,
         master_port: u16::try_from(gang.master_port).unwrap_or_default(),
     });
-    Lane { run, tasks: tasks.into_iter().map(range).collect(), next_seq, recall_below, gang }
+    Lane { run, tasks: tasks.into_iter().map(range).collect(), next_seq, recall_below, gang, kill }
 }
 
 pub(crate) fn lane_to_wire(lane: &Lane) -> v1::Lane {
@@ -42,6 +42,7 @@ pub(crate) fn lane_to_wire(lane: &Lane) -> v1::Lane {
         tasks: lane.tasks.iter().map(range).collect(),
         next_seq: lane.next_seq,
         recall_below: lane.recall_below,
+        kill: lane.kill,
         gang: lane.gang.as_ref().map(|gang| v1::GangMember {
             rank: gang.rank,
             node_rank: gang.node_rank,
@@ -213,7 +214,8 @@ mod tests {
             master_port: 20_001,
         };
         let tasks = vec![TaskRange { seq: 9, first: 100, count: 3, attempt: 2 }];
-        let lane = Lane { run: 4, tasks, next_seq: 12, recall_below: 10, gang: Some(gang) };
+        let lane =
+            Lane { run: 4, tasks, next_seq: 12, recall_below: 10, gang: Some(gang), kill: true };
         assert_eq!(lane_of(lane_to_wire(&lane)), lane);
         for end in [
             TaskEnd::Succeeded,

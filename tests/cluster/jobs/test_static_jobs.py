@@ -43,3 +43,5 @@ def test_an_array_runs_and_what_needs_a_majority_is_refused(tmp_path: Path) -> N
             within=PATIENCE,
             what="the follower's copy of the finished run",
         )
+        shared = {"value": "eA==", "for_job": True, "deduplicate": True}
+        assert "not in mode static" in follower.client.put("/api/v1/secrets/a", json=shared).text

@@ -256,6 +256,9 @@ def test_every_command_works_and_leaves_the_same_names_of_another_project_alone(
     }
     for advice, words in of_the_core("lab"):
         commands[shlex.join(words)] = admin if advice["needs_admin"] else ada
+    # It comes last, because it removes the jobs that the others are tried on.
+    sweep = shlex.join(as_printed("job rm --ended", "lab"))
+    commands[f"{sweep} --wait"] = commands.pop(sweep)
     for text, person in commands.items():
         if is_safe(shlex.split(text)) and not needs_other_data(shlex.split(text)):
             follow(person, shlex.split(text))

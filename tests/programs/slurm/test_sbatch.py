@@ -17,6 +17,7 @@ from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 from tests.programs.slurm import scenarios
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
@@ -68,17 +69,34 @@ def test_a_members_variables_are_sealed_and_go_with_the_job(admin: Person, root:
     assert Path("out").read_text() == f"{key}\n{account.pw_name}\n"
     assert ada.secret.encode() not in Path("env").read_bytes()
 
-    number, secret = sorted(stored(ada))
+    number, *secrets = sorted(stored(ada))
+    assert len(secrets) == 3
     paths = (f"jobs/{number}", "secrets", "cluster/events")
     shown = json.dumps([ada.ask("GET", path) for path in paths])
     assert "hunter2" not in shown
     assert "in-the-script" not in shown
-    with pytest.raises(ZLayerError, match="another owner"):
-        bob.run("peek", "true", files={"plan": {"secret": secret}})
+    for secret in secrets:
+        with pytest.raises(ZLayerError, match="another owner"):
+            bob.run("peek", "true", files={"plan": {"secret": secret}})
     code, printed = ada.cli("sbatch", "-D", "/", "job.sh")
     assert (code, printed.partition("error: ")[2][:9]) == (1, "--chdir: "), printed
     ada.api.jobs.remove(number)
     eventually(lambda: not stored(ada), within=PATIENCE, what=lambda: f"{stored(ada)} are gone")
+
+
+def test_scripts_share_their_owners_variables_and_20000_of_them_fit(admin: Person) -> None:
+    admin.ask("POST", "projects", {"name": "flow", "allow_paths": [str(Path.cwd())]})
+    kim, lee = admin.invite("kim", "flow"), admin.invite("lee", "flow")
+    files = []
+    for person, step in ((kim, "a"), (kim, "b"), (lee, "c")):
+        words = (f"--export=ALL,STEP={step}", "-o", step, "--wrap", "echo $STEP $SHARED")
+        number = submitted(person, *words, SHARED="same", OLDPWD=f"/{step}")
+        job = person.api.jobs.wait(number, LONG_PATIENCE).job
+        assert Path(step).read_text() == f"{step} same\n"
+        assert 20_000 * len(json.dumps(job_to_spec(job))) < 50 << 20, "half of all declarations"
+        files.append(job.files)
+    shared = [{name for name in other if other[name] == files[0][name]} for other in files[1:]]
+    assert shared == [{"sbatch", "variables"}, set()]
 
 
 def test_the_queue_shows_the_name_in_place_of_the_launcher(admin: Person) -> None:

@@ -125,6 +125,11 @@ def test_an_answer_without_end_is_cut(zlayerd: Zlayerd, monkeypatch: pytest.Monk
     assert "the response is larger than 1 MiB" in done.err
 
 
+def test_an_argument_that_is_not_utf8_is_named(zlayerd: Zlayerd) -> None:
+    done = zlayerd("token", "create", "--name", "\udcff", code=2)
+    assert "argument 4 is not valid UTF-8" in done.err
+
+
 def test_nobody_listens(zlayerd: Zlayerd) -> None:
     done = zlayerd("token", "ls", "--addr", "http://127.0.0.1:1", code=6)
     assert "can't connect to http://127.0.0.1:1: connection refused" in done.err

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Annotated, Any, TypeVar, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, ValidationError
@@ -10,6 +11,7 @@ from starlette.requests import Request
 
 from zlayer_native.api.messages.fields import Switch, Whole
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.model.scalars.unicode import NOT_UNICODE, field_with_surrogate
 
 #: Items of one page: default and most. Chosen: a page of nodes stays below 1 MiB.
 PAGE_DEFAULT, PAGE_MAX = 100, 1000
@@ -17,6 +19,7 @@ PAGE_DEFAULT, PAGE_MAX = 100, 1000
 #: The parameter that every route takes; `access` reads it.
 PROJECT_PARAMETER = "project"
 
+_ESCAPED_SURROGATE = re.compile(r"\\ud[89a-f]", re.IGNORECASE)
 _SWITCH = {"true": True, "false": False}
 
 #: Models are built at the first request: a server that starts does not wait for them.
@@ -125,6 +128,8 @@ async def read_object(request: Request) -> dict[str, Any]:
         raise invalid_field("body", "expected a JSON object without duplicate keys") from None
     if not isinstance(document, dict):
         raise invalid_field("body", "expected a JSON object")
+    if _ESCAPED_SURROGATE.search(text) and (field := field_with_surrogate(document)) is not None:
+        raise invalid_field(field, NOT_UNICODE)
     return document
 
 

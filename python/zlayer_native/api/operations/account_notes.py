@@ -1,12 +1,15 @@
-"""What `apply` says about the account that a declaration will run as."""
+"""What `apply` says about the account that a declaration will run as, and its project's rules."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from zlayer_native._bridge.documents import parse
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.scalars import units
 from zlayer_native.model.scalars.projects import DEFAULT
+from zlayer_native.model.workload.blocks import Stop
 from zlayer_native.model.workload.workload import Workload
 
 #: The lowest port that needs no privilege, unless a node has changed that.
@@ -20,10 +23,8 @@ def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterat
     has_image_user = workload.image and not (workload.user or getattr(workload, "temporary", False))
     if not (ports or has_image_user):
         return
-    project, given = getattr(core, "project", None), of_token
-    if given is None and project and project != DEFAULT:
-        found = parse(core.projects(project))["items"]
-        given = found[0]["settings"].get("user") if found else None
+    project = getattr(core, "project", None)
+    given = of_token or _settings(core).get("user")
     if given and has_image_user:
         whose = "this token" if of_token else f"project {project}"
         yield (
@@ -37,3 +38,21 @@ def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterat
             f"port {port} is privileged, and {user} may not bind it: use a port from {_PORT_MIN}"
             " up, or lower net.ipv4.ip_unprivileged_port_start on the nodes"
         )
+
+
+def stop_notes(core: Any, job: Job) -> Iterator[str]:
+    """Yield a warning if the project cuts the `stop.timeout` that a job asks for."""
+    if job.temporary and job.stop == Stop():  # `zlayerd run` would say it each time.
+        return
+    most = _settings(core).get("max_time_ms")
+    if most and units.milliseconds(job.stop.timeout) > most:
+        yield (
+            f"stop.timeout is cut from {job.stop.timeout} to {units.duration_text(most)}, the"
+            f" --max-time of project {core.project}"
+        )
+
+
+def _settings(core: Any) -> Mapping[str, Any]:
+    project = getattr(core, "project", None)
+    found = parse(core.projects(project))["items"] if project and project != DEFAULT else ()
+    return found[0]["settings"] if found else {}

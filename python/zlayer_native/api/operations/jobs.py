@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.calls import Administers
-from zlayer_native.api.operations.account_notes import account_notes
+from zlayer_native.api.operations.account_notes import account_notes, stop_notes
 from zlayer_native.api.operations.images import keep_digests
 from zlayer_native.api.operations.services import NO_MEMBER, Member, ServiceOperations, noted
 from zlayer_native.errors import InvalidRequest
@@ -79,14 +79,17 @@ class JobOperations:
             renamed.field = error.field.removeprefix("job.")
             raise renamed from None
         notes = [*advise(job), *account_notes(self.core, job, self.member.user)]
+        notes += stop_notes(self.core, job)
         return {**done, "notes": [*done["notes"], *notes]}
 
     async def trigger(self) -> JobChanged:
         """Add a run of the newest version."""
         return await self._change({"job": "trigger"})
 
-    async def cancel(self, run: int | None) -> JobChanged:
-        """Cancel a run, or all that are unfinished."""
+    async def cancel(self, run: int | None, now: bool = False) -> JobChanged:
+        """Cancel a run, or all that are unfinished. With `now`, their tasks are killed."""
+        if now:
+            return await self._change({"job": {"kill": {"run": run}}})
         return await self._change({"job": {"cancel": {"run": run}}})
 
     async def retry(self, run: int | None) -> JobChanged:

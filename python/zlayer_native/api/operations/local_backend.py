@@ -112,7 +112,10 @@ class LocalBackend:
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
         body.pop("force", None)  # The project `default` needs none.
         if kind == "jobs":
-            return await getattr(JobOperations(self._core, owner(), name), verb)(**body)
+            job = JobOperations(
+                self._core, owner(), name, if_revision=body.pop("if_revision", None)
+            )
+            return await getattr(job, verb)(**body)
         service = ServiceOperations(self._core, owner(), name, body.pop("dry_run", False))
         if not body:
             return await service.change(cast("Any", verb))

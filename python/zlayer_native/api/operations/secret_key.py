@@ -42,6 +42,7 @@ class SecretKey:
 
         self._cipher = AESGCM(derive(b"encryption"))
         self._hash_key = derive(b"value id")
+        self._name_key = derive(b"names by value")
         self.session_key = derive(b"browser sessions")
         self.key_id = derive(b"key id")[:_ID_BYTES].hex()
 
@@ -56,6 +57,11 @@ class SecretKey:
             "is_text": _is_text(value),
             "sealed": base64.b64encode(sealed).decode(),
         }
+
+    def name_for(self, project: str, owner: str, value: bytes) -> str:
+        """Return the name that an owner's equal values share. It is no help in guessing them."""
+        digest = hmac.digest(self._name_key, f"{project}\0{owner}\0".encode() + value, "sha256")
+        return f"job-{digest[:_ID_BYTES].hex()}"
 
     def open(self, name: str, value: SealedSecret) -> bytes:
         """Decrypt a value of the secret `name`.

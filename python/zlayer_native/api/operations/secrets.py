@@ -100,6 +100,11 @@ class SecretOperations:
             stored["outdated"] = [*map(local_name, outdated)]
         return stored
 
+    async def put_once(self, value: bytes) -> SecretStored:
+        """Store a value for the actor's jobs, unless they already have it."""
+        name = self.key.name_for(self.core.project, self.actor, value)
+        return await self.put(name, value, for_job=True)
+
     async def put_many(self, values: Mapping[str, bytes]) -> SecretsStored:
         """Encrypt and store all of these values, or none."""
         check_amount(values)

@@ -112,6 +112,20 @@ class ChosenRun(parsing.Body):
     run: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
 
 
+class RunToCancel(ChosenRun):
+    """A run of a job, and how to end its tasks."""
+
+    #: Kill the tasks without waiting for `stop.timeout`, also those that are already stopping.
+    now: fields.Switch = False
+
+
+class JobRemovalParameters(Forcing):
+    """How to remove a job."""
+
+    #: Remove it only if it has this revision.
+    if_revision: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
+
+
 class JobShown(JobDetails):
     """Full details of a job and one of its runs."""
 
@@ -200,9 +214,9 @@ class Jobs:
         await _check_no_body(request, "trigger")
         return Json(await self._as_caller(request).trigger())
 
-    async def cancel(self, request: Request, query: Forcing, body: ChosenRun) -> Json[JobChanged]:
+    async def cancel(self, request: Request, query: Forcing, body: RunToCancel) -> Json[JobChanged]:
         """Cancel the run `run`, or all unfinished runs, and stop their tasks."""
-        return Json(await self._as_caller(request, query.force).cancel(body.run))
+        return Json(await self._as_caller(request, query.force).cancel(body.run, body.now))
 
     async def retry(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
         """Retry the tasks that did not succeed in the run `run`, or in the newest run."""
@@ -215,16 +229,19 @@ class Jobs:
         """
         return Json(await self._as_caller(request).fetched(body.run))
 
-    async def remove(self, request: Request, query: Forcing) -> Json[JobChanged]:
+    async def remove(self, request: Request, query: JobRemovalParameters) -> Json[JobChanged]:
         """Stop all tasks, then delete the job and its runs."""
         await _check_no_body(request, "remove")
-        return Json(await self._as_caller(request, query.force).remove())
+        return Json(await self._as_caller(request, query.force, query.if_revision).remove())
 
-    def _as_caller(self, request: Request, force: bool = False) -> JobOperations:
+    def _as_caller(
+        self, request: Request, force: bool = False, if_revision: int | None = None
+    ) -> JobOperations:
         return JobOperations(
             access.core(request),
             actor.name(request),
             job_name(request),
+            if_revision=if_revision,
             force=access.may_force(request, force),
             member=accounts.member(request),
         )

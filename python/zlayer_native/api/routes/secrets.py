@@ -28,6 +28,9 @@ class NewSecret(parsing.Body):
     #: Only the caller's own jobs can use the secret, and it can't be changed. It is removed with
     #: the last of them, or if none has used it within an hour.
     for_job: bool = False
+    #: With `for_job`: store equal values of the caller only once. The server then chooses the name,
+    #: and returns it. Not in mode `static`.
+    deduplicate: bool = False
 
 
 class NewSecrets(parsing.Body):
@@ -64,6 +67,13 @@ class Secrets(Handlers):
             value = base64.b64decode(body.value, validate=True)
         except ValueError:
             raise parsing.invalid_field("value", "expected base64") from None
+        if body.deduplicate:
+            # There, one node could drop the secret with a job while another gives it to the next.
+            if self._options.mode == "static" or not body.for_job:
+                raise parsing.invalid_field(
+                    "deduplicate", "only with for_job, and not in mode static"
+                )
+            return Json(await self._operations(request).put_once(value))
         name = request.path_params["name"]
         return Json(await self._operations(request).put(name, value, for_job=body.for_job))
 

@@ -49,9 +49,11 @@ class ClusterJobs(ProcessBound):
         """Start another run of a job."""
         return self._loop.run(self._inner.trigger(name))
 
-    def cancel(self, name: str, run: int | None = None, *, force: bool = False) -> JobChange:
+    def cancel(
+        self, name: str, run: int | None = None, *, force: bool = False, now: bool = False
+    ) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks."""
-        return self._loop.run(self._inner.cancel(name, run, force=force))
+        return self._loop.run(self._inner.cancel(name, run, force=force, now=now))
 
     def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""
@@ -60,6 +62,17 @@ class ClusterJobs(ProcessBound):
     def remove(self, name: str, *, force: bool = False) -> JobChange:
         """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
         return self._loop.run(self._inner.remove(name, force=force))
+
+    def remove_many(
+        self,
+        names: Iterable[str] | None = None,
+        *,
+        owner: str | None = None,
+        ended: bool = False,
+        force: bool = False,
+    ) -> Sequence[JobChange]:
+        """Remove the jobs that meet all the given conditions; return a change for each."""
+        return self._loop.run(self._inner.remove_many(names, owner=owner, ended=ended, force=force))
 
     def list(self, *, all_projects: bool = False) -> Sequence[JobSummary]:
         """Return the project's jobs, sorted by name."""

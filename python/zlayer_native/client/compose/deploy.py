@@ -69,6 +69,9 @@ def set_resources(draft: Draft) -> None:
     limits = amounts("limits", "cpus", "mem_limit")
     reserved = amounts("reservations", "", "mem_reservation")
     draft.block("resources").update({**limits, "limit": "hard"} if limits else reserved)
+    pids = max(int(draft.take(key) or 0) for key in ("deploy.resources.limits.pids", "pids_limit"))
+    if pids > 0:  # -1 means no limit.
+        draft.block("resources")["pids"] = pids
     if limits and not reserved.items() <= limits.items():
         draft.note("deploy.resources.reservations", "the limits are reserved in their place")
     for key in ("gpus", "deploy.resources.reservations.devices"):

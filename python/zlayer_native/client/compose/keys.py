@@ -25,6 +25,7 @@ CARRIED = {
     "deploy.placement": "`select` for labels of nodes, and `place.max_per_node`",
     "deploy.update_config": "`update`",
     "cpus mem_limit mem_reservation gpus deploy.resources": "`resources`. A limit is also reserved",
+    "pids_limit": "`resources.pids`",
     "logging": "`logs`, from `max-size` and `max-file`",
     "extends profiles": "Compose resolves them; choose profiles with `--profile`",
 }
@@ -51,8 +52,9 @@ LEFT_OUT = {
     "tmpfs read_only storage_opt": "the container's files are writable, and new at each start",
     "tty stdin_open attach": "a replica has no terminal or input; `exec -it` gives you one",
     "cpu_count cpu_percent cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime cpuset"
-    " memswap_limit mem_swappiness oom_kill_disable oom_score_adj pids_limit blkio_config"
-    " deploy.resources.limits.pids": "only `resources.cpu` and `resources.memory` can be set",
+    " memswap_limit mem_swappiness oom_kill_disable oom_score_adj blkio_config": (
+        "only `resources.cpu`, `resources.memory` and `resources.pids` can be set"
+    ),
     "logging.driver logging.options": "workers keep the logs in files, which a shipper can read",
     "healthcheck.start_interval": "a starting replica is probed ten times as often",
     "deploy.rollback_config": "a rollback uses the settings of `update`",

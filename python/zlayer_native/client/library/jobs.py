@@ -12,10 +12,11 @@ from zlayer_native.client.following.waits import Late, first, job_states
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.service_output import OutputLine, read_task_lines
 from zlayer_native.client.library.workloads import applied, listed
-from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout
+from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout, Refused
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.only import only_text
+from zlayer_native.model.jobs.removal import OVERTAKEN, removals
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
@@ -93,12 +94,16 @@ class ClusterJobs(ProcessBound):
         """Start another run of a job."""
         return await self._change(name, "trigger")
 
-    async def cancel(self, name: str, run: int | None = None, *, force: bool = False) -> JobChange:
+    async def cancel(
+        self, name: str, run: int | None = None, *, force: bool = False, now: bool = False
+    ) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks.
 
         Outside the project `default`, another owner's run raises `NotOwner` unless `force` is set.
+        `now` kills the tasks without waiting for `stop.timeout`, even if they are already stopping.
         """
-        return await self._change(name, "cancel", run=run, force=force)
+        how = {"now": True} if now else {}  # A server before 0.4.0 refuses the field.
+        return await self._change(name, "cancel", run=run, force=force, **how)
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run.
@@ -111,6 +116,46 @@ class ClusterJobs(ProcessBound):
     async def remove(self, name: str, *, force: bool = False) -> JobChange:
         """Stop all tasks of a job, then delete it and its runs. `force` is as for `cancel`."""
         return await self._change(name, "remove", force=force)
+
+    async def remove_many(
+        self,
+        names: Iterable[str] | None = None,
+        *,
+        owner: str | None = None,
+        ended: bool = False,
+        force: bool = False,
+    ) -> Sequence[JobChange]:
+        """Remove the jobs that meet all the given conditions; return a change for each.
+
+        If one can't be removed, the others still are, and the first refusal is then raised.
+
+        Args:
+            names: only these jobs; by default, any of the project.
+            owner: only those whose newest run belongs to the token with this name.
+            ended: only those that have no unfinished run and no schedule.
+            force: as for `cancel`.
+
+        Raises:
+            InvalidRequest: no condition is given.
+            JobNotFound: one of `names` does not exist; nothing was removed.
+        """
+        if isinstance(names, str) or owner == "" or (names is None and not (owner or ended)):
+            why = "expected a list of names, a token's name as owner, or ended=True"
+            raise InvalidRequest(why, code="invalid")
+        jobs = await listed(self._backend, "jobs", False) if names is None else []
+        for name in dict.fromkeys(names or ()):
+            backend, (own,) = self._backend.locate(name)
+            jobs.append({**await backend.show("jobs", own, max_lanes=0), "name": name})
+        changes, refusals = [], []
+        for name, condition in removals(jobs, owner, ended).items():
+            try:
+                changes.append(await self._change(name, "remove", force=force, **condition))
+            except Refused as error:
+                if error.code not in OVERTAKEN:
+                    refusals.append(error)
+        if refusals:
+            raise refusals[0]
+        return changes
 
     async def list(self, *, all_projects: bool = False) -> Sequence[JobSummary]:
         """Return the project's jobs, sorted by name.

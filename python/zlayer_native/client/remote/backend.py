@@ -213,6 +213,7 @@ class RemoteBackend(HttpBackend):
         with self.errors():
             query = query_of({key: body.pop(key, False) for key in ("force", "dry_run")})
             if verb == "remove":
+                query = {**query, **query_of(body)}
                 return await self.call(self.api.delete, workload_path(kind, name), query)
             given = {key: value for key, value in body.items() if value is not None}
             return await self.call(

@@ -136,10 +136,17 @@ def signal_later(number: int, seconds: int) -> None:
         os._exit(0)
 
 
-def main(plan_file: str) -> NoReturn:
+def read_packed(name: str) -> Any:
+    """Return the document in a file beside this one."""
+    with open(os.path.join(os.path.dirname(__file__), name), "rb") as file:
+        return json.loads(zlib.decompress(file.read()))
+
+
+def main() -> NoReturn:
     """Run the script of a plan, which `request.py` describes."""
-    with open(plan_file, "rb") as file:
-        plan = json.loads(zlib.decompress(file.read()))
+    plan = read_packed("plan")
+    if plan.get("inherits"):
+        plan["variables"].update(read_packed("variables"))
     task = task_variables()
     env = environment(plan, task)
     try:
@@ -166,4 +173,4 @@ def main(plan_file: str) -> NoReturn:
 
 
 if __name__ == "__main__":
-    main(os.path.join(os.path.dirname(__file__), "plan"))
+    main()

@@ -19,6 +19,8 @@ from zlayer_native.model.limits import VALUE_BYTES_MAX
 
 #: Most characters of a job's name, which is stored as its version's message.
 _NAME_CHARS_MAX = 200
+#: Variables that a shell changes between two submissions.
+_OF_EACH_CALL = ("PWD", "OLDPWD", "SHLVL", "_")
 #: The options that can ask for each key of the job, for errors about that key.
 _OPTIONS_OF_KEYS = {
     "resources.cpu": ("cpus-per-task", "ntasks", "ntasks-per-node", "cpus-per-gpu", "mincpus"),
@@ -115,6 +117,12 @@ class Request:
         }
         variables, notes = exported(given.get("export"), caller.environment)
         self.notes += notes
+        self._variables = variables
+        self._inherited = {
+            name: value
+            for name, value in sorted(variables.items())
+            if caller.environment.get(name) == value and name not in _OF_EACH_CALL
+        }
         self.plan = {
             "script": script.text,
             "arguments": [*words[1:]],
@@ -128,7 +136,7 @@ class Request:
 
     def packed_plan(self) -> bytes:
         """Return the plan as the launcher reads it; raises `ConfigError` if it is too large."""
-        packed = zlib.compress(json.dumps(self.plan).encode(), 9)
+        packed = _packed(self.plan)
         if len(packed) > VALUE_BYTES_MAX:
             raise ConfigError(
                 f"the script, its arguments and the variables take {len(packed):,} bytes when"
@@ -136,6 +144,14 @@ class Request:
                 " the variables with --export"
             )
         return packed
+
+    def packed_parts(self) -> dict[str, bytes]:
+        """Return the same as two files, so that the caller's jobs can share `variables`."""
+        own = {
+            name: value for name, value in self._variables.items() if name not in self._inherited
+        }
+        plan = {**self.plan, "variables": own, "inherits": True}
+        return {"variables": _packed(self._inherited), "plan": _packed(plan)}
 
     def option_of(self, key: str) -> Given | None:
         """Return the option that has set a key of the job, such as `resources.devices.gpu`."""
@@ -258,3 +274,7 @@ class Request:
             **{key: _NULL if one.lower() == "none" else one for key, one in patterns.items()},
             "appends": self._text("open-mode").lower().startswith("a"),
         }
+
+
+def _packed(document: object) -> bytes:
+    return zlib.compress(json.dumps(document).encode(), 9)

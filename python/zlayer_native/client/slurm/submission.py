@@ -40,15 +40,15 @@ class Submission:
     def __init__(self, api: Api, request: Request) -> None:
         self._api, self._request = api, request
         self._plan = request.packed_plan()
+        self._launcher = Path(__file__).with_name("launcher.py").read_text("utf-8")
+        self._new_secrets: list[str] = []
         self._caller = api.get("/api/v1/whoami")
         nodes = list_nodes(api)["items"] if depends_on_nodes(request) else []
         label = re.sub(r"[^\w.-]", "_", request.name)
         self._job: dict[str, Any] = {
             # The last word is only for people who read the queue or a list of processes.
             "exec": [*SBATCH_LAUNCHER, label],
-            "files": {
-                "sbatch": {"text": Path(__file__).with_name("launcher.py").read_text("utf-8")}
-            },
+            "files": {"sbatch": {"text": self._launcher}},
             "temporary": True,
             "keep_for": _KEEP_AWAITED_FOR if "wait" in request.given else _KEEP_FOR,
             **request.keys,
@@ -62,37 +62,52 @@ class Submission:
 
     def submit(self) -> tuple[str, dict[str, Any]]:
         """Seal the plan, and create the job; return its number and the cluster's answer."""
-        secret = self._seal()
-        self._job["files"]["plan"] = {"secret": secret}
         try:
+            self._seal_files()
             number = self._next_number()
             for _ in range(_TRIES_MAX):
                 try:
                     return str(number), self._put(str(number))
                 except ApiError as error:
-                    if error.code != "revision_mismatch":
+                    if error.code == "revision_mismatch":
+                        number = max(number + 1, self._next_number())
+                    elif "there is no secret" in str(error):  # Its last job has just been removed.
+                        self._seal_files()
+                    else:
                         raise
-                number = max(number + 1, self._next_number())
             raise ApiError(f"the last {_TRIES_MAX} job numbers were all taken; try again")
         except (ApiError, ConfigError) as error:
-            # If the job may exist, the secret stays. The cluster removes one that no job uses.
+            # If the job may exist, its secrets stay. The cluster removes those that no job uses.
             if not isinstance(error, Unreachable) and getattr(error, "status", 0) < 500:
-                with contextlib.suppress(ApiError):
-                    self._api.delete(secret_path(secret))
+                for secret in self._new_secrets:
+                    with contextlib.suppress(ApiError):
+                        self._api.delete(secret_path(secret))
+            if isinstance(error, ApiError) and error.code == "limit_reached":
+                error.hint = "jobs that have ended count too: see `zlayerd job rm --ended`"
             raise
 
-    def _seal(self) -> str:
-        name = f"sbatch-{os.urandom(8).hex()}"
-        body = {"value": base64.b64encode(self._plan).decode(), "for_job": True}
+    def _seal_files(self) -> None:
+        """Give the job its files. The launcher is no secret, but as one it is stored only once."""
+        files = {"sbatch": self._launcher.encode(), **self._request.packed_parts()}
         try:
-            self._api.put_repeatable(secret_path(name), body)
+            sealed = {name: self._seal(value, deduplicate=True) for name, value in files.items()}
+        except ApiError as error:
+            if error.status != 400:  # From a server before 0.4.0, or in mode `static`.
+                raise
+            sealed = {"sbatch": {"text": self._launcher}, "plan": self._seal(self._plan)}
+        self._job["files"] = sealed
+
+    def _seal(self, value: bytes, **how: bool) -> dict[str, str]:
+        body = {"value": base64.b64encode(value).decode(), "for_job": True, **how}
+        try:
+            stored = self._api.put_repeatable(secret_path(f"sbatch-{os.urandom(8).hex()}"), body)
         except ApiError as error:
             if "for_job" in str(error) or error.code == "feature_level_too_low":
                 error.hint = "sbatch needs version 0.3.0 on all servers"
-            elif error.code == "limit_reached":
-                error.hint = "jobs that have ended count too, until they expire or are removed"
             raise
-        return name
+        if stored["changed"]:
+            self._new_secrets.append(stored["name"])
+        return {"secret": stored["name"]}
 
     def _next_number(self) -> int:
         """Return a number that no project has had: scripts name files and folders after it."""

@@ -586,8 +586,8 @@ class SealedSecret(TypedDict):
     """Nonce, ciphertext and tag."""
     for_job: NotRequired[bool]
     """
-    It holds the variables of one job: only its author may name it, nobody can change it, and
-    it is removed with the job. Of feature level 6.
+    It holds the variables of jobs: only its author may name it, nobody can change it, and it
+    is removed with the last of them. Of feature level 6.
     """
 
 

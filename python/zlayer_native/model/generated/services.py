@@ -269,6 +269,11 @@ class JobVerbFetchedFields(TypedDict):
     """Number of the run; none for the newest."""
 
 
+class JobVerbKillFields(TypedDict):
+    run: NotRequired[int | None]
+    """Number of the run; none for all."""
+
+
 class ServiceItem(TypedDict):
     """A service, without its replicas."""
 
@@ -456,6 +461,12 @@ class JobVerbFetched(TypedDict):
     fetched: JobVerbFetchedFields
 
 
+class JobVerbKill(TypedDict):
+    """Cancel a run, and kill its tasks without waiting for their stop timeout."""
+
+    kill: JobVerbKillFields
+
+
 class ItemOfServiceService(TypedDict):
     service: ServiceItem
 
@@ -480,7 +491,7 @@ class Verdict(TypedDict):
     """The commands that the reason suggests; left out if there are none."""
 
 
-JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | JobVerbFetched | PlainJobVerb
+JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | JobVerbFetched | JobVerbKill | PlainJobVerb
 """What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
 
 

@@ -412,6 +412,8 @@ class Lane(TypedDict):
     """Tasks with a lower sequence number are given back unless they have started."""
     gang: GangMember | None
     """Its place in a gang."""
+    kill: NotRequired[bool]
+    """Its task is killed at once, even if it is already stopping. Of feature level 7."""
 
 
 class ReplicaStatus(TypedDict):

@@ -573,6 +573,8 @@ class Spec(TypedDict):
     Name of the token whose own account is `user`; empty if it runs as its project's account.
     The leader sets it.
     """
+    pids: NotRequired[int | None]
+    """Most processes and threads of a replica; none for no limit."""
     project: NotRequired[str]
     """Name of its project; empty in `default`. The leader sets it."""
     reachable_route: NotRequired[bool]

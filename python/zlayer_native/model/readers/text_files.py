@@ -56,4 +56,5 @@ def _contents(path: Path, bytes_max: int) -> Iterator[bytes]:
                     return
     except OSError as error:
         raise ValueError(f"{path}: {error.strerror}") from None
-    raise ValueError(f"{path} is larger than {bytes_max >> 20} MiB: split it")
+    limit = f"{bytes_max:,} bytes" if bytes_max % 2**20 else f"{bytes_max >> 20} MiB"
+    raise ValueError(f"{path} is larger than {limit}: split it")

@@ -10,7 +10,7 @@ from zlayer_native.model.reporting.problems import ODD_SPACE
 from zlayer_native.model.scalars import units
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.workload import spellings
-from zlayer_native.model.workload.variables import named_in, variable_warnings
+from zlayer_native.model.workload.variables import named_in, port_variable, variable_warnings
 from zlayer_native.model.workload.workload import Workload
 
 #: No program runs in less memory; such a number was meant as mebibytes.
@@ -35,6 +35,7 @@ def advise(service: Workload) -> list[str]:
         *_programs(service),
         *_spaces(service),
         *_hard_limit(service),
+        *_port_variables(service),
         *_read_only(service),
         *_build_variables(service),
         *_clear_secrets(service),
@@ -86,6 +87,13 @@ def _memory(service: Workload) -> Iterator[str]:
             f"resources.memory is only {count} bytes: a number without a unit counts bytes;"
             f" did you mean {count}MiB?"
         )
+
+
+def _port_variables(service: Workload) -> Iterator[str]:
+    names: dict[str, str] = {}
+    for name in service.ports:
+        if (other := names.setdefault(variable := port_variable(name), name)) != name:
+            yield f"ports: {other} and {name} both set the variable {variable}: rename one"
 
 
 def _hard_limit(service: Workload) -> Iterator[str]:

@@ -36,6 +36,7 @@ _OF_PROCESSES = (
     ("umask",),
     ("needs",),
     ("resources", "limit"),
+    ("resources", "pids"),
     ("health",),
     ("stop", "signal"),
     ("logs",),

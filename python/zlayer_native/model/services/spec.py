@@ -85,6 +85,7 @@ _FIELDS = (
     ("resources.memory", "place.memory_bytes", _BYTES),
     ("resources.devices", "place.devices", _DEVICES),
     ("resources.limit", "limit", _SAME),
+    ("resources.pids", "pids", _SAME),
     ("ports", "place.ports", _PORTS),
     ("health.every", "health.every_ms", _MS),
     ("health.timeout", "health.timeout_ms", _MS),
@@ -165,6 +166,8 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
         del spec["update"]["unready_first_ms"]  # As the core writes it.
     if spec["place"]["node"] is None:
         del spec["place"]["node"]
+    if spec["pids"] is None:
+        del spec["pids"]
     return spec
 
 

@@ -97,12 +97,15 @@ class Resources(Block):
         limit: `hard`: the kernel limits a replica to its `cpu` and `memory`, without swap. This
             needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
             limits are not enforced.
+        pids: most processes and threads of a replica; further ones fail to start. It is enforced
+            on the same nodes as `limit: hard`, and does not need that key.
     """
 
     cpu: Cores = 0
     memory: Size = "0B"
     devices: dict[Name, Devices] = Field(default_factory=dict)
     limit: Annotated[Literal["none", "hard"], choice("none", "hard")] = "none"
+    pids: Annotated[int, whole(1, 4_194_304)] | None = None
 
 
 class Health(Block):

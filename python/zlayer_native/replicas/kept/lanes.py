@@ -261,6 +261,11 @@ class KeptFiles:
         if end > lane.seen and outcome["end"] != "returned" and lane.is_array and lane.shared:
             with contextlib.suppress(OSError), self._tasks_file(lane.name).open("ab", 0) as file:
                 file.write(b"%d %d\n" % (outcome["first"], outcome["count"]))
+        if end > lane.seen and outcome["end"] not in ("returned", "interrupted"):
+            # A task whose outputs could not be stored has their only copy.
+            has_failed = outcome["end"] != "succeeded" and "no_output" not in outcome["end"]
+            for record in lane.records:
+                self.store.note_outcome(record, has_failed=has_failed)
         lane.seen = max(lane.seen, end)
 
     def _begin_count(self, lane: _Lane) -> None:

@@ -9,7 +9,7 @@ import os
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Literal, Self, TypeVar
+from typing import Any, Literal, Self, TypeAlias, TypeVar
 
 from zlayer_native.replicas.isolation.bulkhead import (
     Bulkhead,
@@ -20,6 +20,8 @@ from zlayer_native.system.files.folders import Entry, Folder
 from zlayer_native.system.files.state_files import read_state
 
 _T = TypeVar("_T")
+
+Outcome: TypeAlias = Literal["unknown", "failed", "succeeded"]
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -45,6 +47,7 @@ class Record:
         is_counted: whether they are final, as those of a single task are.
         disk: bytes that it takes, once it is kept.
         ended: Unix time at which it was kept.
+        outcome: `succeeded` if any of its tasks has; otherwise `failed` if any has.
     """
 
     lane: str
@@ -64,6 +67,7 @@ class Record:
     disk: int = 0
     ended: float = 0
     own_account: str = ""
+    outcome: Outcome = "unknown"
 
     @property
     def name(self) -> str:
@@ -77,6 +81,7 @@ class Record:
             fields = read_state(file, cls)
             if not (fields and re.fullmatch(r".+\.[0-9]+\.[0-9]{1,19}", fields["lane"])):
                 return None
+            fields.setdefault("outcome", "unknown")  # Releases before 0.4.0 did not record it.
             known = {one.name: fields[one.name] for one in dataclasses.fields(cls)}
             return cls(**known | {"figures": Figures(*known["figures"])})
         return None

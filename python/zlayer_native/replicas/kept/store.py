@@ -16,9 +16,9 @@ import contextlib
 import math
 import os
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.isolation.bulkhead import (
@@ -26,18 +26,28 @@ from zlayer_native.replicas.isolation.bulkhead import (
     Bulkhead,
 )
 from zlayer_native.replicas.kept import scans
-from zlayer_native.replicas.kept.record import Record
+from zlayer_native.replicas.kept.record import Outcome, Record
 from zlayer_native.replicas.kept.scans import Figures
 from zlayer_native.system.files.folders import Folder, LinkRefused
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
 
 #: Bytes that a folder counts for at least, so that their number has a bound too.
 FOLDER_BYTES_MIN = 1 << 20
 #: Free bytes below which a disk needs room, unless they are more than this share of it.
 _FREE_BYTES_MIN, _FREE_SHARE = 1 << 30, 0.05
+#: Seconds that emptying the caches may take, and until it is repeated on a disk that stays full.
+_CACHES_SECS = 60.0
 
 _log = get_logger(__name__)
+
+
+class _Disk(NamedTuple):
+    """The bytes that are used of a disk, and those that it lacks of the room that it needs."""
+
+    used: int
+    lacking: int
 
 
 class KeptLane:
@@ -61,6 +71,9 @@ class Store:
         bytes_max: the bound. The newest folder stays even if it is larger.
         may_delete: says whether the folder of a slot has nothing but the files of ended tasks.
         on_change: is called with each lane whose figures have changed.
+
+    Attributes:
+        empty_caches: deletes what the node can fetch again; it runs before a full disk takes files.
     """
 
     def __init__(
@@ -82,6 +95,9 @@ class Store:
         self._total = self._deleting = 0
         self._settling: dict[Record, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
+        self.empty_caches: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
+        self._relieving: asyncio.Task[None] | None = None
+        self._caches_due = 0.0
 
     async def load(self) -> list[Record]:
         """Read the records; return those whose folders were still in use."""
@@ -109,7 +125,8 @@ class Store:
         Raises:
             OSError: it can't be written.
         """
-        for folder in (self.records, self._data):  # Later, the disk may be too full for that.
+        # Later, the disk may be too full for that.
+        for folder in (self.records, self._data, self._data / ".trash"):
             folder.mkdir(0o700, exist_ok=True)
         record.save(self.records)
         self._enter(record)
@@ -234,43 +251,85 @@ class Store:
         for queue in self._queues:
             self._total -= queue.pop(path, (0,))[0]
 
+    def note_outcome(self, record: Record, *, has_failed: bool) -> None:
+        """Note how a task has ended in a folder. One success makes its files results for good."""
+        outcome: Outcome = "failed" if has_failed else "succeeded"
+        if record.outcome not in (outcome, "succeeded") and record.state != "deleted":
+            record.outcome = outcome
+            self._save(record)
+
     def make_room(self) -> None:
-        """Delete the oldest folders while there are too many bytes, or the disk needs the room."""
-        excess = max(self._total - self._bytes_max, self._lack_of_disk())
+        """Delete the oldest folders while there are too many bytes, and relieve a full disk."""
+        self._evict(self._oldest(self._total - self._bytes_max))
+        if (self._relieving is None or self._relieving.done()) and self._disk().lacking:
+            self._relieving = self._in_background(self._relieve_disk())
+
+    async def _relieve_disk(self) -> None:
+        """Empty the caches, and then delete kept files if the disk still needs the room."""
+        if self._for_disk() or time.monotonic() >= self._caches_due:
+            self._caches_due = time.monotonic() + _CACHES_SECS
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(_CACHES_SECS):
+                    await self.empty_caches()
+            self._evict(self._for_disk())
+
+    def _disk(self) -> _Disk:
+        try:
+            disk = os.statvfs(self._folder)
+        except OSError:
+            return _Disk(used=0, lacking=0)
+        wanted = min(_FREE_BYTES_MIN, int(disk.f_blocks * disk.f_frsize * _FREE_SHARE))
+        return _Disk(
+            used=(disk.f_blocks - disk.f_bfree) * disk.f_frsize,
+            lacking=max(wanted - disk.f_bavail * disk.f_frsize, 0),
+        )
+
+    def _for_disk(self) -> list[Record]:
+        """Return the folders that a nearly full disk takes; none if that would not help."""
+        used, lacking = self._disk()
+        if self._deleting or not lacking:
+            return []
+        if lacking <= sum(record.disk for _, record in self._deletable()):
+            return self._oldest(lacking)
+        unused = filter(self._is_unused, self._newest())
+        failed = [record for record in unused if record.outcome == "failed"]
+        # The folder of a slot may also have the files of earlier runs.
+        written = sum(min(record.disk, record.figures.size) for record in failed)
+        return failed if written > used / 2 else []
+
+    def _oldest(self, excess: int) -> list[Record]:
         going = []
         for size, record in self._deletable() if excess > 0 else ():
             going.append(record)
             if (excess := excess - size) <= 0:
                 break
-        for record in going:
-            _log.info("deleting a task's files to make room", lane=record.lane, bytes=record.disk)
-            self._discard(record.path)
-            for one in [*self._sharing.pop(record.path, [record])]:
-                self._mark_deleted(one)
+        return going
 
-    def _lack_of_disk(self) -> int:
-        """Return the bytes that the disk lacks, if deleting kept files can make up for them."""
-        if not self._total or self._deleting:
-            return 0
-        try:
-            disk = os.statvfs(self._folder)
-        except OSError:
-            return 0
-        wanted = min(_FREE_BYTES_MIN, int(disk.f_blocks * disk.f_frsize * _FREE_SHARE))
-        lack = wanted - disk.f_bavail * disk.f_frsize
-        return lack if 0 < lack <= sum(one.disk for _, one in self._deletable()) else 0
-
-    def _deletable(self) -> Iterator[tuple[int, Record]]:
+    def _newest(self) -> list[Record]:
         newest: list[Record] = []
         for _, record in reversed(self._queues[True].values()):
             if newest and (record.lane != newest[0].lane or record.kind == newest[0].kind):
                 break
             newest += [record] * (record.figures.files > 0)  # Also its lane's other folder.
+        return newest
+
+    def _deletable(self) -> Iterator[tuple[int, Record]]:
+        newest = self._newest()
         for queue in self._queues:
-            for path, (size, record) in queue.items():
-                is_moved = Path(path).parent == self._data
-                if record not in newest and (is_moved or self._may_delete(Path(path).name)):
+            for size, record in queue.values():
+                if record not in newest and self._is_unused(record):
                     yield size, record
+
+    def _is_unused(self, record: Record) -> bool:
+        path = Path(record.path)
+        return path.parent == self._data or self._may_delete(path.name)
+
+    def _evict(self, records: list[Record]) -> None:
+        for record in records:
+            _log.info("deleting a task's files to make room", lane=record.lane, bytes=record.disk)
+            self._discard(record.path)
+            for sharer in [*self._sharing.pop(record.path, [record])]:
+                self._mark_deleted(sharer)
 
     def _mark_deleted(self, record: Record) -> None:
         """Forget a folder that had to make room. One record of its lane stays, and says so."""

@@ -106,6 +106,11 @@ class Images:
                 (self._uses / f"{fence}.{key}").unlink()
                 os.utime(self._records / key)
 
+    async def make_room(self) -> None:
+        """Remove all images that are not in use: now, or after the pulls that are under way."""
+        self._is_full = True
+        await self._evict_between_pulls()
+
     async def close(self) -> None:
         """End the work in the background."""
         self._collector.cancel()
@@ -175,15 +180,18 @@ class Images:
     async def _collect(self) -> None:
         while True:
             self._changed.clear()
-            try:
-                async with self._store:
-                    if not self._pulls:
-                        await self._evict()
-            except (Failure, OSError) as error:
-                _log.warning("unused images can't be removed", why=str(error))
+            await self._evict_between_pulls()
             with contextlib.suppress(TimeoutError):
                 async with time_limit(_LOOK_SECS):
                     await self._changed.wait()
+
+    async def _evict_between_pulls(self) -> None:
+        try:
+            async with self._store:
+                if not self._pulls:
+                    await self._evict()
+        except (Failure, OSError) as error:
+            _log.warning("unused images can't be removed", why=str(error))
 
     async def _evict(self) -> None:
         """Keep what is in use, then what was used last. A shared layer counts for each image."""

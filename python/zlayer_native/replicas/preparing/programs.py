@@ -228,6 +228,10 @@ class Programs:
         """Release what other replicas than these have used."""
         self._collector.keep_only(fences)
 
+    async def make_room(self) -> None:
+        """Delete all of the cache that is not in use."""
+        await self._collector.make_room()
+
     async def close(self) -> None:
         """End the work in the background."""
         await self._collector.close()

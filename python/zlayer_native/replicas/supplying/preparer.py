@@ -105,6 +105,7 @@ class Preparer:
         self._driver = driver
         self._programs = functools.cache(programs)
         self._has_cache = cache_folder(folder).is_dir()
+        self._knows_replicas = asyncio.Event()
         self._providers, self._check_successor = providers, check_successor
         self._user, self._roots, self._host_paths = user, roots, host_paths
         self._jobs: dict[int, _Job] = {}
@@ -192,6 +193,15 @@ class Preparer:
             self._roots.keep_only(fences)
         if self._has_cache:
             self._programs().keep_only(fences)
+        self._knows_replicas.set()
+
+    async def empty_caches(self) -> None:
+        """Delete the artifacts, environments and images that no replica uses."""
+        await self._knows_replicas.wait()
+        if self._has_cache:
+            await self._programs().make_room()
+        if self._roots is not None:
+            await self._roots.make_room()
 
     async def close(self) -> None:
         """End all preparations. What is complete stays in the cache."""

@@ -87,6 +87,11 @@ class Roots:
         if self._had_images or self._images is not None:
             self._open().keep_only(fences)
 
+    async def make_room(self) -> None:
+        """Remove all images that are not in use."""
+        if self._images is not None:
+            await self._images.make_room()
+
     async def close(self) -> None:
         """End the work in the background."""
         self._had_images = False

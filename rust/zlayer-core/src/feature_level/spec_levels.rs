@@ -21,7 +21,7 @@
 //! gets it after its upgrade.
 
 use crate::desired::{DesiredItem, DesiredState};
-use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, RESULTS_LEVEL};
+use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL};
 use crate::level_range::FeatureLevel;
 use crate::needs::{NEEDS_LEVEL, REVIVAL_LEVEL};
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
@@ -66,6 +66,7 @@ impl Spec {
             project,
             owner,
             limit,
+            pids,
             health,
             restart,
             stop_signal: _,
@@ -107,6 +108,7 @@ impl Spec {
             match limit {
                 Limit::None | Limit::Hard => FIRST,
             },
+            if pids.is_none() { FIRST } else { 7 },
             if image.is_some() || *sandbox { 5 } else { FIRST },
             if *init && files_at.is_empty() && !reachable_route { FIRST } else { 6 },
             if volumes.values().any(|volume| volume.seed) { 6 } else { FIRST },
@@ -246,6 +248,7 @@ impl ServiceVerb {
                 | JobVerb::Remove,
             ) => 4,
             Self::Job(JobVerb::Fetched { run: _ }) => RESULTS_LEVEL,
+            Self::Job(JobVerb::Kill { run: _ }) => KILL_LEVEL,
         }
     }
 }
@@ -279,7 +282,8 @@ impl DesiredState {
         let has_history = record.is_some_and(|record| !record.history.is_empty());
         let of_runs = of_runs.chain(of_volumes).chain(has_history.then_some(VERSION_HISTORY_LEVEL));
         let of_source = record.filter(|record| !record.source.is_empty()).map(|_| 6);
-        let of_runs = of_runs.chain(of_source);
+        let kills = record.is_some_and(|record| record.lanes().any(|(_, _, lane)| lane.kill));
+        let of_runs = of_runs.chain(of_source).chain(kills.then_some(KILL_LEVEL));
         highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }

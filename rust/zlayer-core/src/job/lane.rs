@@ -23,6 +23,9 @@ pub struct Lane {
     pub recall_below: u64,
     /// Its place in a gang.
     pub gang: Option<GangMember>,
+    /// Its task is killed at once, even if it is already stopping. Of feature level 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kill: bool,
 }
 
 /// Consecutive tasks in a lane: task `first + i` has the sequence number `seq + i`.

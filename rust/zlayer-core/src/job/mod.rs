@@ -46,4 +46,4 @@ pub use spec::{
     COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX, RESUME_LEVEL,
 };
 pub use step::{Firing, JobStep, NewLane, OWNERS_LEVEL};
-pub use verb::JobVerb;
+pub use verb::{JobVerb, KILL_LEVEL};

@@ -4,6 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::level_range::FeatureLevel;
+
+/// Feature level of [`JobVerb::Kill`].
+pub const KILL_LEVEL: FeatureLevel = 7;
+
 /// What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -31,6 +36,12 @@ pub enum JobVerb {
         #[serde(default)]
         run: Option<u64>,
     },
+    /// Cancel a run, and kill its tasks without waiting for their stop timeout.
+    Kill {
+        /// Number of the run; none for all.
+        #[serde(default)]
+        run: Option<u64>,
+    },
 }
 
 impl fmt::Display for JobVerb {
@@ -41,6 +52,8 @@ impl fmt::Display for JobVerb {
             Self::Cancel { run: None } => f.write_str("cancel"),
             Self::Retry { run: Some(run) } => write!(f, "retry run {run}"),
             Self::Retry { run: None } => f.write_str("retry"),
+            Self::Kill { run: Some(run) } => write!(f, "cancel run {run} now"),
+            Self::Kill { run: None } => f.write_str("cancel now"),
             Self::Remove => f.write_str("remove"),
             Self::Fetched { run: Some(run) } => write!(f, "fetched the outputs of run {run}"),
             Self::Fetched { run: None } => f.write_str("fetched the outputs"),

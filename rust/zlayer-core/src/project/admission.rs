@@ -21,6 +21,10 @@ impl ProjectRecord {
         if place.memory_bytes == 0 {
             place.memory_bytes = self.defaults.memory_bytes.unwrap_or(0);
         }
+        // Not a restriction: that would suspend the schedules of versions which earlier releases have admitted.
+        if let Some(most) = self.max_time_ms.filter(|_| spec.is_job()) {
+            spec.update.stop_within_ms = spec.update.stop_within_ms.min(most);
+        }
         self.restrict(spec, author)
     }
 

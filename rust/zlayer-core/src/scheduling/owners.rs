@@ -27,7 +27,12 @@ pub(super) fn check(
     let deleted = deleted.map(|(number, run)| (*number, run.as_ref()));
     let numbers = ended.iter().map(|(number, _)| *number);
     let dependent = dependent_runs(state, before, numbers, is_removed);
-    let own = ended.into_iter().chain(deleted).map(|(number, run)| (before, number, run));
+    // A run that is already cancelled may still be saving its work.
+    let killed = after.lanes().zip(before.lanes()).filter(|(new, old)| new.2.kill && !old.2.kill);
+    let killed =
+        killed.filter_map(|((_, _, lane), _)| Some((lane.run, old.runs.get(&lane.run)?.as_ref())));
+    let own = ended.into_iter().chain(deleted).chain(killed);
+    let own = own.map(|(number, run)| (before, number, run));
     let mut lost = own.chain(dependent);
     lost.find(|(job, _, run)| job.owner_of(run) != actor).map_or(Ok(()), |(job, number, run)| {
         let (name, owner) = (job.name.clone(), job.owner_of(run).to_owned());

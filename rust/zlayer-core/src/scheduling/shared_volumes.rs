@@ -86,7 +86,7 @@ impl FleetState {
             why.map_or(Ok(()), |why| Err(refusal(name, why)))?;
         }
         let group = Group::of(state, user, &[]);
-        state.check_volume_count(group.new.len())?;
+        state.check_volume_count(&service.name, group.new.len())?;
         // Labels may have changed since. That must not keep anybody from applying the same files.
         let before = state.service(&service.name);
         if before

@@ -164,6 +164,13 @@ impl ServiceRecord {
                 find_run(job, name, number)?;
                 job.cancel(|other, _| other == number);
             }
+            JobVerb::Kill { run } => {
+                self.carry_out_on_job(JobVerb::Cancel { run }, at_ms, by)?;
+                let replicas = self.slots.values_mut().flat_map(|slot| &mut slot.replicas);
+                for lane in replicas.filter_map(|replica| replica.lane.as_mut()) {
+                    lane.kill |= run.is_none_or(|number| number == lane.run);
+                }
+            }
             JobVerb::Retry { run } => {
                 let number = run.unwrap_or(job.last_run);
                 let run = find_run(job, name, number)?;

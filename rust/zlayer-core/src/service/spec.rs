@@ -57,6 +57,9 @@ pub struct Spec {
     /// Whether the resources that are granted are limits.
     #[serde(default)]
     pub limit: Limit,
+    /// Most processes and threads of a replica; none for no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pids: Option<u32>,
     /// How the health of a replica is found out; none: one that runs is healthy.
     #[serde(default)]
     pub health: Option<Health>,
@@ -205,6 +208,7 @@ impl Spec {
             project: String::new(),
             owner: String::new(),
             limit: Limit::default(),
+            pids: None,
             health: None,
             restart: Restart::default(),
             stop_signal: sigterm(),

@@ -81,8 +81,11 @@ impl ServiceRecord {
         at_ms: UnixMs,
         by: &str,
     ) -> Result<(), ServiceError> {
-        let removes = matches!(verb, ServiceVerb::Remove | ServiceVerb::Job(JobVerb::Remove));
-        if self.intent == Intent::Remove && !removes {
+        let ends_it = matches!(
+            verb,
+            ServiceVerb::Remove | ServiceVerb::Job(JobVerb::Remove | JobVerb::Kill { .. })
+        );
+        if self.intent == Intent::Remove && !ends_it {
             let why =
                 format!("{} is being removed; try again once it is gone", local_name(&self.name));
             return invalid("name", why);

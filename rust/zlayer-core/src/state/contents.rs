@@ -9,7 +9,7 @@ use super::commands::applications::check_application;
 use super::commands::ca::check_rotation;
 use super::commands::locks::{self, LOCKS_MAX};
 use super::commands::projects::{PROJECTS_MAX, check_project};
-use super::commands::secrets::{SECRETS_MAX, check_secret};
+use super::commands::secrets::{JOB_SECRETS_MAX, SECRETS_MAX, check_secret};
 use super::commands::servers::check_server;
 use super::commands::services::{SERVICES_MAX, check_inventory};
 use super::commands::tokens;
@@ -17,6 +17,7 @@ use super::control_state::State;
 use super::digest::Digest;
 use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
 use super::record_event::check_event;
+use super::shared_store::with_reserve;
 use super::value_store::check_value;
 use super::{key_index, rules};
 use crate::application::APPLICATIONS_MAX;
@@ -138,12 +139,12 @@ impl State {
             ("tokens", self.tokens.len(), tokens::TOKENS_MAX),
             ("projects", self.projects.len(), PROJECTS_MAX),
             ("API tokens", self.api_tokens.len(), API_TOKENS_MAX),
-            ("applications", self.applications.len(), APPLICATIONS_MAX),
-            ("secrets", self.secrets.len(), SECRETS_MAX),
-            ("keys", self.values.records.len(), VALUES_MAX),
-            ("bytes of values", self.values.bytes, VALUES_BYTES_MAX),
-            ("locks", self.locks.len(), LOCKS_MAX),
-            ("services", self.services.len(), SERVICES_MAX),
+            ("applications", self.applications.len(), with_reserve(APPLICATIONS_MAX)),
+            ("secrets", self.secrets.len(), with_reserve(SECRETS_MAX + JOB_SECRETS_MAX)),
+            ("keys", self.values.records.len(), with_reserve(VALUES_MAX)),
+            ("bytes of values", self.values.bytes, with_reserve(VALUES_BYTES_MAX)),
+            ("locks", self.locks.len(), with_reserve(LOCKS_MAX)),
+            ("services", self.services.len(), with_reserve(SERVICES_MAX)),
         ];
         for (what, count, limit) in limits {
             if count > limit {

@@ -8,6 +8,7 @@ use super::assignment_index::AssignmentIndex;
 use super::digest::Digest;
 use super::events::{ClassCount, EventLog, EventsPage, EventsQuery};
 use super::key_index::KeyIndex;
+use super::secret_references::SecretReferences;
 use super::value_store::ValueStore;
 use crate::api_token::ApiTokenRecord;
 use crate::application::ApplicationRecord;
@@ -54,6 +55,7 @@ pub struct State {
     pub(super) api_tokens: BTreeMap<String, Arc<ApiTokenRecord>>,
     /// Secrets by name.
     pub(super) secrets: BTreeMap<String, Arc<SecretRecord>>,
+    pub(super) secret_references: SecretReferences,
     /// The rotation of the CA that is under way.
     pub(super) ca_rotation: Option<Arc<CaRotation>>,
     /// Certificate of the only CA since the last rotation, PEM; empty if there was none.
@@ -108,6 +110,7 @@ impl State {
             projects_revision: 0,
             api_tokens: BTreeMap::new(),
             secrets: BTreeMap::new(),
+            secret_references: SecretReferences::default(),
             ca_rotation: None,
             ca_certificate: String::new(),
             feature_level: feature_level::MIN,

@@ -10,6 +10,8 @@ use super::control_state::State;
 use super::events::EVENTS_KEPT_MAX;
 use super::key_index::{self, KEYS_MAX};
 use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
+use super::secret_references::SecretReferences;
+use super::shared_store::with_reserve;
 use super::value_store::size;
 use crate::feature_level::LevelRange;
 use crate::record::{CERTIFICATES_KEPT, FIRST_WORKER_ID, TokenRole};
@@ -29,6 +31,7 @@ impl State {
         self.check_values();
         self.check_events();
         self.check_services();
+        assert_eq!(self.secret_references, SecretReferences::of(self.services.values()));
         assert_eq!(self.sharers, sharers_of(self.services.values()), "users of shared volumes");
         let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
         assert!(
@@ -110,10 +113,14 @@ impl State {
     }
 
     fn check_values(&self) {
-        assert!(self.values.records.len() <= VALUES_MAX, "keys: {}", self.values.records.len());
+        assert!(
+            self.values.records.len() <= with_reserve(VALUES_MAX),
+            "keys: {}",
+            self.values.records.len()
+        );
         let bytes: usize = self.values.records.values().map(|record| size(record)).sum();
         assert_eq!(bytes, self.values.bytes, "bytes of values");
-        assert!(bytes <= VALUES_BYTES_MAX, "bytes of values: {bytes}");
+        assert!(bytes <= with_reserve(VALUES_BYTES_MAX), "bytes of values: {bytes}");
         for (key, record) in self.values.records.iter() {
             assert_eq!(key, &record.key, "a value is filed under another key");
             let revisions = (record.created_revision, record.revision, self.applied_index);
@@ -122,7 +129,7 @@ impl State {
         for binding in self.values.bindings() {
             assert!(self.is_lasting(binding), "a value is bound to {binding:?}, which has ended");
         }
-        assert!(self.locks.len() <= LOCKS_MAX, "locks: {}", self.locks.len());
+        assert!(self.locks.len() <= with_reserve(LOCKS_MAX), "locks: {}", self.locks.len());
         let mut fences = BTreeSet::new();
         for (name, lock) in &self.locks {
             assert_eq!(name, &lock.name, "a lock is filed under another name");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::assignment_index::AssignmentIndex;
 use super::control_state::State;
 use super::key_index;
+use super::secret_references::SecretReferences;
 use super::value_changes::ValueChanges;
 use crate::command::Refusal;
 use crate::level_range::LevelRange;
@@ -93,6 +94,7 @@ impl State {
                 job.lost_up_to = job.last_run.max(job.lost_up_to) + RESUME_MARGIN_RUNS;
             }
         }
+        self.secret_references = SecretReferences::of(self.services.values());
         self.ledger = self.ledger.resumed(self.services.values(), self.now, now);
         // Of every node: one may have been assigned its first replica since.
         let revisions = self.nodes.keys().map(|id| (*id, self.applied_index)).collect();

@@ -365,6 +365,7 @@ impl TryFrom<StateSnapshot> for State {
             feature_level: snapshot.feature_level,
             feature_level_held: snapshot.feature_level_held,
             ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
+            secret_references: super::secret_references::SecretReferences::of(services.values()),
             sharers: super::commands::shared_volumes::sharers_of(services.values()),
             services,
             service_ids,

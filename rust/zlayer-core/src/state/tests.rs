@@ -22,6 +22,7 @@ mod restore;
 mod secrets;
 mod servers;
 mod services;
+mod shared_stores;
 mod snapshot;
 mod tokens;
 mod values;

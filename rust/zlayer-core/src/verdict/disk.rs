@@ -19,10 +19,14 @@ pub struct Disk {
 }
 
 impl Disk {
+    /// Whether it counts as full.
+    pub fn is_full(self) -> bool {
+        let size = self.used_bytes.saturating_add(self.free_bytes);
+        self.free_bytes < FREE_MIN.min(size / FREE_SHARE)
+    }
+
     /// Say that it is full; none if it is not.
     pub(super) fn trouble(self) -> Option<String> {
-        let size = self.used_bytes.saturating_add(self.free_bytes);
-        (self.free_bytes < FREE_MIN.min(size / FREE_SHARE))
-            .then(|| format!("its disk is full: {} MiB free", self.free_bytes >> 20))
+        self.is_full().then(|| format!("its disk is full: {} MiB free", self.free_bytes >> 20))
     }
 }

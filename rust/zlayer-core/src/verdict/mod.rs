@@ -9,6 +9,7 @@ mod cluster;
 mod disk;
 mod health;
 mod job;
+mod kept_files;
 mod node;
 mod server;
 mod service;

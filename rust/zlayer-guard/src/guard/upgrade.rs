@@ -67,7 +67,6 @@ impl State {
         let unused = [
             ("/replica/spec", "traceparent"),
             ("/replica/spec/stop", "group"),
-            ("/replica/spec/limits", "pids"),
             ("/replica/spec/limits", "required"),
             ("/replica/spec/health", "on_unhealthy"),
         ];

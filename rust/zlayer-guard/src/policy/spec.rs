@@ -30,12 +30,19 @@ pub(crate) struct Limits {
     pub(crate) memory_bytes: Option<u64>,
     /// Thousandths of one core.
     pub(crate) cpu_millis: Option<u64>,
+    /// Processes and threads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pids: Option<u64>,
 }
 
 impl Limits {
     /// The names of those that are set.
     pub(crate) fn names(&self) -> Vec<String> {
-        let all = [("memory_bytes", self.memory_bytes), ("cpu_millis", self.cpu_millis)];
+        let all = [
+            ("memory_bytes", self.memory_bytes),
+            ("cpu_millis", self.cpu_millis),
+            ("pids", self.pids),
+        ];
         all.into_iter().filter_map(|(name, limit)| limit.map(|_| name.to_owned())).collect()
     }
 }
@@ -114,11 +121,11 @@ pub(crate) struct Spec {
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
 /// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`; 5 brought `anchors` and `start_timeout_ms`.
+/// and `hosts` of `container`; 5 brought `anchors`, `start_timeout_ms`, and `pids` of `limits`.
 pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;
-const MAX_STRINGS: usize = 4_096;
+const MAX_STRINGS: usize = 65_536;
 const MAX_BYTES: usize = 512 << 10;
 
 impl Spec {

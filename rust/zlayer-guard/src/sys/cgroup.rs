@@ -9,7 +9,7 @@ use crate::policy::exit::OutOfMemory;
 use crate::policy::spec::Limits;
 
 /// The controllers that the guard can use.
-const CONTROLLERS: [&str; 2] = ["cpu", "memory"];
+const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
 /// `DelegateSubgroup=` of the unit that `zlayerd systemd print --guard` prints.
 const OWN_SUBGROUP: &str = "zlayer-guard";
@@ -135,6 +135,7 @@ impl Cgroup {
                 format!("{} 100000", millis.saturating_mul(100)),
             ));
         }
+        wanted.extend(limits.pids.map(|pids| ("pids", "pids.max", pids.to_string())));
         let mut missing = Vec::new();
         for (name, file, value) in wanted {
             if write(&self.path.join(file), &value).is_err()
@@ -295,14 +296,18 @@ mod tests {
     #[test]
     fn a_limit_of_memory_leaves_no_swap() {
         let dir = tempfile::tempdir().expect("a directory");
-        for name in ["cgroup.events", "memory.max", "memory.oom.group", "memory.swap.max"] {
+        for name in
+            ["cgroup.events", "memory.max", "memory.oom.group", "memory.swap.max", "pids.max"]
+        {
             fs::write(dir.path().join(name), "").expect("it can be written");
         }
         let group = Cgroup::open(dir.path().to_owned()).expect("it has its events");
-        let missing = group.limit(&Limits { memory_bytes: Some(4096), cpu_millis: Some(500) });
+        let missing =
+            group.limit(&Limits { memory_bytes: Some(4096), cpu_millis: Some(500), pids: Some(9) });
         assert_eq!(missing, ["cpu_millis"]);
         let read = |name| fs::read_to_string(dir.path().join(name)).expect("it is there");
         assert_eq!([read("memory.max"), read("memory.swap.max")], ["4096", "0"]);
+        assert_eq!(read("pids.max"), "9");
     }
 
     #[test]

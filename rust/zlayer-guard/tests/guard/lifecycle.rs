@@ -208,13 +208,13 @@ fn limits_are_set_where_the_controllers_are_and_told_of_where_not() {
     let mut client = guarded.connect();
     let controllers =
         client.hello["isolation"]["controllers"].as_array().cloned().unwrap_or_default();
-    let limits = json!({"memory_bytes": 64 << 20, "cpu_millis": 500});
+    let limits = json!({"memory_bytes": 64 << 20, "cpu_millis": 500, "pids": 64});
     let spec = with(script("web.1", 1, "exec sleep 1000"), json!({"limits": limits}));
     let state = client.start(spec.clone());
     let missing = state["limits_missing"].as_array().expect("a list");
-    assert_eq!(missing.iter().filter(|name| *name != "swap").count() + controllers.len(), 2);
+    assert_eq!(missing.iter().filter(|name| *name != "swap").count() + controllers.len(), 3);
     let state = Guarded::without_cgroup().connect().start(spec);
-    assert_eq!(state["limits_missing"], json!(["memory_bytes", "cpu_millis"]));
+    assert_eq!(state["limits_missing"], json!(["memory_bytes", "cpu_millis", "pids"]));
 }
 
 #[test]

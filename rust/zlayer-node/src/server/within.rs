@@ -97,7 +97,8 @@ async fn answer(
         Ok(names) => names,
         Err(refusal) => return Ok(Outcome::Refused { refusal }.into()),
     };
-    if let (Some(project), AdminRequest::Artifact(asked)) = (scope.project(), &request) {
+    if let AdminRequest::Artifact(asked) = &request {
+        let project = scope.project().unwrap_or(DEFAULT);
         Box::pin(check_artifact(forwarder, project, asked)).await?;
     }
     let mut answer = forwarder.submit(ControlRequest::Admin(request)).await?;
@@ -107,12 +108,15 @@ async fn answer(
     Ok(answer)
 }
 
-/// Let another project's artifact look like one that nobody has.
+/// Let another project's artifact look like one that nobody has, and keep an upload within its project's share.
 async fn check_artifact(
     forwarder: &Forwarder,
     project: &str,
-    ArtifactRequest { sha256, verb, .. }: &ArtifactRequest,
+    ArtifactRequest { sha256, verb, size }: &ArtifactRequest,
 ) -> Result<(), AdminError> {
+    if matches!(verb, ArtifactVerb::Admit | ArtifactVerb::Reserve) {
+        forwarder.admin.artifacts.admit_to_share(project, *size).await?;
+    }
     // No token is limited to `default`, and its uploads are not recorded.
     if project == DEFAULT || !matches!(verb, ArtifactVerb::Find | ArtifactVerb::Fetch) {
         return Ok(());

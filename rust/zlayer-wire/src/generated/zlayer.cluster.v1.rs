@@ -557,6 +557,9 @@ pub struct Lane {
     /// Present if the job is gang-scheduled.
     #[prost(message, optional, tag = "5")]
     pub gang: ::core::option::Option<GangMember>,
+    /// The running task is killed at once, even if it is already stopping.
+    #[prost(bool, tag = "6")]
+    pub kill: bool,
 }
 /// Consecutive tasks: the one with the index `first + i` has the sequence number `seq + i`. Set by the server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

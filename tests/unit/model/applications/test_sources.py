@@ -15,6 +15,7 @@ from zlayer_native.model.applications.diff import difference
 from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.documents import file_vars
+from zlayer_native.model.readers.text_files import read_text
 from zlayer_native.model.services import Service
 from zlayer_native.model.workload import inputs
 from zlayer_native.replicas.lanes import filled_command
@@ -73,6 +74,11 @@ def test_a_problem_is_named_with_its_place(keys: str, given: dict[str, str], tol
     with pytest.raises(ConfigError) as error:
         web(keys, **given)
     assert told in str(error.value)
+
+
+def test_a_limit_below_a_mebibyte_is_named_exactly():
+    with pytest.raises(ValueError, match="is larger than 16,384 bytes"):
+        read_text(Path("/dev/zero"), 16 << 10)
 
 
 @pytest.mark.parametrize(("encoding", "newline"), SAVED)

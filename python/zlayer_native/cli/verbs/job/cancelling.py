@@ -7,11 +7,11 @@ from typing import Annotated, Any, NamedTuple
 
 import typer
 
-from zlayer_native.cli import options, output, suggestions
+from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.job import display, waiting
-from zlayer_native.cli.verbs.job.lookup import WaitTimeout, given, path_of, time_limit
+from zlayer_native.cli.verbs.job.lookup import Force, Names, WaitTimeout, given, path_of, time_limit
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.queue import joined, page_windows
@@ -27,12 +27,7 @@ class _Target(NamedTuple):
 
 def cancel(
     remote: ChangingRemote,
-    name: Annotated[
-        list[str] | None,
-        typer.Argument(
-            metavar="[NAME]...", autocompletion=suggestions.jobs, help="Names of the jobs."
-        ),
-    ] = None,
+    name: Names = None,
     run: Annotated[
         int | None,
         typer.Option(metavar="N", min=1, help="Number of the run; all unfinished runs by default."),
@@ -47,9 +42,15 @@ def cancel(
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until the tasks have stopped.")
     ] = False,
-    force: Annotated[
-        bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
+    now: Annotated[
+        bool,
+        typer.Option(
+            "--now",
+            help="Kill the tasks without waiting for stop.timeout, even if they are already"
+            " stopping.",
+        ),
     ] = False,
+    force: Force = False,
     timeout: WaitTimeout = None,
     form: options.Output = Format.TABLE,
 ) -> None:
@@ -59,7 +60,7 @@ def cancel(
 
     Examples:
         zlayerd job cancel shards --wait
-        zlayerd job cancel prep train
+        zlayerd job cancel prep train --now
         zlayerd job cancel --owner ada --project lab
     """
     names, limit = [*dict.fromkeys(name or ())], time_limit(timeout)
@@ -73,16 +74,23 @@ def cancel(
         errors: list[ApiError] = []
         for target in targets:
             try:
-                stopping += _cancel(api, target, force, form)
+                stopping += _cancel(api, target, form, force=force, now=now)
             except ApiError as error:
                 errors.append(error)
         for job, number in stopping if wait else ():
-            ended = waiting.wait_for_end(api, job, number, limit)["run"]
-            output.note(f"{job}: run {ended['run']} {ended['state']}")
-    for failure in errors[:-1]:
-        output.note(str(failure))
-    if errors:
-        raise errors[-1]
+            output.note(f"{job}: {_awaited(api, job, number, limit)}")
+    display.fail_with(errors)
+
+
+def _awaited(api: Api, name: str, run: int | None, limit: float) -> str:
+    """Wait for the end of a run, and describe it. A job that is being removed goes with it."""
+    try:
+        ended = waiting.wait_for_end(api, name, run, limit)["run"]
+    except ApiError as error:
+        if error.code != "job_not_found":
+            raise
+        return "removed"
+    return f"run {ended['run']} {ended['state']}"
 
 
 def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
@@ -105,20 +113,28 @@ def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
         yield _Target(one["name"], one["run"])
 
 
-def _cancel(api: Api, target: _Target, force: bool, form: Format) -> list[_Target]:
+def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) -> list[_Target]:
     """Cancel, and return the runs whose tasks have yet to stop."""
     name, run = target
     query = {"force": "true"} if force else {}
     try:
-        answer = api.post(f"{path_of(name)}/cancel", given(run=run), query)
+        answer = api.post(f"{path_of(name)}/cancel", given(run=run, now=now or None), query)
     except ApiError as error:
         if error.code == "not_owner" and run is None:
             error.add_note(f"--run N cancels only one; `zlayerd job ls {name}` shows the owners")
+        if "now: unknown field" in str(error):
+            error.add_note("--now needs version 0.4.0 on all servers")
         job, _, index = name.rpartition(".")
         if error.code == "job_not_found" and job and index.isdecimal():
             error.add_note(f"one task can't be cancelled; `zlayerd job cancel {job}` stops all")
         raise
-    kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
+    try:
+        kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
+    except ApiError as error:
+        if error.code != "job_not_found":
+            raise
+        display.change(form, answer, f"{name}: removed")  # Its removal had waited for the tasks.
+        return []
     display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
     numbers = (one["run"] for one in kept if one["state"] == "cancelling")
     return [_Target(name, number) for number in numbers if run in (None, number)]

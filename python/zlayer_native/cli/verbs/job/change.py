@@ -1,4 +1,4 @@
-"""`zlayerd job apply`, `trigger`, `retry` and `rm`."""
+"""`zlayerd job apply`, `trigger` and `retry`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import typer
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
-from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.verbs.job import display, waiting
 from zlayer_native.cli.verbs.job.lookup import (
     Name,
@@ -27,10 +26,6 @@ from zlayer_native.model.text import text
 if TYPE_CHECKING:
     from zlayer_native.client.apply.applying import Outcome
     from zlayer_native.model.jobs.declaration import Job
-
-_Force = Annotated[
-    bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
-]
 
 
 def apply(
@@ -118,10 +113,6 @@ def _applied(api: Api, job: Job, answer: dict[str, Any], dry_run: bool) -> str:
     return f"{told}, next run at {text.local_time(next_ms)} ({text.until(next_ms)})"
 
 
-def _forced(force: bool) -> dict[str, str]:
-    return {"force": "true"} if force else {}
-
-
 def trigger(
     remote: ChangingRemote,
     name: Name,
@@ -164,31 +155,3 @@ def retry(
         display.change(form, answer, f"{name}: run {answer['run']} continues")
         if wait:
             waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
-
-
-def remove(
-    remote: ChangingRemote,
-    name: Name,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
-    wait: Annotated[
-        bool, typer.Option("--wait", help="Wait until the tasks have stopped and the job is gone.")
-    ] = False,
-    force: _Force = False,
-    timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
-) -> None:
-    """Stop all tasks of a job, then delete the job, its schedule and its runs.
-
-    Example:
-        zlayerd job rm shards --yes --wait
-    """
-    limit = time_limit(timeout)
-    check_can_ask(yes)
-    with remote.connect() as api:
-        if not yes:
-            active = api.get(path_of(name), {"max_lanes": 0})["active_runs"]
-            confirm(f"Remove job {name}{f' and cancel {active} of its runs' * bool(active)}?")
-        display.change(form, api.delete(path_of(name), _forced(force)), f"{name}: being removed")
-        if wait:
-            waiting.wait_until_gone(api, name, limit)
-            output.note(f"{name}: removed")

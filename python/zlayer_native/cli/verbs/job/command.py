@@ -14,7 +14,7 @@ from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Format, watching
 from zlayer_native.cli.verbs.job import display, waiting
 from zlayer_native.cli.verbs.job.cancelling import cancel
-from zlayer_native.cli.verbs.job.change import apply, remove, retry, trigger
+from zlayer_native.cli.verbs.job.change import apply, retry, trigger
 from zlayer_native.cli.verbs.job.logs import logs
 from zlayer_native.cli.verbs.job.lookup import (
     Name,
@@ -26,6 +26,7 @@ from zlayer_native.cli.verbs.job.lookup import (
     path_of,
     time_limit,
 )
+from zlayer_native.cli.verbs.job.removing import remove
 from zlayer_native.client.http.client import Query
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paging import read_list

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from zlayer_native.cli import output
@@ -179,3 +179,11 @@ def change(form: Format, answer: Mapping[str, Any], told: str) -> None:
         draw_notes(answer)
     if form in (Format.TABLE, Format.WIDE):
         draw_reasons(answer["reasons"])
+
+
+def fail_with(errors: Sequence[Exception]) -> None:
+    """End a command on several jobs: print its errors, if there were any, and raise the last."""
+    for error in errors[:-1]:
+        output.note(str(error))
+    if errors:
+        raise errors[-1]

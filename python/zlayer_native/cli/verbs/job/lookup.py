@@ -15,6 +15,13 @@ from zlayer_native.errors import ApiError
 Name = Annotated[
     str, typer.Argument(metavar="NAME", autocompletion=suggestions.jobs, help="Name of the job.")
 ]
+Names = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[NAME]...", autocompletion=suggestions.jobs, help="Names of the jobs."),
+]
+Force = Annotated[
+    bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
+]
 Run = Annotated[
     int | None,
     typer.Option("--run", metavar="N", min=1, help="Number of the run; the newest by default."),

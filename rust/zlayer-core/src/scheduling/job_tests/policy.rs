@@ -186,3 +186,49 @@ fn a_service_that_a_colleagues_run_waits_for_is_removed_only_by_force() {
     rig.ask("lab..db", ServiceVerb::Remove).unwrap();
     assert_eq!(rig.finish("lab..report", 1_000).state(), RunState::Cancelled);
 }
+
+#[test]
+fn the_longest_time_also_bounds_the_stop_of_a_job_and_outdates_no_earlier_version() {
+    let mut rig = cluster(lab(), 20);
+    let stopping_within = |ms| {
+        let mut spec = job(1, JobSpec { timeout_ms: Some(1_000), ..array(1) });
+        spec.update.stop_within_ms = ms;
+        spec
+    };
+    rig.apply("lab..earlier", stopping_within(9_000));
+    put(&mut rig, ProjectRecord { max_time_ms: Some(3_000), ..lab() });
+    rig.apply("lab..long", stopping_within(9_000));
+    rig.apply("lab..short", stopping_within(2_000));
+    for (name, expected) in [("lab..earlier", 9_000), ("lab..long", 3_000), ("lab..short", 2_000)] {
+        let record = rig.state.service(name).unwrap();
+        assert_eq!(record.spec(1).unwrap().update.stop_within_ms, expected);
+        assert_eq!(rig.state.outdated(record, 1), None);
+    }
+}
+
+#[test]
+fn a_task_that_is_stopping_can_be_killed_by_its_owner_or_by_force() {
+    for (first, caller) in
+        [(JobVerb::Cancel { run: None }, ("ada", false)), (JobVerb::Remove, ("admin", true))]
+    {
+        let (mut rig, kill) = (cluster(lab(), 60_000), JobVerb::Kill { run: None });
+        rig.apply("lab..a", job(1, array(1)));
+        rig.pass(100);
+        let node = rig.run("lab..a").traces[0].node;
+        let is_killed = |rig: &Rig| {
+            let assigned = rig.state.assignments(node).unwrap().items().next().unwrap();
+            assigned.stopping && assigned.lane.as_ref().unwrap().kill
+        };
+        rig.tell("lab..a", first).unwrap();
+        assert!(rig.tell("lab..a", kill).unwrap_err().contains("0.4.0"));
+        rig.commit(Command::RaiseFeatureLevel { to: 7 });
+        rig.caller = ("bob", false);
+        assert!(rig.tell("lab..a", kill).unwrap_err().contains("ada"));
+        assert!(!is_killed(&rig));
+        rig.caller = caller;
+        rig.tell("lab..a", kill).unwrap();
+        assert!(is_killed(&rig));
+        rig.fail_over(true);
+        assert!(is_killed(&rig));
+    }
+}

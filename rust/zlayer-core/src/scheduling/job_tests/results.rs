@@ -5,9 +5,10 @@ use crate::event_record::EventKind;
 use crate::job::{JobSpec, JobVerb, LeftFiles, Output, RESULTS_LEVEL, RunState};
 use crate::record::NodeId;
 use crate::scheduling::{NodeReport, ReplicaCause, ServiceRequest};
+use crate::scope::Scope;
 use crate::service::{ServiceVerb, Spec};
 use crate::time::MonoMs;
-use crate::verdict::{HealthState, JobFacts};
+use crate::verdict::{ClusterFacts, Disk, HealthState, JobFacts, NodeFacts, Survey};
 
 const PLAIN_MS: u64 = 2_000;
 const RESULTS_MS: u64 = 10_000;
@@ -165,5 +166,30 @@ fn outputs_that_wait_or_are_gone_are_an_alarm_for_as_long_as_that_lasts() {
         let (verdict, _) = facts.unwrap().verdict();
         assert_eq!((verdict.health, verdict.alarm), (health, cause.is_some()));
         assert!(verdict.reason.ends_with(reason), "{verdict:?}");
+    }
+}
+
+#[test]
+fn a_full_disk_names_the_job_whose_files_it_keeps_but_not_to_other_projects() {
+    let mut rig = trained();
+    let left = LeftFiles { bytes: 30 << 20, ..model(&rig) };
+    report_left(&mut rig, &left);
+    let node = rig.state.nodes().next().unwrap();
+    let disk = Some(Disk { used_bytes: 32 << 20, free_bytes: 1 });
+    for (project, expected) in [
+        (
+            None,
+            "job train keeps 30 MiB of files there: `zlayerd job rm train --project default` deletes them with the job",
+        ),
+        (Some("lab"), "a job of project default keeps 30 MiB of files there"),
+    ] {
+        let mut survey = Survey::new(&[]);
+        survey.node(node, &NodeFacts { connected: Some(true), disk, ..NodeFacts::default() });
+        let mut health = survey.finish(&ClusterFacts::default());
+        health.name_kept_files(&rig.state, &Scope::of(project), &[node.id].into());
+        assert_eq!(
+            health.findings[0].verdict.reason,
+            format!("its disk is full: 0 MiB free; {expected}")
+        );
     }
 }

@@ -63,3 +63,20 @@ fn the_secret_of_a_job_is_its_owners_and_goes_with_it() {
     rig.tell("script", JobVerb::Remove).unwrap();
     assert_eq!(names(&rig), ["new", "plain"]);
 }
+
+#[test]
+fn a_secret_that_jobs_share_goes_with_the_last_of_them() {
+    let mut rig = Rig::at_level(7, &[1], 20);
+    let spec = Spec { env_from_secret: [("ALL".into(), "own".into())].into(), ..job(1, array(1)) };
+    for name in ["first", "second"] {
+        assert!(put(&mut rig, "own", 1, true));
+        rig.apply(name, spec.clone());
+        rig.finish(name, 1_000);
+    }
+    rig.fail_over(true);
+    for name in ["first", "second"] {
+        assert_eq!((rig.state.secrets().count(), rig.job(name).last_run), (1, 1));
+        rig.tell(name, JobVerb::Remove).unwrap();
+    }
+    assert_eq!(rig.state.secrets().count(), 0);
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Planner;
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Command, Refusal};
-use crate::job::JobVerb;
+use crate::job::{JobVerb, KILL_LEVEL};
 use crate::placement::Failures;
 use crate::qualified_name::local_name;
 use crate::reconcile::{Change, PlanBug, rebalance, reconcile, reconcile_unheard, release};
@@ -42,6 +42,12 @@ impl Planner {
             request.verb = known.rollback_verb().map_err(refused)?;
         }
         let ServiceRequest { name, verb, actor, .. } = &request;
+        // In mode `static`, an older node would refuse the job's copy, and so not even stop its tasks.
+        if matches!(verb, ServiceVerb::Job(JobVerb::Kill { .. })) && !state.all_hold(KILL_LEVEL) {
+            let why =
+                "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
+            return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why }));
+        }
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {
             return Err(Undecided::Busy);

@@ -23,6 +23,9 @@ const BYTES_MAX: usize = 32 << 10;
 /// Most bytes of the command of a build. A longer script belongs in the artifact.
 const BUILD_MAX: usize = 4 << 10;
 
+/// Highest limit of processes. Derived: the kernel accepts none above it.
+const PIDS_MAX: u32 = 4_194_304;
+
 impl Spec {
     /// Check what can be checked without a fleet.
     ///
@@ -156,6 +159,7 @@ impl Spec {
             ("umask", self.umask.is_some()),
             ("user", self.user.is_some()),
             ("limit", self.limit != Limit::None),
+            ("pids", self.pids.is_some()),
             ("health", self.health.is_some()),
             ("stop_signal", self.stop_signal != sigterm()),
             ("logs", self.logs != Logs::default()),
@@ -173,6 +177,9 @@ impl Spec {
         }
         if self.umask.is_some_and(|mask| mask > 0o777) {
             return invalid("umask", "at most 0777");
+        }
+        if self.pids.is_some_and(|pids| !(1..=PIDS_MAX).contains(&pids)) {
+            return invalid("pids", format!("1 to {PIDS_MAX}"));
         }
         let names = if self.image.is_some() { 2 } else { 1 }; // USER:GROUP
         if self.user.as_ref().is_some_and(|user| !user.splitn(names, ':').all(is_name)) {

@@ -18,6 +18,7 @@ use crate::service::{Intent, ServiceRecord, Spec, VersionNote};
 use crate::state::commands::services::refusal;
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
+use crate::state::shared_store::SharedStore;
 
 /// A service or job as a release leaves it, with what the release declares of it.
 struct Released {
@@ -122,10 +123,14 @@ impl State {
         (note, prune): (&VersionNote, &[String]),
         actor: &str,
     ) -> Result<String, Refusal> {
-        if app.releases.is_empty() && self.applications.len() >= APPLICATIONS_MAX {
-            let limit = APPLICATIONS_MAX as u64;
-            return Err(Refusal::LimitReached { what: "applications".into(), limit });
-        }
+        let held =
+            self.applications.keys().filter(|name| project_of(name) == project_of(&app.name));
+        let store = SharedStore {
+            what: "applications",
+            limit: APPLICATIONS_MAX,
+            used: self.applications.len(),
+        };
+        store.admit(self.feature_level, app.releases.is_empty().into(), held.map(|_| 1))?;
         check_names(&app.name, parts.iter().map(|part| &*part.name))?;
         let mut released = Vec::new();
         for part in parts {

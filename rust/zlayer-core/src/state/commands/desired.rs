@@ -142,7 +142,7 @@ impl State {
             }
         }
         self.ledger.replace(before.as_deref(), after.as_ref(), self.now);
-        self.note_sharer(before.as_deref(), after.as_ref());
+        self.note_references(before.as_deref(), after.as_ref());
         // A job is copied after each batch of outcomes.
         let is_job = after.as_ref().is_some_and(|service| service.job.is_some());
         if let Some(job) = after.as_ref().and_then(|service| service.job.as_ref()) {

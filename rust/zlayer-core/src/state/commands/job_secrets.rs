@@ -2,44 +2,35 @@
 
 use std::collections::BTreeSet;
 
-use crate::project::sibling;
+use crate::secret::SecretRecord;
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;
+use crate::state::secret_references::named_by;
 
 /// Time after which such a secret is removed if no job names it, milliseconds. Its client has died between its two requests.
 const ABANDONED_MS: u64 = 3_600_000;
 
-/// Return the qualified names of the secrets that any version names.
-fn named_by(service: &ServiceRecord) -> impl Iterator<Item = String> {
-    let uses = service.versions.values().flat_map(|version| version.spec.secret_uses());
-    uses.map(|used| sibling(&service.name, used.secret))
-}
-
 impl State {
-    /// Remove the secrets that belonged to a job which has just been removed.
+    /// Remove the secrets that belonged to a job which has just been removed, and to no other.
     pub(super) fn drop_secrets_of(&mut self, removed: &ServiceRecord) {
-        let is_own = |name: &String| self.secret(name).is_some_and(|one| one.value.for_job);
-        let own = named_by(removed).filter(is_own).collect();
-        self.drop_unless_named(own);
+        for name in named_by(removed).collect::<BTreeSet<_>>() {
+            if self.secret(&name).is_some_and(|secret| self.lacks_job(secret)) {
+                self.adopt_secret(&name, None);
+            }
+        }
     }
 
     /// Remove the secrets whose job never came.
     pub(super) fn drop_abandoned_secrets(&mut self) {
-        let of_jobs = self.secrets().filter(|one| one.value.for_job);
-        let old = of_jobs.filter(|one| self.now.0.saturating_sub(one.updated_ms.0) > ABANDONED_MS);
-        let old = old.map(|one| one.name.clone()).collect();
-        self.drop_unless_named(old);
-    }
-
-    fn drop_unless_named(&mut self, mut names: BTreeSet<String>) {
-        if names.is_empty() {
-            return;
-        }
-        for name in self.services.values().flat_map(|service| named_by(service)) {
-            names.remove(&name);
-        }
-        for name in names {
+        let abandoned = self.secrets().filter(|secret| {
+            self.now.0.saturating_sub(secret.updated_ms.0) > ABANDONED_MS && self.lacks_job(secret)
+        });
+        for name in abandoned.map(|secret| secret.name.clone()).collect::<Vec<_>>() {
             self.adopt_secret(&name, None);
         }
+    }
+
+    fn lacks_job(&self, secret: &SecretRecord) -> bool {
+        secret.value.for_job && !self.secret_references.contains(&secret.name)
     }
 }

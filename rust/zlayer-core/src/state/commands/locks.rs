@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::command::{HeldLock, Outcome, Refusal};
+use crate::grant::ELECTION_PREFIX;
 use crate::record::{Binding, LockRecord, LockWaiter};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
+use crate::state::shared_store::SharedStore;
 use crate::state::value_store::check_key;
 
 /// Most locks. Chosen.
@@ -73,12 +75,7 @@ impl State {
         wanted.fence = self.applied_index;
         let fence = wanted.fence;
         let Some(held) = self.locks.get_mut(name) else {
-            if self.locks.len() >= LOCKS_MAX {
-                return Err(Refusal::LimitReached {
-                    what: "locks".into(),
-                    limit: LOCKS_MAX as u64,
-                });
-            }
+            self.check_room_for_lock(name)?;
             self.grant_lock(name, wanted, VecDeque::new());
             return Ok(Outcome::Locked { fence });
         };
@@ -98,6 +95,15 @@ impl State {
         Arc::make_mut(held).waiters.push_back(wanted);
         self.locks_revision = self.applied_index;
         Ok(Outcome::Queued { fence, ahead: ahead as u64 })
+    }
+
+    fn check_room_for_lock<'a>(&'a self, name: &'a str) -> Result<(), Refusal> {
+        let project =
+            |lock: &'a str| self.project_of_key(lock.strip_prefix(ELECTION_PREFIX).unwrap_or(lock));
+        let own = project(name);
+        let held = self.locks.keys().filter(|&lock| project(lock) == own).map(|_| 1);
+        let store = SharedStore { what: "locks", limit: LOCKS_MAX, used: self.locks.len() };
+        store.admit(self.feature_level, 1, held)
     }
 
     /// Let `next` hold a lock that nobody holds; the others wait for it.

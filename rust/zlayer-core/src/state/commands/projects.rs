@@ -49,6 +49,12 @@ impl State {
         self.project(name).ok_or_else(missing)
     }
 
+    /// Return the project that a key, a lock or an election counts for: that of its prefix `PROJECT/`, or else `default`.
+    pub(super) fn project_of_key<'a>(&self, key: &'a str) -> &'a str {
+        let prefix = key.split_once('/').map(|(prefix, _)| prefix);
+        prefix.filter(|prefix| self.projects.contains_key(*prefix)).unwrap_or(DEFAULT)
+    }
+
     /// Return the project `default`, then the others by name.
     pub fn projects(&self) -> impl Iterator<Item = &ProjectRecord> {
         std::iter::once(&*DEFAULT_PROJECT).chain(self.projects.values().map(|one| &one.settings))
@@ -104,11 +110,21 @@ impl State {
 
     /// Whether a project has uploaded or produced an artifact.
     pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
+        self.artifacts_of(project).any(|(own, _)| own == sha256)
+    }
+
+    /// Return the hashes of the artifacts that a project has uploaded or produced, some more than once, with their sizes where
+    /// those are recorded.
+    pub fn artifacts_of<'a>(
+        &'a self,
+        project: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Option<u64>)> {
         let uploads = self.projects.get(project).into_iter().flat_map(|one| &one.uploads);
         let stored = self.services_in(project, "").flat_map(|service| service.stored());
-        let apps = self.applications().filter(|app| project_of(&app.name) == project);
+        let apps = self.applications().filter(move |app| project_of(&app.name) == project);
         let stored = stored.chain(apps.flat_map(|app| app.stored().map(|(_, file)| file)));
-        uploads.map(String::as_str).chain(stored.map(|one| one.0)).any(|own| own == sha256)
+        let uploads = uploads.map(|sha256| (sha256.as_str(), None));
+        uploads.chain(stored.map(|(sha256, size)| (sha256, Some(size))))
     }
 
     pub(in crate::state) fn put_project(

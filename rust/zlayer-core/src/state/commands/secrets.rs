@@ -19,12 +19,19 @@ use crate::service::{Intent, ServiceRecord, ServiceStep, ServiceVerb, VersionRec
 use crate::state::control_state::{Applied, State};
 use crate::state::limits::VALUE_BYTES_MAX;
 use crate::state::rules;
+use crate::state::shared_store::{RESERVE_LEVEL, SharedStore};
 
 /// Most secrets. Chosen.
 pub(in crate::state) const SECRETS_MAX: usize = 10_000;
 
 /// Most bytes of all kept values. Chosen: every snapshot holds them.
 const SECRETS_BYTES_MAX: usize = 32 << 20;
+
+/// Most secrets of jobs, from [`RESERVE_LEVEL`] on. Derived: one for each job that there can be.
+pub(in crate::state) const JOB_SECRETS_MAX: usize = 100_000;
+
+/// Most bytes of those. Chosen: 20,000 scripts of a workflow engine, each of 5,000 bytes when compressed.
+const JOB_SECRETS_BYTES_MAX: usize = 96 << 20;
 
 /// Most bytes of an encrypted value: the largest value, with its nonce and tag.
 const SEALED_BYTES_MAX: usize = VALUE_BYTES_MAX + 12 + 16;
@@ -238,6 +245,9 @@ impl State {
         name: &str,
         values: impl Iterator<Item = &'a SealedSecret>,
     ) -> Vec<SealedSecret> {
+        if !self.secret_references.contains(name) {
+            return Vec::new();
+        }
         let versions = self.services.values().flat_map(|service| service.versions.values());
         let pinned: BTreeSet<_> = versions.filter_map(|one| one.secrets.get(name)).collect();
         values.filter(|value| pinned.contains(&value.id)).cloned().collect()
@@ -255,7 +265,13 @@ impl State {
             self.drop_abandoned_secrets();
         }
         let version = self.secret(name).map_or(0, |secret| secret.version);
-        let (restarted, outdated) = self.restart_users(project_of(name), &values, actor);
+        // Thousands of jobs may share a secret of theirs, which never changes.
+        let is_reused = value.for_job && !changed && self.feature_level >= RESERVE_LEVEL;
+        let (restarted, outdated) = if is_reused || !self.secret_references.contains(name) {
+            (Vec::new(), Vec::new())
+        } else {
+            self.restart_users(project_of(name), &values, actor)
+        };
         Ok(Outcome::SecretWritten { version, changed, restarted, outdated })
     }
 
@@ -325,37 +341,40 @@ impl State {
 
     fn check_room_for(&self, new: &[SecretRecord]) -> Result<(), Refusal> {
         // Those of jobs are counted apart, so that they never crowd out the others.
-        let Some(for_job) = new.first().map(|secret| secret.value.for_job) else { return Ok(()) };
-        let counts = |other: &&SecretRecord| {
-            new.iter().all(|one| one.name != other.name) && other.value.for_job == for_job
+        let Some(first) = new.first() else { return Ok(()) };
+        let (for_job, project, level) =
+            (first.value.for_job, project_of(&first.name), self.feature_level);
+        let (count_max, bytes_max) = if for_job && level >= RESERVE_LEVEL {
+            (JOB_SECRETS_MAX, JOB_SECRETS_BYTES_MAX)
+        } else {
+            (SECRETS_MAX, SECRETS_BYTES_MAX)
         };
-        let all = || self.secrets().filter(counts).chain(new);
-        let bytes = all().flat_map(SecretRecord::values).map(|value| value.sealed.0.len()).sum();
-        let limits = [
-            (
-                if for_job { "jobs with sealed variables" } else { "secrets" },
-                all().count(),
-                SECRETS_MAX,
-            ),
-            (
-                if for_job { "bytes of sealed variables" } else { "bytes of secrets" },
-                bytes,
-                SECRETS_BYTES_MAX,
-            ),
-        ];
-        match limits.into_iter().find(|(_, count, limit)| count > limit) {
-            Some((what, _, limit)) => {
-                Err(Refusal::LimitReached { what: what.into(), limit: limit as u64 })
+        let admit = |what, limit, size: fn(&SecretRecord) -> usize| {
+            let stored = || self.secrets().filter(|secret| secret.value.for_job == for_job);
+            let replaced: usize =
+                new.iter().filter_map(|secret| self.secret(&secret.name)).map(size).sum();
+            let (added, used): (usize, usize) =
+                (new.iter().map(size).sum(), stored().map(size).sum());
+            if level < RESERVE_LEVEL {
+                // Copies in mode `static` can exceed the limit, and these levels then refuse a smaller value too.
+                return SharedStore { what, limit, used: used - replaced }.admit(level, added, []);
             }
-            None => Ok(()),
-        }
+            let held = stored().filter(|secret| project_of(&secret.name) == project).map(size);
+            SharedStore { what, limit, used }.admit(level, added.saturating_sub(replaced), held)
+        };
+        admit(if for_job { "jobs with sealed variables" } else { "secrets" }, count_max, |_| 1)?;
+        let what = if for_job { "bytes of sealed variables" } else { "bytes of secrets" };
+        admit(what, bytes_max, |secret| secret.values().map(|value| value.sealed.0.len()).sum())
     }
 
     /// Refuse a binary value for a secret that a service has in a variable.
     fn check_variables_take(&self, secret: &SecretRecord, field: &str) -> Result<(), Refusal> {
+        if secret.value.is_text || !self.secret_references.contains(&secret.name) {
+            return Ok(());
+        }
         let QualifiedName { project, name } = QualifiedName::of(&secret.name);
         let own = self.services.values().filter(|one| project_of(&one.name) == project);
-        for service in own.filter(|_| !secret.value.is_text) {
+        for service in own {
             let mut uses = target(service).into_iter().flat_map(|one| one.spec.secret_uses());
             if let Some(used) = uses.find(|used| used.is_variable && used.secret == name) {
                 let why = format!(
@@ -416,7 +435,7 @@ impl State {
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
             self.record_event_of_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());
-            self.note_sharer(Some(before.as_ref()), Some(&service));
+            self.note_references(Some(before.as_ref()), Some(&service));
             self.services.insert(service.id, Arc::new(service));
         }
         self.drop_unused_values(&released);

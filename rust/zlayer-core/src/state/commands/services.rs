@@ -20,6 +20,8 @@ use crate::service::{
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
+use crate::state::secret_references::named_by;
+use crate::state::shared_store::SharedStore;
 
 /// Most services. Chosen: ten times what placement is measured with, but for single replicas.
 pub const SERVICES_MAX: usize = 100_000;
@@ -108,12 +110,9 @@ impl State {
         if spec.only().is_some() {
             return Err(refusal(name, no_earlier_run(name)));
         }
-        if self.services.len() >= SERVICES_MAX {
-            return Err(Refusal::LimitReached {
-                what: "services".into(),
-                limit: SERVICES_MAX as u64,
-            });
-        }
+        let store =
+            SharedStore { what: "services", limit: SERVICES_MAX, used: self.services.len() };
+        store.admit(self.feature_level, 1, self.services_in(project_of(name), "").map(|_| 1))?;
         let wanted = replicas.unwrap_or(u32::from(spec.kind == Kind::Service && !spec.is_job()));
         let version = VersionRecord::new(Spec::clone(spec), self.now, actor);
         ServiceRecord::new(self.next_service_id, name, wanted, version)
@@ -191,12 +190,12 @@ impl State {
             step.job.iter().for_each(|step| self.record_preemptions(&service, &step.preempted));
         }
         if service.intent == Intent::Remove && service.slots.is_empty() {
-            self.note_sharer(known.as_deref(), None);
+            self.note_references(known.as_deref(), None);
             self.service_ids.remove(name);
             self.services.remove(&service.id);
             self.drop_secrets_of(&service);
         } else {
-            self.note_sharer(known.as_deref(), Some(&service));
+            self.note_references(known.as_deref(), Some(&service));
             self.service_ids.insert(name.to_owned(), service.id);
             self.services.insert(service.id, Arc::new(service));
         }
@@ -272,8 +271,10 @@ impl State {
         let Some(assigned) = self.assignments.of(node).cloned() else { return };
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
-            // Its last replica may take a version along, and with that a shared volume.
-            let before = (!service.shared_keys().is_empty()).then(|| Arc::clone(service));
+            // Its last replica may take a version along, and with that a shared volume or a secret.
+            let has_references =
+                !service.shared_keys().is_empty() || named_by(service).next().is_some();
+            let before = has_references.then(|| Arc::clone(service));
             let service = Arc::make_mut(service);
             self.ledger.replace(Some(service), None, self.now);
             // It was assigned, so it is there.
@@ -283,7 +284,7 @@ impl State {
             self.digest.fold(&(item.service, item.fence));
             if let Some(before) = before {
                 let after = self.services.get(&item.service).cloned();
-                self.note_sharer(Some(before.as_ref()), after.as_deref());
+                self.note_references(Some(before.as_ref()), after.as_deref());
             }
         }
         self.assignments.remove_node(node);

@@ -19,12 +19,13 @@ impl State {
         self.service(key).into_iter().chain(sharers.filter_map(|name| self.service(name)))
     }
 
-    /// Follow a change of the versions that a service keeps.
-    pub(super) fn note_sharer(
+    /// Keep the indexes of the shared volumes and the secrets that services name in step with a change of one.
+    pub(super) fn note_references(
         &mut self,
         before: Option<&ServiceRecord>,
         after: Option<&ServiceRecord>,
     ) {
+        self.secret_references.replace(before, after);
         let keys = after.map(ServiceRecord::shared_keys).unwrap_or_default();
         if let Some(before) = before {
             for key in before.shared_keys().difference(&keys) {

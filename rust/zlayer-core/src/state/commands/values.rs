@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::command::{Condition, Outcome, Refusal, Write};
+use crate::project::DEFAULT;
 use crate::record::{Binding, Liveness, Value, ValueRecord};
 use crate::state::control_state::{Applied, State};
 use crate::state::limits::{VALUES_BYTES_MAX, VALUES_MAX};
 use crate::state::rules;
+use crate::state::shared_store::SharedStore;
 use crate::state::value_changes::ValueChange;
 use crate::state::value_store::{check_key, check_value, size};
 
@@ -109,19 +111,35 @@ impl State {
                 return Err(Refusal::BindingEnded { key: (*key).to_owned(), to });
             }
         }
-        let limits = [
-            ("keys", count, self.values.records.len(), VALUES_MAX),
-            ("bytes of values", bytes, self.values.bytes, VALUES_BYTES_MAX),
-        ];
-        for (what, after, before, limit) in limits {
-            if after > limit && after > before {
-                return Err(Refusal::LimitReached { what: what.into(), limit: limit as u64 });
-            }
+        if (count > VALUES_MAX || bytes > VALUES_BYTES_MAX)
+            && let Some(first) = writes.iter().find(|write| write.value.is_some())
+        {
+            self.check_room_for_values(self.project_of_key(first.key), count, bytes)?;
         }
         for write in writes {
             self.write_one(write);
         }
         Ok(Outcome::Written { revision: self.applied_index })
+    }
+
+    /// Check that a project may bring the store to this number of keys and of bytes.
+    fn check_room_for_values(
+        &self,
+        project: &str,
+        count: usize,
+        bytes: usize,
+    ) -> Result<(), Refusal> {
+        let prefix = if project == DEFAULT { "" } else { project };
+        let held =
+            || self.values(prefix, "").filter(|record| self.project_of_key(&record.key) == project);
+        let store = SharedStore { what: "keys", limit: VALUES_MAX, used: self.value_count() };
+        store.admit(self.feature_level, count.saturating_sub(store.used), held().map(|_| 1))?;
+        let store = SharedStore {
+            what: "bytes of values",
+            limit: VALUES_BYTES_MAX,
+            used: self.values.bytes,
+        };
+        store.admit(self.feature_level, bytes.saturating_sub(store.used), held().map(size))
     }
 
     fn write_one(&mut self, WriteRef { key, value, binding }: &WriteRef<'_>) {

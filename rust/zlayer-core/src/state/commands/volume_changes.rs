@@ -152,7 +152,7 @@ impl State {
             return Err(Refusal::VolumeInUse { name: volume_name(service, slot, name) });
         }
         let is_new = |name: &&String| own.is_none_or(|own| !own.names.contains_key(*name));
-        self.check_volume_count(ids.keys().filter(is_new).count())
+        self.check_volume_count(service, ids.keys().filter(is_new).count())
     }
 }
 

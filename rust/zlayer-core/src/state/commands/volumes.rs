@@ -8,7 +8,7 @@ use crate::advice::{Advice, AdviceVerb};
 use crate::assignment::Assignment;
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
-use crate::qualified_name::{DEFAULT, QualifiedName};
+use crate::qualified_name::{DEFAULT, QualifiedName, project_of};
 use crate::record::NodeId;
 use crate::service::{
     Intent, Kind, NewReplica, ServiceRecord, ServiceStep, ServiceVerb, ServiceVolumes, SlotVolumes,
@@ -16,6 +16,7 @@ use crate::service::{
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
+use crate::state::shared_store::SharedStore;
 
 /// Most named volumes that operators may ask for. Chosen: they are listed in one answer.
 const VOLUMES_MAX: usize = 10_000;
@@ -128,17 +129,19 @@ impl State {
             let is_new = |name: &&str| own.get(&slot).is_none_or(|o| !o.names.contains_key(*name));
             spec.named_volumes().filter(is_new).count()
         };
-        self.check_volume_count((0..service.wanted).map(missing).sum())
+        self.check_volume_count(&service.name, (0..service.wanted).map(missing).sum())
     }
 
-    /// Refuse this many new volumes if they are too many.
-    pub(crate) fn check_volume_count(&self, new: usize) -> Result<(), Refusal> {
-        let all = || self.volumes.slots().map(|(_, _, one)| one.names.len()).sum::<usize>();
-        if new > 0 && new + all() > VOLUMES_MAX {
-            let what = "named volumes".into();
-            return Err(Refusal::LimitReached { what, limit: VOLUMES_MAX as u64 });
+    /// Refuse this many new volumes of a service if they are too many.
+    pub(crate) fn check_volume_count(&self, service: &str, new: usize) -> Result<(), Refusal> {
+        if new == 0 {
+            return Ok(());
         }
-        Ok(())
+        let counts = || self.volumes.slots().map(|(owner, _, slot)| (owner, slot.names.len()));
+        let used = counts().map(|(_, count)| count).sum();
+        let held = counts().filter(|(owner, _)| project_of(owner) == project_of(service));
+        let store = SharedStore { what: "named volumes", limit: VOLUMES_MAX, used };
+        store.admit(self.feature_level, new, held.map(|(_, count)| count))
     }
 
     /// Refuse to remove a node that has volumes, of any project. `flag` is the option that insists.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
-use zlayer_core::verdict::{ClusterFacts, NodeFacts, ServerFacts, Survey};
+use zlayer_core::scope::Scope;
+use zlayer_core::verdict::{ClusterFacts, Disk, NodeFacts, ServerFacts, Survey};
 use zlayer_raft::{ProposeError, Replicated};
 
 use super::members::{document, joining, local_document, local_facts};
@@ -76,7 +77,10 @@ pub(super) async fn judge(
     let surveyed = plan(&admin.services, move |services| {
         let (survey, common) = (with_nodes(&own, Survey::new(&servers)), &services.common);
         let (now, only) = (common.clock.now(), only.as_deref());
-        let health = services.planner.health(&common.state, leader, now, survey, &facts, only);
+        let mut health = services.planner.health(&common.state, leader, now, survey, &facts, only);
+        let listed = health.findings.iter().filter_map(|finding| finding.id);
+        let full = listed.filter(|id| sight(&own, *id).disk.is_some_and(Disk::is_full)).collect();
+        common.state.with_state(|state| health.name_kept_files(state, &Scope::of(only), &full));
         AdminResponse::document(&health)
     });
     let answer = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;

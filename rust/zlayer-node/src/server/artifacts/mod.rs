@@ -7,5 +7,6 @@ pub(super) mod outputs;
 mod replicate;
 pub(super) mod requests;
 pub(super) mod serve;
+mod shares;
 pub(super) mod state;
 pub(super) mod upkeep;

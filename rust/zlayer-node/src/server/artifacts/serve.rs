@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
+use zlayer_core::project::project_of;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 
@@ -129,7 +130,7 @@ impl Artifacts {
         }
     }
 
-    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job's quota has room.
+    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job and its project have room.
     fn admit_output(&self, node: NodeId, fence: u64, size: u64) -> Result<(), ArtifactError> {
         let used = self.common.state.with_state(|state| {
             let lane = state.assignments(node)?.items().find(|item| item.fence == fence)?;
@@ -145,11 +146,13 @@ impl Artifacts {
             {
                 sizes.remove(&last.sha256);
             }
-            (declared.archives_per_task() > 0).then(|| sizes.values().sum::<u64>())
+            let project = project_of(&job.name).to_owned();
+            (declared.archives_per_task() > 0).then(|| (sizes.values().sum::<u64>(), project))
         });
-        let (used, most) = (used.ok_or_else(not_assigned)?, self.options.outputs_bytes_max);
+        let ((used, project), most) =
+            (used.ok_or_else(not_assigned)?, self.options.outputs_bytes_max);
         if used.saturating_add(size) <= most {
-            return Ok(());
+            return self.check_share(&project, size);
         }
         let why = format!(
             "{size} bytes beside the job's {used} exceed artifacts.max_outputs_per_job, which is {most}"

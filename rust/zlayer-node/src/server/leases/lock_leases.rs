@@ -19,6 +19,9 @@ const LATE_MS: u64 = 300;
 /// Time after which a release that was proposed and is not applied is proposed again, milliseconds. Chosen.
 const RETRY_MS: u64 = 2_000;
 
+/// Most leases that end in one entry. Derived: with the longest names, it stays below the size of a record of the log.
+const DUE_MAX: usize = 1_500;
+
 /// The table of lock leases; empty while another server leads.
 #[derive(Debug, Default)]
 pub(crate) struct LockLeases(Mutex<Option<Table>>);
@@ -84,7 +87,7 @@ impl LockLeases {
             table.update(state, now);
         }
         let due = table.leases.iter_mut().filter(|(_, deadline)| **deadline <= now);
-        let due = due.map(|(lock, deadline)| {
+        let due = due.take(DUE_MAX).map(|(lock, deadline)| {
             *deadline = now.plus(RETRY_MS);
             lock.clone()
         });
@@ -193,6 +196,18 @@ mod tests {
         // A minute goes by between two looks.
         assert_eq!(look(&leases, &held, 60_500, 60_900), []);
         assert_eq!(look(&leases, &held, 61_000, 61_000), [lock]);
+    }
+
+    #[test]
+    fn more_leases_than_fit_into_one_entry_end_in_several() {
+        let (leases, mut held) = (LockLeases::default(), Held::new());
+        leases.begin(MonoMs(0));
+        for number in 0..=DUE_MAX {
+            held.acquire(&number.to_string(), 1_000);
+        }
+        assert_eq!(look(&leases, &held, 0, 900), []);
+        let counts = [1_000, 1_100].map(|now| leases.due(&held.state, MonoMs(now)).len());
+        assert_eq!(counts, [DUE_MAX, 1]);
     }
 
     #[test]

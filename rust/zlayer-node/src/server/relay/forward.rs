@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zlayer_core::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
+use zlayer_core::job::{JobVerb, KILL_LEVEL};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::ServiceVerb;
@@ -137,6 +138,10 @@ impl Forwarder {
             ServiceVerb::Apply { spec, .. } if level < SERVICES_FROM => {
                 let (command, needed) = ("change_service".into(), spec.min_level());
                 Some(Refusal::FeatureLevelTooLow { command, needed, level })
+            }
+            ServiceVerb::Job(JobVerb::Kill { .. }) if level < KILL_LEVEL => {
+                let command = "change_service".into();
+                Some(Refusal::FeatureLevelTooLow { command, needed: KILL_LEVEL, level })
             }
             _ => None,
         })

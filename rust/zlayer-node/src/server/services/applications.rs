@@ -6,8 +6,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zlayer_core::application::{APPLICATIONS_BYTES_MAX, ApplicationRecord, RELEASE_BYTES_MAX};
 use zlayer_core::command::{Command, Outcome, Refusal};
+use zlayer_core::project::project_of;
 use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb, Undecided};
-use zlayer_core::state::State;
+use zlayer_core::state::{SharedStore, State};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use super::application_document;
@@ -77,14 +78,20 @@ fn decide(
     })?;
     // A rollback is never refused for room.
     if is_release {
-        let total = |state: &State| -> usize {
-            state.applications().map(|app| bytes::<ApplicationRecord>(app)).sum()
+        let size = |state: &State| {
+            state.application(&request.name).map_or(0, |app| bytes::<ApplicationRecord>(app))
         };
-        let used = total(&decision.after);
-        if used > APPLICATIONS_BYTES_MAX && used > total(&state) {
-            let what = "bytes of all applications with their kept releases";
-            return Err(limit(what, APPLICATIONS_BYTES_MAX));
-        }
+        let sizes = || {
+            state.applications().map(|app| (project_of(&app.name), bytes::<ApplicationRecord>(app)))
+        };
+        let store = SharedStore {
+            what: "bytes of all applications with their kept releases",
+            limit: APPLICATIONS_BYTES_MAX,
+            used: sizes().map(|(_, size)| size).sum(),
+        };
+        let held = sizes().filter(|(project, _)| *project == project_of(&request.name));
+        let growth = size(&decision.after).saturating_sub(size(&state));
+        store.admit(state.feature_level(), growth, held.map(|(_, size)| size))?;
         let app = decision.after.existing_application(&request.name)?;
         for member in decision.after.members(app).filter(|_| !request.dry_run) {
             services.planner.admit_bytes(view, leader, member)?;

@@ -172,7 +172,10 @@ impl<'a> JobDocument<'a> {
         let (verb, Some(spec)) = (&request.verb, self.service.job_spec()) else { return };
         let number = match verb {
             ServiceVerb::Job(
-                JobVerb::Cancel { run } | JobVerb::Retry { run } | JobVerb::Fetched { run },
+                JobVerb::Cancel { run }
+                | JobVerb::Kill { run }
+                | JobVerb::Retry { run }
+                | JobVerb::Fetched { run },
             ) => *run,
             _ => None,
         };
@@ -183,11 +186,17 @@ impl<'a> JobDocument<'a> {
         answer.run = run.map(|_| number);
         (answer.cancelled, answer.notes) = run_ends::cancelled_runs(state, self.service, request);
         answer.notes.extend(run_ends::hidden_run(state, self.service, request));
+        answer.notes.extend(run_ends::unable_to_kill(state, self.service));
         resuming::describe(state, self.service, verb, answer);
         answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
         let starts_run = !matches!(
             verb,
-            ServiceVerb::Job(JobVerb::Cancel { .. } | JobVerb::Remove | JobVerb::Fetched { .. })
+            ServiceVerb::Job(
+                JobVerb::Cancel { .. }
+                    | JobVerb::Kill { .. }
+                    | JobVerb::Remove
+                    | JobVerb::Fetched { .. }
+            )
         );
         if let Some(run) = run.filter(|_| starts_run) {
             answer.notes.extend(self.planner.fleet().needs_of_others(self.service, run));

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use zlayer_core::command::Refusal;
 use zlayer_core::placement::ServiceId;
+use zlayer_core::project::project_of;
 use zlayer_core::service::ServiceRecord;
-use zlayer_core::state::SERVICES_BYTES_MAX;
+use zlayer_core::state::{RESERVE_LEVEL, SERVICES_BYTES_MAX, SharedStore};
 
 /// What one leader knows of the bytes of services.
 #[derive(Debug)]
@@ -46,15 +47,21 @@ impl ServiceQuota {
         if growth == 0 {
             return Ok(());
         }
-        let estimate = self.at_most.filter(|at_most| at_most + growth <= self.limit);
-        let used = estimate.unwrap_or_else(|| self.count(&all()));
-        let fits = used + growth <= self.limit;
-        self.at_most = Some(if fits { used + growth } else { used });
-        if fits {
+        if let Some(at_most) = self.at_most.filter(|at_most| at_most + growth <= self.limit) {
+            self.at_most = Some(at_most + growth);
             return Ok(());
         }
-        let what = "bytes of all services with their kept versions".to_owned();
-        Err(Refusal::LimitReached { what, limit: self.limit as u64 })
+        let services = all();
+        let used = self.count(&services);
+        let own =
+            services.iter().filter(|service| project_of(&service.name) == project_of(&after.name));
+        let held = own.filter_map(|service| self.counted.get(&service.id)).map(|(_, bytes)| *bytes);
+        let what = "bytes of all services with their kept versions";
+        // No other server checks this store, so its reserve does not wait for the active level.
+        let admitted =
+            SharedStore { what, limit: self.limit, used }.admit(RESERVE_LEVEL, growth, held);
+        self.at_most = Some(if admitted.is_ok() { used + growth } else { used });
+        admitted
     }
 
     /// Count again at the next change: services have changed in another way than by [`ServiceQuota::admit`].
@@ -91,6 +98,15 @@ mod tests {
         let spec = Spec::new(Run::Exec(vec!["x".repeat(10_000)]));
         let version = VersionRecord::new(spec, UnixMs(0), "");
         Arc::new(ServiceRecord::new(id, "web", 1, version).unwrap())
+    }
+
+    #[test]
+    fn another_project_has_room_when_one_has_reached_the_limit() {
+        let all: Vec<_> = (1..=10).map(service).collect();
+        let mut quota = ServiceQuota { limit: 10 * bytes(&all[0]), ..ServiceQuota::default() };
+        assert!(quota.admit(None, &service(11), || all.clone()).is_err());
+        let other = ServiceRecord { name: "lab..web".into(), ..ServiceRecord::clone(&service(11)) };
+        assert_eq!(quota.admit(None, &other, || all.clone()), Ok(()));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
-use zlayer_core::job::{FailureGroup, Halt, IndexSet, RunRecord, RunState};
+use zlayer_core::job::{FailureGroup, Halt, IndexSet, KILL_LEVEL, RunRecord, RunState};
 use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
@@ -95,4 +95,17 @@ pub(super) fn cancelled_runs(
         (number, text)
     };
     replaced.map(note).unzip()
+}
+
+/// Say so if a task is to be killed on a worker that is too old for that.
+pub(super) fn unable_to_kill(state: &State, job: &ServiceRecord) -> Option<String> {
+    let killed = job.lanes().filter(|(_, _, lane)| lane.kill);
+    let node =
+        killed.filter_map(|(_, replica, _)| state.node(replica.grant.node)).find(|node| {
+            node.inventory.as_ref().and_then(|inventory| inventory.feature_level) < Some(KILL_LEVEL)
+        })?;
+    Some(format!(
+        "workers before 0.4.0, such as {}, wait for stop.timeout before they kill a task: upgrade them",
+        node.name
+    ))
 }

@@ -1296,6 +1296,7 @@ class Lane(_message.Message):
     NEXT_SEQ_FIELD_NUMBER: _builtins.int
     RECALL_BELOW_FIELD_NUMBER: _builtins.int
     GANG_FIELD_NUMBER: _builtins.int
+    KILL_FIELD_NUMBER: _builtins.int
     run: _builtins.int
     """Number of the job's run."""
     next_seq: _builtins.int
@@ -1304,6 +1305,8 @@ class Lane(_message.Message):
     """
     recall_below: _builtins.int
     """Tasks below this sequence number that have not started are reported with TASK_END_RETURNED."""
+    kill: _builtins.bool
+    """The running task is killed at once, even if it is already stopping."""
     @_builtins.property
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskRange]:
         """The tasks whose outcome is not recorded yet, sorted by sequence number. Each sequence number is run at most once."""
@@ -1320,10 +1323,11 @@ class Lane(_message.Message):
         next_seq: _builtins.int = ...,
         recall_below: _builtins.int = ...,
         gang: Global___GangMember | None = ...,
+        kill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["gang", b"gang"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["gang", b"gang", "next_seq", b"next_seq", "recall_below", b"recall_below", "run", b"run", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gang", b"gang", "kill", b"kill", "next_seq", b"next_seq", "recall_below", b"recall_below", "run", b"run", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -179,7 +179,7 @@ impl State {
             let runs = before.as_ref().and_then(|known| known.job.as_ref());
             self.record_run_events(&service.name, runs.unwrap_or(&JobRecord::default()), job);
         }
-        self.note_sharer(before.as_deref(), Some(&service));
+        self.note_references(before.as_deref(), Some(&service));
         self.service_ids.insert(service.name.clone(), service.id);
         self.services.insert(service.id, Arc::new(service));
         self.drop_unused_values(&released);

@@ -1,0 +1,59 @@
+//! The rule that keeps one project from using up a store that all projects share.
+//!
+//! Any project may fill a store up to its limit. Beyond that is a reserve, in which a project may grow while it holds no more than
+//! it leaves free. So whoever has filled the store gets none of the reserve, and no other project gets more than half of the rest.
+
+use crate::command::Refusal;
+use crate::level_range::FeatureLevel;
+
+/// Feature level from which stores have a reserve.
+pub const RESERVE_LEVEL: FeatureLevel = 7;
+
+/// Size of the reserve, as one part in this many of the limit. Chosen.
+const RESERVE_SHARE: usize = 4;
+
+/// Return the most that a store with this limit can hold.
+pub(super) const fn with_reserve(limit: usize) -> usize {
+    limit + limit / RESERVE_SHARE
+}
+
+/// Return the most bytes that one project may keep on a disk, given those that it has there and those that are free.
+pub const fn share_of_disk(held: u64, free: u64) -> u64 {
+    let available = held.saturating_add(free);
+    available - available / (RESERVE_SHARE as u64 + 1)
+}
+
+/// A store that all projects share.
+#[derive(Debug, Clone, Copy)]
+pub struct SharedStore {
+    /// What is counted, as a refusal names it.
+    pub what: &'static str,
+    /// Its size without the reserve.
+    pub limit: usize,
+    /// How much of it all projects use.
+    pub used: usize,
+}
+
+impl SharedStore {
+    /// Check that a project may add `growth` at this active level. `held` has the size of each thing that the project already
+    /// has in the store, and is read only beyond the limit.
+    ///
+    /// # Errors
+    /// [`Refusal::LimitReached`].
+    pub fn admit(
+        self,
+        level: FeatureLevel,
+        growth: usize,
+        held: impl IntoIterator<Item = usize>,
+    ) -> Result<(), Refusal> {
+        let Self { what, limit, used } = self;
+        let fits_reserve = || {
+            let mut taken = [used + growth, growth].into_iter().chain(held);
+            taken.try_fold(with_reserve(limit), usize::checked_sub).is_some()
+        };
+        if growth == 0 || used + growth <= limit || level >= RESERVE_LEVEL && fits_reserve() {
+            return Ok(());
+        }
+        Err(Refusal::LimitReached { what: what.into(), limit: limit as u64 })
+    }
+}
