@@ -61,7 +61,7 @@
 //! ```
 //!
 //! A failure prints the command that reproduces it; `--facts 2000` shows more of what led to it. [`PlantedBug`] lists
-//! the bugs that can be planted; `tests/planted.rs` shows that each is detected. Those of the core are compiled in with
+//! the bugs that can be planted; `tests/worlds/planted.rs` shows that each is detected. Those of the core are compiled in with
 //! the feature `planted-bugs`, which only this crate's tests turn on.
 
 mod connection;

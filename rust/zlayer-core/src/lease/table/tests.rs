@@ -1,4 +1,4 @@
-//! One behaviour each, at its edges. The table against a model: `tests/lease_model.rs`.
+//! One behaviour each, at its edges. The table against a model: `tests/models/lease_model.rs`.
 
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 

@@ -97,7 +97,7 @@ async fn commit_until_killed(dir: &Path, first_key: u64) {
 /// Starts a child, reads its acknowledgements, kills it after enough of them. Returns all that it acknowledged.
 fn round(dir: &Path, round: u64, first_key: u64) -> BTreeMap<u64, NodeId> {
     let mut child = Process::new(env::current_exe().unwrap())
-        .args(["--exact", "acknowledged_commits_survive_kill", "--nocapture"])
+        .args(["--exact", "kill::acknowledged_commits_survive_kill", "--nocapture"])
         .env(DIR, dir)
         .env(FIRST_KEY, first_key.to_string())
         .stdout(Stdio::piped())

@@ -1,0 +1,4 @@
+//! What a log on a real disk keeps through kills and backups.
+
+mod backup;
+mod kill;

@@ -1,0 +1,15 @@
+//! The simulations: every invariant holds, and every planted bug is detected.
+
+mod command;
+mod determinism;
+mod fleet;
+mod jobs;
+mod planted;
+mod seeds;
+mod services;
+mod shared;
+mod stalls;
+mod static_cluster;
+mod uneven;
+mod verdicts;
+mod volumes;
