@@ -286,10 +286,10 @@ lock: ## Lock the Python dependencies again (needs uv)
 
 # --- Long runs and benchmarks -------------------------------------------------------------------
 
-RELEASE_CHECK = $(PYTHON) tools/release_check.py $(if $(PROFILE),--profile $(PROFILE))
+RELEASE_CHECK = $(PYTHON) tools/release_check.py $(if $(PROFILE),--profile $(PROFILE)) $(if $(PASSES),--passes "$(PASSES)")
 
 .PHONY: release-check
-release-check: ## All that `check` leaves out, or only PARTS; PARTS=--list names them, and PROFILE=dev saves the optimised build
+release-check: ## The stale parts of what `check` and `test-more` leave out, or of PARTS; PARTS=--list names them, and PROFILE=dev saves the optimised build
 	@set -f; $(RELEASE_CHECK) $(PARTS)
 
 .PHONY: test-slow

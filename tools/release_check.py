@@ -1,6 +1,8 @@
-"""Runs what the gate leaves out, in named parts. `make release-check` calls it.
+"""Runs what both tiers of tests leave out, in named parts. `make release-check` calls it.
 
-    python tools/release_check.py [--profile dev] [--list] [PART...]
+    python tools/release_check.py [--profile dev] [--passes FILE] [--again] [--list] [PART...]
+
+Only stale parts run: those that have not passed with the inputs that they have now.
 
 Each part sets up what it needs, and is sized to take less than an hour on two cores. The exceptions
 are `slow-hour`, whose test is an hour without servers, and `slow-reboots` where there is no KVM.
@@ -11,11 +13,14 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+import time
+from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import PurePath
+from pathlib import Path, PurePath
 
 import client_wheel
 import stages
+from passes import Passes, Sources
 
 _BIN = f"{os.environ.get('VENV', '.venv')}/bin"
 _CARGO = os.environ.get("CARGO", "cargo")
@@ -79,6 +84,19 @@ _SIMULATIONS = {
 _PLATFORMS = ("manylinux-x86_64", "manylinux-aarch64", "musllinux-x86_64", "musllinux-aarch64")
 
 
+_CARGO_FILES = ("Cargo.lock", "*Cargo.toml")
+#: The simulator also compiles the guard's rules.
+_OF_SIMULATOR = (*_CARGO_FILES, "rust/zlayer-core/*", "rust/zlayer-sim/*", "rust/zlayer-guard/*")
+#: No part depends on these, unless `inputs` says so.
+_PROSE = ("*.md", "docs/*.png", "docs/*.svg", "docs/zensical.toml", "benches/results/*")
+_OF_THE_GATE = (".ci/*", ".github/*", "tests/tiers.txt", "rust/*/tests/*", "rust/*/tests.rs")
+#: Variables that change what a part checks.
+_VARIABLES = (
+    *("COMPAT_RELEASES", "JOB_TASKS", "LINKS_SEED", "MACHINES_WHEEL", "OUTPUT_TASKS", "POWER_CUTS"),
+    *("PYTEST_ADDOPTS", "PYTHON", "RUSTFLAGS", "SEEDS", "UV_PYTHON", "VOLUME_ROUNDS"),
+)
+
+
 def selection(name: str) -> list[str]:
     """Return pytest's arguments for the files of one part of the slow tests."""
     own = SLOW_TESTS[name].paths
@@ -113,14 +131,93 @@ def commands(profile: str = "release") -> dict[str, str]:
     return found
 
 
-def main() -> int:
-    """Run the parts that the command line names, or all; return the exit code."""
-    parser = argparse.ArgumentParser(add_help=False)
+def inputs(name: str, sources: Sources) -> set[str]:
+    """Return the files that a part's result depends on. A file of an unknown kind counts."""
+    everything = sources.matching("*")
+    code = everything - sources.matching(*_PROSE, *_OF_THE_GATE)
+    if name in _SIMULATIONS:
+        return code & sources.matching(*_OF_SIMULATOR)
+    if name.startswith("wheel-"):
+        return code - sources.matching("tests/*", "examples/*", "docs/*")
+    tests = sources.matching("tests/*/test_*.py")
+    if name == "instructions":
+        return code - tests
+    if name in SLOW_TESTS:
+        own = [test for test in tests if _part_of(test) == name]
+        slow = [test for test in own if b"slow" in sources.content(test)]
+        return (code - tests) | sources.used_by(slow)
+    return everything
+
+
+def _part_of(test: str) -> str:
+    """Return the part that names this test file, or the folder nearest to it."""
+    parts = {PurePath(path): name for name, part in SLOW_TESTS.items() for path in part.paths}
+    return next(parts[path] for path in (PurePath(test), *PurePath(test).parents) if path in parts)
+
+
+class Check:
+    """The parts' passes in the current folder, for one profile."""
+
+    def __init__(self, profile: str, file: Path) -> None:
+        self._profile, self._file = profile, file.resolve()
+        self._passes = Passes(self._file)
+        self._sources = Sources(Path.cwd(), without=self._file)
+        self._week = time.strftime("%G-%V")
+
+    def _digests(self, name: str) -> list[str]:
+        """Return the part's hash, and that of a run on the optimised core, which counts too."""
+        settings = [os.environ.get(variable, "") for variable in _VARIABLES]
+        settings.append(f"root={os.geteuid() == 0}")  # Other accounts skip tests.
+        if name == "bounds-highest":  # The newest dependencies change without a commit.
+            settings.append(self._week)
+        files = inputs(name, self._sources)
+        return [
+            self._sources.digest(files, [commands(profile)[name], *settings])
+            for profile in dict.fromkeys((self._profile, "release"))
+        ]
+
+    def is_stale(self, name: str) -> bool:
+        """Return whether the part has yet to pass with its present inputs."""
+        return not self._passes.has(name, self._digests(name))
+
+    def record(self, name: str, has_passed: bool) -> None:
+        """Record the result of the part that has just ended."""
+        before = self._digests(name)
+        self._sources = Sources(Path.cwd(), without=self._file)
+        if not has_passed:
+            self._passes.remove(name, before)
+        elif self._digests(name) == before:
+            self._passes.add(name, before[0])
+        else:
+            print(f"== {name} stays stale: its inputs changed while it ran", flush=True)
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the stale ones of the named parts, or of all; return the exit code."""
+    parser = argparse.ArgumentParser(description="Run the stale parts of the release check.")
+    parser.add_argument("parts", nargs="*", metavar="PART", help="a name, or a pattern with *")
     parser.add_argument("--profile", choices=("release", "dev"), default="release")
-    asked, rest = parser.parse_known_args()
-    plan = "\n".join(f"{name}: {command}" for name, command in commands(asked.profile).items())
-    return stages.main(plan, rest)
+    parser.add_argument("--passes", type=Path, default="target/passes.json", help="their record")
+    parser.add_argument("--again", action="store_true", help="also run parts that have passed")
+    parser.add_argument("--list", action="store_true", help="print which are stale, and run none")
+    asked = parser.parse_intermixed_args(arguments)
+    parts = [stages.Stage(name, command) for name, command in commands(asked.profile).items()]
+    try:
+        chosen = stages.select(parts, asked.parts)
+        check = Check(asked.profile, asked.passes)
+        stale = [part for part in chosen if check.is_stale(part.name)]
+    except (ValueError, SyntaxError) as error:
+        parser.error(str(error))
+    for part in chosen:
+        print(f"{'stale' if part in stale else 'passed':6}  {part.name}", flush=True)
+    due = chosen if asked.again else stale
+    if asked.list or not due:
+        return 0
+    code = stages.run(due, check.record)
+    if left := [part.name for part in chosen if check.is_stale(part.name)]:
+        print(f"== still stale: {' '.join(left)}")
+    return code or int(bool(left))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

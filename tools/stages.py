@@ -21,7 +21,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -172,8 +172,12 @@ def select(stages: Sequence[Stage], patterns: Sequence[str]) -> list[Stage]:
     ]
 
 
-def run(stages: Sequence[Stage]) -> int:
-    """Run the stages and print the summary; return 0 only if each of them ran and passed."""
+def run(stages: Sequence[Stage], on_end: Callable[[str, bool], None] | None = None) -> int:
+    """Run the stages and print the summary; return 0 only if each of them ran and passed.
+
+    `on_end` gets the name of each stage that has run to its end in the foreground, and whether it
+    has passed.
+    """
     began = time.monotonic()
     runs: list[_Run] = []
     signals: list[int] = []
@@ -198,6 +202,8 @@ def run(stages: Sequence[Stage]) -> int:
             runs.append(_Run(stage))
             if not stage.is_beside:
                 wait_for(runs[-1:])
+                if on_end and not signals:
+                    on_end(stage.name, runs[-1].code == 0)
         wait_for(runs)
     finally:
         _end([one for one in runs if one.code is None])
@@ -258,9 +264,9 @@ def _say(line: str) -> None:
     sys.stdout.buffer.flush()
 
 
-def main(plan: str, arguments: Sequence[str], program: str | None = None) -> int:
+def main(plan: str, arguments: Sequence[str]) -> int:
     """Run or list the stages of a plan that the arguments name; return the exit code."""
-    parser = argparse.ArgumentParser(program, description="Run all stages, or the named ones.")
+    parser = argparse.ArgumentParser(description="Run all stages, or the named ones.")
     parser.add_argument("stages", nargs="*", metavar="STAGE", help="a name, or a pattern with *")
     parser.add_argument("--list", action="store_true", help="print the stages, and run none")
     asked = parser.parse_args(arguments)
