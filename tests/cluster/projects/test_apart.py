@@ -275,6 +275,7 @@ def test_a_replica_cannot_read_the_files_of_another_project_or_of_the_daemons(si
 @AS_ROOT
 def test_a_link_does_not_lead_a_workdir_out_of_the_allowed_paths(site, tmp_path):
     site.admin.ask("PUT", "projects/blue", {"allow_paths": [str(tmp_path)]})
+    tmp_path.chmod(0o755)  # A closed folder would be refused before its link is looked at.
     (link := tmp_path / "out").symlink_to(site.cluster.folder)
     os.lchown(link, pwd.getpwnam("nobody").pw_uid, -1)
     site.blue.ask("PUT", "services/walk", {"exec": ["sleep", "60"], "workdir": str(link)})
