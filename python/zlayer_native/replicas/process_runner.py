@@ -86,5 +86,10 @@ def process_runner(
     )
     driver.kept.store.empty_caches = preparer.empty_caches
     return ServiceRunner(
-        session, driver, preparer, services.refuse if services else (), driver.disk
+        session,
+        driver,
+        preparer,
+        services.refuse if services else (),
+        driver.disk,
+        guard_health=driver.health,
     )

@@ -47,12 +47,13 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
+    from zlayer_native.replicas.guard_health import GuardHealth
     from zlayer_native.replicas.storage.volume_disk import VolumeDisk
     from zlayer_native.replicas.supplying.preparer import Preparer
 from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
-from zlayer_native.system.supervision import first_of, start
+from zlayer_native.system.supervision import first_of, spawn, start
 
 #: Seconds between two steps while something is to be tried again, or the driver has to know of the
 #: lease. Chosen: a tenth of the shortest default TTL.
@@ -88,6 +89,7 @@ class ServiceRunner:
         preparer: gets what replicas need before their start; None where they need nothing.
         refused: the kinds of stream that the configuration turns off.
         disk: the named volumes of this machine; None where it can have none.
+        guard_health: that of the driver's guard; None if it has none.
     """
 
     def __init__(
@@ -97,7 +99,10 @@ class ServiceRunner:
         preparer: Preparer | None = None,
         refused: Collection[str] = (),
         disk: VolumeDisk | None = None,
+        *,
+        guard_health: GuardHealth | None = None,
     ) -> None:
+        self._guard_health = guard_health
         self._disk = disk
         self._streams = StreamServer(driver, self._assignment, refused)
         self._session = session
@@ -127,6 +132,19 @@ class ServiceRunner:
 
     async def run(self) -> None:
         """Carry out the assignments until cancelled. Replicas go on after that."""
+        with contextlib.ExitStack() as exits:
+            if self._guard_health is not None:
+                probing = self._guard_health.watch(self._report_silence)
+                exits.callback(spawn(probing, "zlayer-guard-probes").cancel)
+            await self._take_steps()
+
+    def _report_silence(self, is_silent: bool) -> None:
+        """Amend the last report: a step that waits for the guard makes no new one."""
+        if self._reported is not None:
+            self._reported = {**self._reported, "guard_silent": is_silent}
+            self._session.set_replicas(self._reported)
+
+    async def _take_steps(self) -> None:
         while True:
             self._driver.changed.clear()
             must_retry = await self._try_step()
@@ -253,6 +271,7 @@ class ServiceRunner:
         }  # Such a start may end at any time after the plan is made.
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
+        deaths = self._guard_deaths
         if plan is None:
             return False  # Nothing is stopped on a guess.
         assigned = set(plan["assigned"])
@@ -273,13 +292,18 @@ class ServiceRunner:
         await self._faults.wait(NODE, "handing out tasks", hand)
         knows_disk = await self._read_disk(plan)
         is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
-        if knows_disk:
+        # The next step restarts what has died since the plan. This report would say it has ended.
+        if knows_disk and deaths == self._guard_deaths:
             self._report(plan)
         return (
             is_fenced
             or is_preparing
             or any(s["state"] != "ended" for s in self._unstarted.values())
         )
+
+    @property
+    def _guard_deaths(self) -> int:
+        return 0 if self._guard_health is None else self._guard_health.deaths
 
     async def _read_disk(self, plan: Plan) -> bool:
         """Return whether the volumes are known. A report without them would say there are none."""
@@ -422,6 +446,8 @@ class ServiceRunner:
             report["left"] = left
         if self._disk is not None and self._disk.copies:
             report["volumes"] = self._disk.copies
+        if self._guard_health is not None:
+            self._guard_health.add_to(report, plan)
         if report != self._reported:
             self._session.set_replicas(report)
             self._reported = report

@@ -12,6 +12,7 @@ use crate::application::ApplicationChange;
 use crate::ca_rotation::CaStage;
 use crate::desired::DesiredState;
 use crate::grant::Grant;
+use crate::incident::Incident;
 use crate::level_range::{FeatureLevel, LevelRange};
 use crate::project::ProjectRecord;
 use crate::record::{
@@ -458,6 +459,13 @@ pub enum Command {
         node_id: NodeId,
         /// The kind of stream and the replica, such as `exec web.0`.
         detail: String,
+    },
+    /// Records an incident of a worker as an event, unless that would repeat the last one. Answers `Done`.
+    NoteIncident {
+        /// Id of the worker's node.
+        node_id: NodeId,
+        /// What has happened.
+        incident: Incident,
     },
     /// Records the admin secret of a server's machine, which is good at every server. Answers `Done`.
     NoteServerSecret {

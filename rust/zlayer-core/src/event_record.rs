@@ -141,6 +141,12 @@ pub enum EventKind {
     FilesDeleted,
     /// A release of an application began or ended, or the application was removed. `node_id` is 0.
     ApplicationChanged,
+    /// A worker holds its lease, but its daemon or its guard does no work.
+    Stalled,
+    /// A stalled worker works again.
+    StallEnded,
+    /// A worker's guard has died, and its replicas with it.
+    GuardDied,
 }
 
 impl EventKind {
@@ -201,6 +207,9 @@ impl EventKind {
             | Self::Unreachable
             | Self::Recovered
             | Self::Left
+            | Self::Stalled
+            | Self::StallEnded
+            | Self::GuardDied
             | Self::ExpiryHeld
             | Self::SplitBrain => EventClass::Liveness,
             Self::ReplicasChanged

@@ -15,6 +15,7 @@ pub mod desired;
 pub mod event_record;
 pub mod feature_level;
 pub mod grant;
+pub mod incident;
 pub mod job;
 pub mod labels;
 pub mod lease;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::container_support::ContainerSupport;
+use zlayer_core::incident::GuardDeath;
 use zlayer_core::labels::is_label_value;
 use zlayer_core::placement::{Allocation, DeviceGrant};
 use zlayer_core::record::{Device, Inventory, PortRange};
@@ -153,6 +154,12 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
         healthy: wire.healthy[..wire.healthy.len().min(HEALTHY_MAX)].to_vec(),
         draining: wire.draining,
         restarting: wire.restarting,
+        guard_silent: wire.guard_silent,
+        guard_death: wire.guard_death.map(|v1::GuardDeath { count, pid, replicas }| GuardDeath {
+            count,
+            pid,
+            replicas,
+        }),
         outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
         left: wire.left.iter().map(left_of).collect(),
         volumes: wire.volumes.iter().filter_map(disk_volume_of).collect(),
@@ -251,12 +258,18 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         healthy: healthy.into_iter().map(|replica| replica.fence).collect(),
         draining: report.draining,
         restarting: report.restarting,
+        guard_silent: report.guard_silent,
+        guard_death: report.guard_death.map(death_to_wire),
         outcomes: Vec::new(),
         left: left_to_wire(&report.left),
         volumes,
     };
     add_outcomes(&mut wire, &report.outcomes);
     wire
+}
+
+fn death_to_wire(GuardDeath { count, pid, replicas }: GuardDeath) -> v1::GuardDeath {
+    v1::GuardDeath { count, pid, replicas }
 }
 
 /// Return a report without its short form, for a server that may not read that.
@@ -346,6 +359,8 @@ mod tests {
             healthy: Vec::new(),
             draining: true,
             restarting: true,
+            guard_silent: true,
+            guard_death: Some(GuardDeath { count: 1, pid: 2, replicas: 3 }),
             outcomes: Vec::new(),
             left: Vec::new(),
             volumes: vec![zlayer_core::service::DiskVolume {

@@ -20,6 +20,7 @@ from tests.unit.replicas.fake_session import Session
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import LogsAsked
 from zlayer_native.model.streams.socket_stream import SocketStream
+from zlayer_native.replicas import guard_health
 from zlayer_native.replicas.driver import boot_ms
 from zlayer_native.replicas.guard import GuardClient
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
@@ -40,7 +41,8 @@ class Run:
         self._tasks: dict[ServiceRunner, asyncio.Task[None]] = {}
 
     def __call__(self, session: Session) -> ServiceRunner:
-        runner = ServiceRunner(session, GuardDriver(self._folder, 1000))
+        driver = GuardDriver(self._folder, 1000)
+        runner = ServiceRunner(session, driver, guard_health=driver.health)
         self._tasks[runner] = asyncio.create_task(runner.run())
         return runner
 
@@ -163,6 +165,50 @@ async def test_a_stream_waits_until_the_next_process_has_adopted_what_runs(
         assert (await stream.receive())[0] == {"accepted": True}
         with pytest.raises(ZLayerError, match=r"web\.0 has no port http"):
             await stream.receive()
+
+
+async def guard_pid(folder: Path) -> int:
+    guard = await GuardClient.connect(folder)
+    await guard.close()
+    return int(guard.hello["pid"])
+
+
+async def test_each_death_of_the_guard_is_reported_and_is_a_restart(
+    runs: Run, tmp_path: Path
+) -> None:
+    session = Session()
+    session.assign(replica(1, "exec sleep 1000"), replica(2, "exec sleep 1000"))
+    runs(session)
+    healthy = {1: "healthy", 2: "healthy"}
+    await session.until(lambda states: states == healthy)
+    for count in (1, 2):
+        pid = await guard_pid(tmp_path)
+        session.reports.clear()
+        os.kill(pid, signal.SIGKILL)
+        report = await session.until(lambda states: states == healthy)
+        assert report["guard_death"] == {"count": count, "pid": pid, "replicas": 2}
+        assert [status["restarts"] for status in report["replicas"]] == [count, count]
+
+
+async def test_a_silent_guard_is_reported_while_a_step_waits_for_it(
+    runs: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guard_health, "_PROBE_SECS", 0.2)
+    session = Session()
+    session.assign(replica(1, "exec sleep 1000"))
+    runner = runs(session)
+    await session.until(lambda states: states == {1: "healthy"})
+    pid = await guard_pid(tmp_path)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        session.assigned[2] = replica(2, "exec sleep 1000")
+        runner.wake()
+        await session.until(lambda _: session.reports[-1].get("guard_silent", False))
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    await session.until(lambda states: states == {1: "healthy", 2: "healthy"})
+    report = await session.until(lambda _: not session.reports[-1].get("guard_silent"))
+    assert "guard_death" not in report
 
 
 async def test_what_a_dead_guard_took_along_runs_again_under_the_next_one(

@@ -28,6 +28,9 @@ def of_cluster(health: ClusterHealth | None, *, is_leader: bool) -> Iterator[pro
     own = health if health and is_leader and health["by_leader"] else None
     nodes = [(state, own["nodes"].get(state, 0)) for state in get_args(HealthState)] if own else []
     yield prometheus.family("nodes_by_health", "nodes by health", ["health"], nodes)
+    stalled = [(own.get("nodes_stalled"),)] if own else []
+    text = "nodes that are connected, but whose daemon or guard does no work"
+    yield prometheus.family("nodes_stalled", text, [], stalled)
     yield of_each("server", "server", own["servers"] if own else (), "id")
 
 

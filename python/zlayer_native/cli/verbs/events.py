@@ -82,6 +82,9 @@ class Kind(enum.StrEnum):
     RUN_PREEMPTED = "run_preempted"
     FILES_DELETED = "files_deleted"
     APPLICATION_CHANGED = "application_changed"
+    STALLED = "stalled"
+    STALL_ENDED = "stall_ended"
+    GUARD_DIED = "guard_died"
 
 
 class Class(enum.StrEnum):
@@ -133,6 +136,9 @@ _STYLES = {
     "removed": "red",
     "expiry_held": "red",
     "split_brain": "red",
+    "stalled": "yellow",
+    "stall_ended": "green",
+    "guard_died": "red",
     "identity_copied": "red",
     "run_failed": "red",
     "run_missed": "yellow",

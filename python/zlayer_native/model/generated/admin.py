@@ -729,6 +729,8 @@ class ClusterHealth(TypedDict):
     """Whether a leader has given this verdict."""
     is_leader_older: bool
     """Whether the leader runs a release before 0.2.0, which gives no verdicts."""
+    nodes_stalled: NotRequired[int]
+    """Number of nodes that are stalled. A leader of a release before 0.4.0 does not say."""
 
 
 class AdminRequestVolumes(TypedDict):

@@ -8,6 +8,7 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
 from zlayer_native.model.generated.coordination import Condition, HeldLock, Write
 from zlayer_native.model.generated.inventory import Inventory
 from zlayer_native.model.generated.services import Verb
+from zlayer_native.model.generated.session import GuardDeath
 
 
 class RevokeToken(TypedDict):
@@ -647,11 +648,24 @@ class ProjectDefaults(TypedDict):
 PlainVolumeChange: TypeAlias = Literal["hold", "renew", "hand_over", "release"]
 
 
+class IncidentGuardDied(TypedDict):
+    """Its guard has died."""
+
+    guard_died: GuardDeath
+
+
+PlainIncident: TypeAlias = Literal["stall_ended"]
+
+
 class VolumeChangeSwitchFields(TypedDict):
     node_id: int
     """The node that has them."""
     ids: dict[str, int]
     """Their ids, by the names of the volumes."""
+
+
+Stall: TypeAlias = Literal["daemon", "guard"]
+"""The part of a stalled worker that does not work."""
 
 
 Outcome: TypeAlias = (
@@ -941,6 +955,12 @@ class VolumeChangeSwitch(TypedDict):
     switch: VolumeChangeSwitchFields
 
 
+class IncidentStalled(TypedDict):
+    """It has stalled."""
+
+    stalled: Stall
+
+
 class Transition(TypedDict):
     """Liveness changes that the leader decided, in order. Answers `Transitioned`."""
 
@@ -963,6 +983,10 @@ VolumeChange: TypeAlias = VolumeChangeSwitch | PlainVolumeChange
 """A step of an operation on the volumes of one slot."""
 
 
+Incident: TypeAlias = IncidentStalled | IncidentGuardDied | PlainIncident
+"""Something about a worker that is recorded as an event."""
+
+
 class ChangeVolumes(TypedDict):
     """
     Takes a step of a move, an import or an adoption of a slot's volumes. Answers `Done`, also
@@ -978,6 +1002,19 @@ class ChangeVolumes(TypedDict):
     """Random number of the operation; 0 to switch a slot that has no volumes yet."""
     change: VolumeChange
     """The step."""
+
+
+class NoteIncident(TypedDict):
+    """
+    Records an incident of a worker as an event, unless that would repeat the last one.
+    Answers `Done`.
+    """
+
+    type: Literal["note_incident"]
+    node_id: int
+    """Id of the worker's node."""
+    incident: Incident
+    """What has happened."""
 
 
 Command: TypeAlias = Union[
@@ -1027,6 +1064,7 @@ Command: TypeAlias = Union[
     ChangeVolumes,
     RemoveSecret,
     NoteAccess,
+    NoteIncident,
     NoteServerSecret,
     StartCaRotation,
     AdvanceCaRotation,

@@ -55,6 +55,17 @@ class SessionTiming(TypedDict):
     """Time after which the kernel gives up the connection of a silent server. Default 12 s."""
 
 
+class GuardDeath(TypedDict):
+    """The latest death of a worker's guard."""
+
+    count: int
+    """Number of deaths since the daemon started, this one included."""
+    pid: int
+    """Process id of the guard."""
+    replicas: int
+    """Number of replicas that died with it."""
+
+
 class LeftFiles(TypedDict):
     """
     What a worker says of the files that the tasks of one lane have left, other than their
@@ -508,6 +519,13 @@ class NodeReport(TypedDict):
     """What it runs. What is assigned at `revision` or before and not listed has ended."""
     draining: NotRequired[bool]
     """The worker wants to stop: what it runs is moved to others."""
+    guard_death: NotRequired[GuardDeath | None]
+    """The latest death of its guard, if that is recent. Servers read it from feature level 7 on."""
+    guard_silent: NotRequired[bool]
+    """
+    Its guard does not answer, so `replicas` may be out of date. Servers read it from feature
+    level 7 on.
+    """
     left: NotRequired[list[LeftFiles]]
     """The files that the tasks of lanes have left on the node."""
     outcomes: NotRequired[list[TaskOutcome]]

@@ -359,6 +359,9 @@ EventKind: TypeAlias = Literal[
     "run_preempted",
     "files_deleted",
     "application_changed",
+    "stalled",
+    "stall_ended",
+    "guard_died",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 

@@ -24,6 +24,7 @@ from zlayer_native.replicas.guard import (
     GuardSilent,
     end_guard,
 )
+from zlayer_native.replicas.guard_health import GuardHealth
 from zlayer_native.replicas.guard_program import find_guard, is_run_by
 from zlayer_native.replicas.guarded.attended import DAMAGED, AttendedLanes
 from zlayer_native.replicas.guarded.guard_spec import check_sendable, guard_spec
@@ -105,6 +106,7 @@ class GuardDriver:
         #: The slots whose folders are being made for a start, by fence.
         self._preparing: dict[int, str] = {}
         self._lanes = Lanes(self.faults, self.changed.set)
+        self.health = GuardHealth(folder)
         self._leftovers = Leftovers(folder, self, session)
         self.disk = VolumeDisk(folder, self.changed.set)
         self._is_ending = False
@@ -444,6 +446,7 @@ class GuardDriver:
         except GuardGone:
             if not self._is_ending:
                 _log.warning("the guard exited, which stopped all replicas")
+                self.health.note_death(guard.hello["pid"], self._states)
             # It takes all of them along.
             self._guard = None
             self._lanes.outlive_guard(self._states)

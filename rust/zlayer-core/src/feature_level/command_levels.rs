@@ -6,6 +6,7 @@ use crate::application::APPLICATIONS_LEVEL;
 use crate::batch::BATCH_LEVEL;
 use crate::command::{Command, Transition};
 use crate::desired::DesiredState;
+use crate::incident::INCIDENTS_LEVEL;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::needs::NeedsStep;
@@ -113,6 +114,7 @@ impl Command {
             Self::PutSecret { .. } => ("put_secret", 4),
             Self::PutSecrets { .. } => ("put_secrets", 6),
             Self::RemoveSecret { .. } => ("remove_secret", 4),
+            Self::NoteIncident { .. } => ("note_incident", INCIDENTS_LEVEL),
             Self::NoteAccess { .. } => ("note_access", 5),
             Self::NoteServerSecret { .. } => ("note_server_secret", 3),
             Self::StartCaRotation { .. } => ("start_ca_rotation", 3),

@@ -56,7 +56,8 @@ pub struct Trouble {
 }
 
 impl Trouble {
-    pub(super) fn is_unstarted(&self) -> bool {
+    /// Whether the last task could not even start there.
+    pub fn is_unstarted(&self) -> bool {
         matches!(self.end, TaskEnd::NotStarted(_))
     }
 }

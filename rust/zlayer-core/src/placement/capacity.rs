@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::record::NodeId;
+
 use super::allocation::Allocation;
 use super::amounts::Amounts;
 use super::demand::Demand;
-use super::fleet::Fleet;
+use super::fleet::{Fleet, ServiceId, Slot};
 use super::node::Availability;
 
 impl Fleet {
@@ -32,6 +34,37 @@ impl Fleet {
 
     /// Whether the nodes could run this many replicas at once if all of them were ready and empty.
     pub fn could_ever_hold(&self, demand: &Demand, wanted: u32) -> bool {
+        self.could_hold(demand, wanted, |slot| slot.room.places_if_empty(demand))
+    }
+
+    /// Whether the usable nodes could run this many replicas at once when their tasks have ended.
+    ///
+    /// # Arguments
+    /// * `lasting` - returns what each replica of a service takes; none for a job.
+    pub(crate) fn could_hold_after_tasks<'a>(
+        &self,
+        demand: &Demand,
+        wanted: u32,
+        is_usable: impl Fn(NodeId) -> bool,
+        lasting: impl Fn(ServiceId) -> Option<&'a Demand>,
+    ) -> bool {
+        self.could_hold(demand, wanted, |slot| {
+            if !is_usable(slot.id) {
+                return 0;
+            }
+            let mut room = slot.room.clone();
+            room.clear();
+            let mut take =
+                |demand: &Demand| room.lacks(demand).is_none().then(|| room.take(slot.id, demand));
+            for held in slot.services.iter().filter_map(|service| lasting(*service)) {
+                take(held);
+            }
+            (0..wanted).map_while(|_| take(demand)).count() as u64
+        })
+    }
+
+    /// Whether the nodes that suit a demand have this many places, within its limits for nodes and zones.
+    fn could_hold(&self, demand: &Demand, wanted: u32, places_on: impl Fn(&Slot) -> u64) -> bool {
         let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };
         let (mut places, mut in_zone) = (0_u64, BTreeMap::<&str, u64>::new());
         for class in self.classes.iter().filter(|class| class.key.lacks(demand).is_none()) {
@@ -42,7 +75,7 @@ impl Fleet {
                 .map(|(_, at)| &self.slots[*at as usize])
                 .filter(|slot| demand.allows(slot.id));
             for slot in slots.filter(|slot| slot.availability != Availability::RunsNothing) {
-                let here = slot.room.places_if_empty(demand).min(wanted.into());
+                let here = places_on(slot).min(wanted.into());
                 let here = here.min(limit(demand.max_per_node));
                 let here = here.min(limit(demand.max_per_zone) - *in_zone);
                 *in_zone += here;

@@ -16,6 +16,7 @@ struct Question<'a> {
     demand: &'a Demand,
     pinned: Option<NodeId>,
     avoid: &'a BTreeMap<NodeId, Avoid>,
+    avoids_stalled: bool,
     /// Replicas by node.
     counts: BTreeMap<u32, u32>,
     /// Replicas by zone.
@@ -56,7 +57,7 @@ impl Fleet {
             && self.index(node).is_some_and(|index| class(index).key.lacks(demand).is_none())
     }
 
-    /// Grant a place on this node and no other.
+    /// Grant a place on this node and no other, even if it is stalled.
     ///
     /// # Errors
     /// The reason that the node does not take the replica.
@@ -86,7 +87,7 @@ impl Fleet {
         let of_class = self.classes[self.slots[index as usize].class as usize].key.lacks(demand);
         let question = self.question(service, demand, None, avoid);
         match self.reason(index, of_class.as_ref(), &question) {
-            PlacementReason::NotChosen => Ok(index),
+            PlacementReason::NotChosen | PlacementReason::Stalled => Ok(index),
             reason => Err(reason),
         }
     }
@@ -119,7 +120,8 @@ impl Fleet {
         for (index, count) in &counts {
             *in_zone.entry(self.zone(*index, demand)).or_default() += count;
         }
-        Question { demand, pinned: pinned.or(demand.node), avoid, counts, in_zone }
+        let avoids_stalled = pinned.is_none() && self.avoids_stalled(demand);
+        Question { demand, pinned: pinned.or(demand.node), avoid, avoids_stalled, counts, in_zone }
     }
 
     fn zone(&self, index: u32, demand: &Demand) -> &str {
@@ -163,6 +165,9 @@ impl Fleet {
         let count = question.in_zone.get(zone).copied().unwrap_or(0);
         if max_per_zone != 0 && count >= max_per_zone {
             return PlacementReason::MaxPerZone { zone: zone.to_owned(), max: max_per_zone };
+        }
+        if question.avoids_stalled && self.stalled.contains(&slot.id) {
+            return PlacementReason::Stalled;
         }
         PlacementReason::NotChosen
     }

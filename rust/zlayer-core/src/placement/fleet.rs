@@ -1,6 +1,6 @@
 //! State of placement: nodes with their room, and which service is where.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::record::NodeId;
 
@@ -27,7 +27,7 @@ pub(super) struct Slot {
     pub(super) availability: Availability,
     pub(super) room: Room,
     /// The service of each replica here, in no order.
-    services: Vec<ServiceId>,
+    pub(super) services: Vec<ServiceId>,
 }
 
 impl Slot {
@@ -51,6 +51,8 @@ pub struct Fleet {
     pub(super) filters: Filters,
     /// Replicas of each service by node, where it has some.
     services: BTreeMap<ServiceId, BTreeMap<u32, u32>>,
+    /// Nodes that get only the work that suits no other node.
+    pub(super) stalled: BTreeSet<NodeId>,
     pub(super) scratch: Scratch,
 }
 
@@ -95,6 +97,28 @@ impl Fleet {
             self.slots[index as usize].availability = availability;
             self.refresh(index);
         }
+    }
+
+    /// Change whether a node's worker is stalled.
+    pub fn set_stalled(&mut self, id: NodeId, is_stalled: bool) {
+        if is_stalled {
+            self.stalled.insert(id);
+        } else {
+            self.stalled.remove(&id);
+        }
+    }
+
+    /// Whether a node is stalled, and this demand can do without it.
+    pub(crate) fn is_passed_over(&self, node: NodeId, demand: &Demand) -> bool {
+        self.stalled.contains(&node) && self.avoids_stalled(demand)
+    }
+
+    /// Whether there are stalled nodes, and another one suits a demand. It may be busy: work can't be taken back from a stalled node.
+    pub(super) fn avoids_stalled(&self, demand: &Demand) -> bool {
+        !self.stalled.is_empty()
+            && self.available_for(demand).any(|slot| {
+                !self.stalled.contains(&slot.id) && slot.room.places_if_empty(demand) > 0
+            })
     }
 
     /// Forget a node and all that is granted on it.
@@ -175,12 +199,16 @@ impl Fleet {
 
     /// Number of cores of the available nodes that suit a demand, used or not.
     pub fn cores_for(&self, demand: &Demand) -> u32 {
+        self.available_for(demand)
+            .fold(0, |cores: u32, slot| cores.saturating_add(slot.room.cores()))
+    }
+
+    /// The available nodes that suit a demand, whatever their size.
+    fn available_for(&self, demand: &Demand) -> impl Iterator<Item = &Slot> {
         let classes = self.classes.iter().filter(|class| class.key.lacks(demand).is_none());
         let slots =
             classes.flat_map(|class| &class.members).map(|(_, at)| &self.slots[*at as usize]);
-        let available = slots
-            .filter(|slot| slot.availability == Availability::Available && demand.allows(slot.id));
-        available.fold(0, |cores: u32, slot| cores.saturating_add(slot.room.cores()))
+        slots.filter(|slot| slot.availability == Availability::Available && demand.allows(slot.id))
     }
 
     /// Number of replicas of a service on a node.
@@ -199,6 +227,7 @@ impl Fleet {
     pub fn emptied(&self) -> Self {
         let mut fleet = self.clone();
         fleet.services.clear();
+        fleet.stalled.clear();
         for index in self.indexes() {
             let slot = &mut fleet.slots[index as usize];
             slot.services.clear();

@@ -82,7 +82,7 @@ impl Fleet {
                 _ if reason == PlacementReason::NotChosen => Gap::None,
                 _ if reason == PlacementReason::RunsNothing => Gap::Irrelevant,
                 _ if pinned.is_some_and(|to| to != node) => Gap::Irrelevant,
-                (true, None) if !is_open => Gap::Closed,
+                (true, None) if !is_open || reason == PlacementReason::Stalled => Gap::Closed,
                 (true, None) if self.replicas_on(service, node) > 0 => Gap::Filled,
                 (true, None) if reason.kind() == ReasonKind::MaxPerZone => Gap::Filled,
                 (true, None) => Gap::Busy,

@@ -123,6 +123,8 @@ pub enum PlacementReason {
         /// The limit.
         max: u32,
     },
+    /// The node has room, but its worker is stalled, and another node suits.
+    Stalled,
     /// The node has room; no further replica is wanted, or other nodes come first.
     NotChosen,
 }
@@ -151,6 +153,7 @@ pub enum ReasonKind {
     PortRange,
     MaxPerNode,
     MaxPerZone,
+    Stalled,
     NotChosen,
 }
 
@@ -199,6 +202,7 @@ impl PlacementReason {
             Self::PortRange { .. } => ReasonKind::PortRange,
             Self::MaxPerNode { .. } => ReasonKind::MaxPerNode,
             Self::MaxPerZone { .. } => ReasonKind::MaxPerZone,
+            Self::Stalled => ReasonKind::Stalled,
             Self::NotChosen => ReasonKind::NotChosen,
         }
     }
@@ -248,6 +252,7 @@ impl fmt::Display for PlacementReason {
             Self::PortRange { wants, free } => write!(f, "ports: wants {wants}, {has} {free}"),
             Self::MaxPerNode { max } => write!(f, "max per node: has {max}"),
             Self::MaxPerZone { zone, max } => write!(f, "max per zone: '{zone}' has {max}"),
+            Self::Stalled => f.write_str("stalled"),
             Self::NotChosen => f.write_str("has room"),
         }
     }

@@ -61,6 +61,9 @@ impl Fleet {
             let others = self.slots.iter().map(|slot| slot.id).filter(|id| !demand.allows(*id));
             avoid.to_mut().extend(others.map(|id| (id, Avoid::FOR_THE_RUN)));
         }
+        if self.avoids_stalled(demand) {
+            avoid.to_mut().extend(self.stalled.iter().map(|id| (*id, Avoid::FOR_THE_RUN)));
+        }
         let avoid = &*avoid;
         let going: Vec<u32> = going.iter().filter_map(|node| self.index(*node)).collect();
         let homes: Vec<u32> = homes.iter().filter_map(|node| self.index(*node)).collect();

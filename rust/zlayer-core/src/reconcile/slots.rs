@@ -95,7 +95,7 @@ impl Plan<'_> {
                 let place = &*self.spec.demand();
                 for (id, why) in fleet.explain(self.service.id, place, None, &self.view.avoid) {
                     let Ok(slot) = u32::try_from(id) else { continue };
-                    if why == PlacementReason::NotChosen {
+                    if matches!(why, PlacementReason::NotChosen | PlacementReason::Stalled) {
                         slots.insert(slot);
                     } else if why.is_passing() && !slots.contains(&slot) {
                         change.pending.push(slot);

@@ -1,6 +1,7 @@
 //! The fleet as the leader sees it: nodes, what is placed on them, and what their workers report.
 
 mod reports;
+mod stalled;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::node_names::NodeNames;
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 use crate::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
-use crate::rollout::Stage;
+use crate::rollout::{Cause, Stage};
 use crate::service::{Hold, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
@@ -20,7 +21,9 @@ use crate::time::{MonoMs, UnixMs};
 use super::crashes::Crashes;
 use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
+use super::incidents::Incidents;
 use super::report::ReplicaStatus;
+use super::stalls::Stalls;
 use super::steady::Steady;
 
 /// Events read from the control state at once. Chosen.
@@ -46,6 +49,10 @@ pub struct FleetState {
     steady: Steady,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
+    /// Which workers do no work.
+    stalls: Stalls,
+    /// What the event log says of stalls and of the deaths of guards.
+    incidents: Incidents,
     /// Where nodes are, and whether requests may be sent there.
     pub reachability: Reachability,
     /// What messages call the nodes.
@@ -116,6 +123,7 @@ impl FleetState {
             self.spread_ms = LivenessLimits::default().reconnect_spread_ms(share, u64::MAX);
         }
         self.fleet = Fleet::default();
+        self.load_incidents(state, self.seen == 0);
         self.seen = state.revision();
         self.view.first_service_since_restore = state.first_service_since_restore();
         self.disks.retain(|id| state.node(id).is_some());
@@ -187,6 +195,7 @@ impl FleetState {
         for node in self.reachability.end_graces(now) {
             touched.names.extend(services_on(state, node));
         }
+        self.follow_stalls(state, now, &mut touched);
         let was_spread = self.reachability.is_spread();
         while self.seen < state.revision() {
             let page = state.events_after(self.seen, EVENTS_MAX);
@@ -195,6 +204,7 @@ impl FleetState {
             }
             for event in &page.events {
                 self.seen = event.revision;
+                self.incidents.follow(event);
                 self.follow_event(state, event, now, &mut touched);
             }
         }
@@ -395,7 +405,16 @@ impl FleetState {
             let is_silent = self.is_silent(replica.grant.node);
             let seen = self.view.replicas.entry(replica.fence);
             let seen = seen.or_insert(Observed { placed: now, stage });
-            if is_silent {
+            let is_stalled = self.stalls.stalled.contains_key(&replica.grant.node);
+            // A start that a stalled worker has not made is tried elsewhere. All else waits for that worker.
+            let is_missed = is_stalled
+                && seen.stage == Stage::Starting
+                && (!self.statuses.contains_key(&replica.fence)
+                    || self.view.causes.contains_key(&replica.fence));
+            if is_missed {
+                self.view.causes.insert(replica.fence, Cause::Node);
+            }
+            if is_silent || is_stalled && !is_missed {
                 restart_deadline(seen, now);
             }
         }

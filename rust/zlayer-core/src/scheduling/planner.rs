@@ -20,6 +20,7 @@ use super::memory::ServiceMemory;
 use super::queue::Queue;
 use super::report::NodeReport;
 use super::shared_volumes::Announced;
+use crate::command::Command;
 use crate::placement::Failures;
 use crate::qualified_name::local_name;
 use crate::record::NodeId;
@@ -197,6 +198,11 @@ impl Planner {
                 self.note_failure(service, &failure, now);
             }
         }
+    }
+
+    /// Return the commands that record new stalls and deaths of guards as events. One that gets lost is returned again later.
+    pub fn take_incidents(&mut self, state: &State, now: MonoMs) -> Vec<Command> {
+        self.fleet.take_incidents(state, now)
     }
 
     /// Remember where a replica has failed, and settle what is to blame.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::incident::GuardDeath;
 use crate::job::{LeftFiles, TaskOutcome};
 use crate::level_range::FeatureLevel;
 use crate::rollout::Preparation;
@@ -40,6 +41,12 @@ pub struct NodeReport {
     /// The files that the tasks of lanes have left on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
+    /// Its guard does not answer, so `replicas` may be out of date. Servers read it from feature level 7 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guard_silent: bool,
+    /// The latest death of its guard, if that is recent. Servers read it from feature level 7 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guard_death: Option<GuardDeath>,
 }
 
 impl NodeReport {

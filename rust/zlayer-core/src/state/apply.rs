@@ -179,6 +179,9 @@ impl State {
                 self.change_volumes((service, *slot), *token, change)
             }
             Command::RemoveSecret { name } => self.remove_secret(name),
+            Command::NoteIncident { node_id, incident } => {
+                Ok(self.note_incident(*node_id, *incident))
+            }
             Command::NoteAccess { node_id, detail } => Ok(self.note_access(*node_id, detail)),
             Command::NoteServerSecret { id, hash } => self.note_server_secret(*id, hash),
             Command::StartCaRotation { previous, next, sealed_key, spread_ms } => {

@@ -5,7 +5,8 @@ use super::events::events_kept;
 use super::rules;
 use crate::command::Outcome;
 use crate::command::{Refusal, Transition};
-use crate::event_record::{EventKind, EventRecord};
+use crate::event_record::{EventClass, EventKind, EventRecord};
+use crate::incident::Incident;
 use crate::project::is_qualified;
 use crate::record::{NodeId, Reason};
 
@@ -42,6 +43,23 @@ impl State {
 
     pub(super) fn note_access(&mut self, node_id: NodeId, detail: &str) -> Outcome {
         self.record_event(EventKind::ReplicaEntered, Some(node_id), None, detail);
+        Outcome::Done
+    }
+
+    /// Return the kept events of workers' incidents, the oldest first.
+    pub(crate) fn incidents(&self) -> impl Iterator<Item = &EventRecord> {
+        self.events.of_class(EventClass::Liveness).0.filter(|event| {
+            matches!(event.kind, EventKind::Stalled | EventKind::StallEnded | EventKind::GuardDied)
+        })
+    }
+
+    pub(super) fn note_incident(&mut self, node_id: NodeId, incident: Incident) -> Outcome {
+        let (kind, detail) = (incident.kind(), incident.detail());
+        let last = self.incidents().filter(|event| event.node_id == node_id).last();
+        let is_repeated = last.is_some_and(|last| last.kind == kind && last.detail == detail);
+        if !is_repeated && self.nodes.contains_key(&node_id) {
+            self.record_event(kind, Some(node_id), None, &detail);
+        }
         Outcome::Done
     }
 

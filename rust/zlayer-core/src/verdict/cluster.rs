@@ -18,6 +18,9 @@ use crate::scope::Scope;
 /// Findings of one kind that are listed; the others are counted. Chosen: a screenful in all.
 const LISTED_MAX: usize = 5;
 
+/// The word by which stalled nodes are counted.
+const STALLED: &str = "stalled";
+
 /// What a finding is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -63,6 +66,9 @@ pub struct ClusterHealth {
     /// Number of nodes with each health.
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub nodes: BTreeMap<HealthState, u64>,
+    /// Number of nodes that are stalled. A leader of a release before 0.4.0 does not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes_stalled: Option<u64>,
     /// Every server; empty unless the leader has answered.
     pub servers: Vec<Finding>,
     /// Number of servers that answer the leader, itself included; null unless the leader has answered.
@@ -144,6 +150,7 @@ impl ClusterHealth {
             omitted: BTreeMap::new(),
             alarm_counts: BTreeMap::new(),
             nodes: BTreeMap::new(),
+            nodes_stalled: None,
             servers: Vec::new(),
             servers_answering: None,
             can_lose: None,
@@ -214,6 +221,7 @@ impl Survey {
                 Liveness::Suspect => "Suspect",
                 Liveness::Unreachable => "Unreachable",
                 _ if verdict.health == Unknown => "not connected to the leader",
+                _ if facts.stall.is_some() => STALLED,
                 _ => "with a full disk",
             };
             *self.node_alarms.entry(words).or_default() += 1;
@@ -276,6 +284,7 @@ impl Survey {
     /// Judge the cluster.
     pub fn finish(self, facts: &ClusterFacts) -> ClusterHealth {
         let Self { worst, node_alarms, widespread, is_certain, sums, .. } = self;
+        let nodes_stalled = Some(node_alarms.get(STALLED).copied().unwrap_or(0));
         let of_nodes = node_alarms.into_iter().map(|(words, count)| match words {
             "Suspect" | "Unreachable" => format!("{count} {words}"),
             _ => format!("{} {words}", counted(count, "node")),
@@ -315,6 +324,6 @@ impl Survey {
         };
         let ClusterHealth { verdict, alarms, .. } = ClusterHealth::of(health, alarms);
         let verdict = Verdict { advice, ..verdict };
-        ClusterHealth { verdict, alarms, findings, by_leader: true, ..sums }
+        ClusterHealth { verdict, alarms, findings, nodes_stalled, by_leader: true, ..sums }
     }
 }

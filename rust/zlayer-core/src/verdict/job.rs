@@ -75,7 +75,7 @@ impl RunFacts {
             let node = replica.grant.node;
             busy += 1;
             facts.unsure +=
-                u32::from(fleet.is_silent(node) || fleet.view.not_ready.contains(&node));
+                u32::from(fleet.is_in_doubt(node) || fleet.view.not_ready.contains(&node));
         }
         if let (0, Ok(spec)) = (busy, service.spec(run.version)) {
             let is_gang = spec.job.as_ref().is_some_and(|job| job.gang);

@@ -3,6 +3,7 @@
 use super::disk::Disk;
 use super::health::HealthState::{self, Degraded, Down, Stopped, Unknown, Updating};
 use super::health::{Verdict, counted};
+use crate::incident::Stall;
 use crate::record::{Liveness, NodeRecord, Reason};
 
 /// What is known of a node beyond its record.
@@ -12,6 +13,8 @@ pub struct NodeFacts {
     pub connected: Option<bool>,
     /// Its disk; none if it has not said.
     pub disk: Option<Disk>,
+    /// Why its worker is stalled; none if it is not.
+    pub stall: Option<Stall>,
     /// Number of replicas that are assigned to it.
     pub replicas: usize,
 }
@@ -42,7 +45,10 @@ impl NodeFacts {
     }
 
     fn of_connected(&self, record: &NodeRecord) -> Verdict {
-        if let Some(trouble) = self.disk.and_then(Disk::trouble) {
+        let full_disk = self.disk.and_then(Disk::trouble);
+        if let Some(stall) = self.stall {
+            Verdict::alarm(Degraded, format!("stalled: {stall}")).with_detail(full_disk)
+        } else if let Some(trouble) = full_disk {
             Verdict::alarm(Degraded, trouble)
         } else if record.draining && self.replicas > 0 {
             let left = counted(self.replicas as u64, "replica");

@@ -313,7 +313,7 @@ fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: 
         _ if has_ended(fleet, replica) => Standing::Failing,
         Stage::Failed | Stage::Unhealthy { .. } => Standing::Failing,
         Stage::Stopping { .. } => Standing::Absent,
-        _ if fleet.is_silent(replica.grant.node) => Standing::Unsure,
+        _ if fleet.is_in_doubt(replica.grant.node) => Standing::Unsure,
         Stage::Healthy { .. } if fleet.crashes.is_looping(replica.fence, now) => Standing::Failing,
         Stage::Healthy { .. } => Standing::Serving,
         Stage::Starting

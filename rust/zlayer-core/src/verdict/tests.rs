@@ -62,7 +62,8 @@ fn run(number: u64, state: RunState) -> Option<RunFacts> {
     Some(RunFacts { number, state, count: 1, failed, unsure: 0, never_fits: false, hold_up: None })
 }
 
-const CONNECTED: NodeFacts = NodeFacts { connected: Some(true), disk: None, replicas: 0 };
+const CONNECTED: NodeFacts =
+    NodeFacts { connected: Some(true), disk: None, stall: None, replicas: 0 };
 
 #[test]
 fn the_health_of_a_service() {

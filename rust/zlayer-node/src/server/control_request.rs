@@ -175,6 +175,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::SetName { .. }
         | Command::SetGrants { .. }
         | Command::NoteUpload { .. }
+        | Command::NoteIncident { .. }
         | Command::CreateApiToken { .. }
         | Command::StartCaRotation { .. }
         | Command::NoteServerCa { .. }

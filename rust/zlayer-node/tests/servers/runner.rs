@@ -87,8 +87,7 @@ impl Runner {
             replicas: statuses.collect(),
             healthy: Vec::new(),
             draining: self.draining,
-            restarting: false,
-            volumes: Vec::new(),
+            ..NodeReport::default()
         };
         if self.reported.as_ref() != Some(&report) {
             self.session.set_replicas(&report);

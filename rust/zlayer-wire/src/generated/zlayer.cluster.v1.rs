@@ -55,6 +55,27 @@ pub struct ReplicaReport {
     /// 32,768. Use it only in a stream whose first response had `reads_healthy`. Other servers take these replicas as ended.
     #[prost(uint64, repeated, tag = "70")]
     pub healthy: ::prost::alloc::vec::Vec<u64>,
+    /// The process that supervises the replicas does not answer, so their states may be out of date. The node counts as
+    /// stalled. From feature level 7.
+    #[prost(bool, tag = "80")]
+    pub guard_silent: bool,
+    /// The latest death of that process. Optional. Repeat it for some minutes; it is recorded once. The first report with it
+    /// adds one to the `restarts` of each replica that died. From feature level 7.
+    #[prost(message, optional, tag = "81")]
+    pub guard_death: ::core::option::Option<GuardDeath>,
+}
+/// The death of the process that supervises a worker's replicas. Sent by the worker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GuardDeath {
+    /// Number of deaths since the worker started, this one included.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// Id of the process.
+    #[prost(uint32, tag = "2")]
+    pub pid: u32,
+    /// Number of replicas that died with it.
+    #[prost(uint32, tag = "3")]
+    pub replicas: u32,
 }
 /// The files that the tasks of one lane have left, other than their stored outputs. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

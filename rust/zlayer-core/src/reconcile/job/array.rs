@@ -91,6 +91,7 @@ impl<'a> RunPlan<'a> {
         self.fleet.is_available(node)
             && self.fleet.suits(node, self.demand)
             && !self.avoided.contains(&node)
+            && !self.fleet.is_passed_over(node, self.demand)
     }
 
     /// Wind down the lanes that must get no further task. Return the others, and the number of those that still have tasks.

@@ -2,9 +2,10 @@
 
 use crate::job::{Halt, RunRecord};
 use crate::placement::{Availability, Avoid, Fleet};
-use crate::reconcile::observed::View;
 use crate::record::{Liveness, NodeId};
 use crate::service::ServiceRecord;
+
+use super::lanes::Surroundings;
 
 /// Return the nodes that are to blame for the failures of a run; none if the run can't go on without them.
 ///
@@ -13,7 +14,7 @@ pub(super) fn avoided_nodes(
     service: &ServiceRecord,
     (number, run): (u64, &RunRecord),
     fleet: &mut Fleet,
-    view: &View,
+    Surroundings { view, records, .. }: Surroundings<'_>,
 ) -> Vec<NodeId> {
     let may_go_on = matches!(run.halt, None | Some(Halt::CannotStart(_)));
     let history = run.history.as_ref().filter(|history| !history.troubles.is_empty());
@@ -23,18 +24,12 @@ pub(super) fn avoided_nodes(
     let lanes = || service.lanes_of(number).map(|(_, replica, lane)| (replica.grant.node, lane));
     let runs_elsewhere =
         lanes().any(|(node, lane)| !lane.tasks.is_empty() && !history.troubles.contains_key(&node));
-    let (broken, demand) = (history.broken_nodes(runs_elsewhere), view.demand(service, spec));
+    let (mut broken, demand) = (history.broken_nodes(runs_elsewhere), view.demand(service, spec));
     if broken.is_empty() {
         return Vec::new();
     }
-    // A worker that restarts is Suspect for a moment, in which a broken node could fail all remaining tasks.
     let is_usable = |node: &NodeId| {
-        !broken.contains(node)
-            && fleet.suits(*node, &demand)
-            && matches!(
-                fleet.availability(*node),
-                Some(Availability::Available | Availability::NotReady(Liveness::Suspect))
-            )
+        !broken.contains(node) && fleet.suits(*node, &demand) && is_open(fleet, *node)
     };
     let needed = if spec.job.as_ref().is_some_and(|job| job.gang) { run.count } else { 1 };
     let known = lanes().map(|(node, _)| node).chain(history.succeeded_on.iter().copied());
@@ -47,8 +42,26 @@ pub(super) fn avoided_nodes(
             fleet.release(service.id, &demand, grant);
         }
         if grants.len() < lacking as usize {
-            return Vec::new();
+            // A node on which nothing starts is always free, and would fail a whole queue in a moment. So busy nodes count too.
+            broken.retain(|node| history.troubles[node].is_unstarted());
+            let is_untried = |node| !broken.contains(&node) && is_open(fleet, node);
+            let lasting = |id| {
+                let other = records.get(&id).filter(|other| other.job.is_none())?;
+                Some(&other.spec(other.rollout.target()).ok()?.place)
+            };
+            if !fleet.could_hold_after_tasks(&demand, needed, is_untried, lasting) {
+                return Vec::new();
+            }
         }
     }
     broken.into_iter().collect()
+}
+
+/// Whether a run can count on a node. A worker that restarts is Suspect for a moment, in which a broken node could fail all
+/// remaining tasks.
+fn is_open(fleet: &Fleet, node: NodeId) -> bool {
+    matches!(
+        fleet.availability(node),
+        Some(Availability::Available | Availability::NotReady(Liveness::Suspect))
+    )
 }

@@ -1,9 +1,10 @@
 //! Starts and stops the lanes of one run.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::job::{GangMember, History, JobStep, NewLane, RunRecord};
-use crate::placement::{Allocation, Avoid, Demand, Fleet};
+use crate::placement::{Allocation, Avoid, Demand, Fleet, ServiceId};
 use crate::reconcile::change::Change;
 use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
@@ -26,6 +27,8 @@ pub struct Surroundings<'a> {
     pub is_time_open: bool,
     /// Whether the job's schedule must start no runs.
     pub is_suspended: bool,
+    /// All services and jobs, as they were last committed.
+    pub records: &'a BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Returns the IP address of a node.
     pub address_of: &'a dyn Fn(NodeId) -> String,
     /// Returns what the worker said last of the lane with a fence.
@@ -80,6 +83,9 @@ impl<'a> RunPlan<'a> {
         avoid.extend(reserved.keys().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
         let mut grants = self.fleet.place(id, demand, wanted, &avoid);
         for (node, share) in reserved {
+            if self.fleet.is_passed_over(node, demand) {
+                continue;
+            }
             for _ in 0..share.min(wanted - grants.len() as u32) {
                 grants.extend(self.fleet.place_on(id, demand, node, &own).ok());
             }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
 use crate::placement::Fleet;
 use crate::reconcile::change::{Change, JobChange};
-use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::slots::Plan;
 use crate::record::NodeId;
@@ -38,7 +37,7 @@ pub fn reconcile_job(
     let (mut step, mut after) = (empty.clone(), service.clone());
     after.begin_histories(&step);
     collect_outcomes(service, &mut after, around, &mut change, &mut step);
-    let avoided = blame_nodes(service, &mut after, fleet, view, &mut step);
+    let avoided = blame_nodes(service, &mut after, fleet, around, &mut step);
     let concludes = after.conclude_runs(time);
     let has_calendar = after.intent == Intent::Run && !around.is_time_open;
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
@@ -92,16 +91,16 @@ fn blame_nodes(
     service: &ServiceRecord,
     after: &mut ServiceRecord,
     fleet: &mut Fleet,
-    view: &View,
+    around: Surroundings<'_>,
     step: &mut JobStep,
 ) -> BTreeMap<u64, Vec<NodeId>> {
     let mut avoided = BTreeMap::new();
     for (number, run) in after.job.iter().flat_map(JobRecord::unfinished) {
         let Some(history) = run.history.as_ref().filter(|_| step.keeps_history) else { continue };
-        let nodes = avoided_nodes(service, (number, run), fleet, view);
+        let nodes = avoided_nodes(service, (number, run), fleet, around);
         let is_new = |node: &&NodeId| {
             history.troubles.get(node).is_some_and(|trouble| !trouble.is_excused)
-                && !view.planted.is(PlanBug::FailuresNotExcused)
+                && !around.view.planted.is(PlanBug::FailuresNotExcused)
         };
         step.excuse.extend(nodes.iter().filter(is_new).map(|node| (number, *node)));
         avoided.insert(number, nodes);

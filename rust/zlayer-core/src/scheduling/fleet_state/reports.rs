@@ -50,7 +50,10 @@ impl FleetState {
             self.restart_deadlines(state, node, now);
         }
         let mut concerns_all = self.awaited.remove(&node).is_some();
-        concerns_all |= self.carried_out.insert(node, report.revision).is_none();
+        let carried_out = self.carried_out.insert(node, report.revision);
+        concerns_all |= carried_out.is_none();
+        self.stalls.take_report(state, node, report, carried_out);
+        let has_guard_died = self.incidents.take_death(node, report.guard_death);
         concerns_all |= self.reachability.note_report(node, report.restarting, now);
         self.confirm(state, node, report);
         let was_leaving = self.view.shutting_down.contains(&node);
@@ -107,7 +110,7 @@ impl FleetState {
                 });
             }
             if let Some(status) = status {
-                self.note_exits(state, item, status, now);
+                self.note_exits(state, item, status, has_guard_died, now);
                 self.observe(status, item.stopping, now);
             }
             if item.lane.is_some() || !is_repeated || before != self.known_of(item.fence) {
@@ -196,12 +199,13 @@ impl FleetState {
         }
     }
 
-    /// Note the exits that a report shows beyond the one before it.
+    /// Note the exits that a report shows beyond the one before it. The death of the guard is no fault of the program.
     fn note_exits(
         &mut self,
         state: &State,
         item: &Assignment,
         status: &ReplicaStatus,
+        has_guard_died: bool,
         now: MonoMs,
     ) {
         let new = match self.statuses.get(&item.fence) {
@@ -217,7 +221,9 @@ impl FleetState {
             spec_of(state, item).and_then(|spec| self.view.exits_of(item.fence, spec, now));
         let (count, first) = earlier.map_or((0, now), |exits| (exits.count, exits.first));
         let (count, lacks_program) = (count.saturating_add(new), lacks_program(status));
-        self.view.exits.insert(item.fence, Exits { count, first, last: now, lacks_program });
+        if !has_guard_died {
+            self.view.exits.insert(item.fence, Exits { count, first, last: now, lacks_program });
+        }
         // It has not been healthy throughout, even if it is again by now.
         if let Some(Observed { stage: Stage::Healthy { since }, .. }) =
             self.view.replicas.get_mut(&item.fence)

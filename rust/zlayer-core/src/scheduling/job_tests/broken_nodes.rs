@@ -5,6 +5,7 @@ use super::worker::status;
 use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
 use crate::record::{Liveness, NodeId, Reason};
 use crate::scheduling::ReplicaState;
+use crate::service::Spec;
 
 const FAILED: TaskEnd = TaskEnd::Exit(1);
 
@@ -148,4 +149,51 @@ fn the_record_of_a_large_run_stays_small_beside_a_broken_node() {
     rig.pass(1_000);
     assert!(rig.run("work").succeeded > 5_000);
     assert!(serde_json::to_vec(rig.state.service("work").unwrap()).unwrap().len() < 4_096);
+}
+
+/// Make a node that is busy for a minute, and a free one on which nothing can start.
+fn busy_beside_broken(holder: Spec) -> Rig {
+    let mut rig = Rig::new(&[2, 2], 0);
+    rig.program = Box::new(|start| match (start.node, start.job.as_str()) {
+        (1_001, _) | (_, "misspelt") => (0, missing()),
+        (_, "holder") => (60_000, TaskEnd::Succeeded),
+        _ => (100, TaskEnd::Succeeded),
+    });
+    rig.apply("holder", holder);
+    rig
+}
+
+#[test]
+fn tasks_that_could_not_start_keep_their_places_while_the_other_node_is_busy() {
+    let mut rig = busy_beside_broken(job(2, array(1)));
+    let queue = [("one", job(2, array(1))), ("many", job(2, array(50))), ("gang", job(1, gang(2)))];
+    for (name, spec) in queue.clone() {
+        rig.apply(name, spec);
+    }
+    rig.apply("misspelt", job(2, array(1)));
+    rig.pass(20_000);
+    rig.fail_over(true);
+    for (name, _) in queue {
+        assert_eq!(rig.finish(name, 60_000).state(), RunState::Succeeded, "{name}");
+    }
+    assert_eq!(rig.finish("misspelt", 5_000).state(), RunState::Failed);
+    let on_sound_node = rig.starts.iter().filter(|start| start.node == 1_000);
+    let mut order: Vec<_> = on_sound_node.map(|start| start.job.as_str()).collect();
+    order.dedup();
+    assert_eq!(order, ["holder", "one", "many", "gang", "misspelt"]);
+    rig.assert_fences_rise();
+}
+
+#[test]
+fn a_task_that_could_not_start_does_not_wait_for_room_that_will_never_come() {
+    let mut rig = busy_beside_broken(Spec { job: None, ..job(2, array(1)) });
+    rig.apply("work", job(1, array(1)));
+    assert_eq!(rig.finish("work", 1_000).state(), RunState::Failed, "a service fills the node");
+
+    let mut rig = busy_beside_broken(job(2, array(1)));
+    rig.apply("work", job(1, array(1)));
+    rig.pass(1_000);
+    assert_eq!(avoided(&rig), [1_001]);
+    rig.drain(1_000, true, false);
+    assert_eq!(rig.finish("work", 15_000).state(), RunState::Failed, "the node is drained");
 }

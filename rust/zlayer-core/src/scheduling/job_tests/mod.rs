@@ -28,5 +28,6 @@ mod scripts;
 mod services;
 mod shared_volumes;
 mod sharing;
+mod stalls;
 mod volumes;
 mod worker;

@@ -248,6 +248,9 @@ impl Rig {
         for end in self.planner.release_ends(&self.state) {
             self.commit(end);
         }
+        for incident in self.planner.take_incidents(&self.state, MonoMs(self.now)) {
+            self.commit(incident);
+        }
         self.now += TICK;
         self.tick_workers();
         let now = MonoMs(self.now);

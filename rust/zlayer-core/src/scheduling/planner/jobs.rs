@@ -17,6 +17,9 @@ use crate::time::{MonoMs, UnixMs};
 /// Longest time between two looks at a job that waits for a time of day, milliseconds. Chosen: the clock may be set meanwhile.
 const CALENDAR_LOOK_MS: u64 = 60_000;
 
+/// Time between two looks at a run that avoids nodes and waits for others, milliseconds. Chosen.
+const AVOIDING_LOOK_MS: u64 = 10_000;
+
 /// Remarks that are kept of a job. Chosen: one for each of the runs that are kept by default.
 const REMARKS_MAX: usize = 10;
 
@@ -109,12 +112,20 @@ impl Planner {
         }
         memory.failures.forget(now);
         self.fleet.view.avoid = memory.failures.avoided(now);
-        let FleetState { fleet, view, statuses, reachability, .. } = &mut self.fleet;
+        let FleetState { fleet, view, statuses, reachability, records, .. } = &mut self.fleet;
         let address_of = &|node| reachability.address(node).to_owned();
         let detail_of =
             &|fence| statuses.get(&fence).map(|one| one.detail.clone()).unwrap_or_default();
-        let around =
-            Surroundings { view, now, time, is_time_open, is_suspended, address_of, detail_of };
+        let around = Surroundings {
+            view,
+            now,
+            time,
+            is_time_open,
+            is_suspended,
+            records,
+            address_of,
+            detail_of,
+        };
         let mut change = reconcile_job(&service, fleet, around);
         memory.left.retain(|_, left| service.run_with_news(left).is_some());
         if let Some(job) = change.job.as_mut().filter(|_| !memory.left.is_empty()) {
@@ -156,7 +167,11 @@ impl Planner {
             // No event says that a hold has gone unrenewed, or that a new volume may be made now.
             let awaits_volume = !view.shared.held.is_empty() || !view.shared.new.is_empty();
             let again = (awaits_volume && !memory.runs.is_empty()).then(|| now.plus(ROOM_LOOK_MS));
-            memory.look_at = losses.chain(calendar).chain(soon).chain(again).min();
+            // Nor is a job woken when the busy node that it waits for is lost, drained or filled by a service.
+            let avoids = |run| job.avoided.get(run).is_some_and(|nodes| !nodes.is_empty());
+            let awaits_node = job.missing.iter().any(|(run, lanes)| *lanes > 0 && avoids(run));
+            let later = awaits_node.then(|| now.plus(AVOIDING_LOOK_MS));
+            memory.look_at = losses.chain(calendar).chain(soon).chain(again).chain(later).min();
             if self.queue.set(&service, &change, memory, &self.fleet.view) {
                 self.reserve_at = Some(now);
             }

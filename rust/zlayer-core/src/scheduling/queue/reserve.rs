@@ -238,7 +238,9 @@ impl<'a> Filling<'a> {
         while grants.len() < asked as usize
             && let Some(node) = current.kept.pop()
         {
-            grants.extend(self.fleet.place_on(id, demand, node, avoid).ok());
+            if !self.fleet.is_passed_over(node, demand) {
+                grants.extend(self.fleet.place_on(id, demand, node, avoid).ok());
+            }
         }
         grants.extend(self.fleet.place(id, demand, asked - grants.len() as u32, avoid));
         let whole = |count: u32| if count < queued.needed { 0 } else { count };

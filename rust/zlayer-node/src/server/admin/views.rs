@@ -70,6 +70,7 @@ pub(super) fn sight(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
     verdict::NodeFacts {
         connected: engine.is_leader().then(|| engine.view(id).is_some_and(|node| node.connected)),
         disk: disk.or_else(|| admin.common.disks.of(id)),
+        stall: admin.services.planner.stall(id),
         replicas: 0,
     }
 }

@@ -154,6 +154,9 @@ impl EventFollower {
             | EventKind::TokenRevoked
             | EventKind::ExpiryHeld
             | EventKind::SplitBrain
+            | EventKind::Stalled
+            | EventKind::StallEnded
+            | EventKind::GuardDied
             | EventKind::ServerJoined
             | EventKind::ServerRemoved
             | EventKind::FeatureLevelHeld

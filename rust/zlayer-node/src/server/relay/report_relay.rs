@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
+use zlayer_core::incident::INCIDENTS_LEVEL;
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::scheduling::PACKED_LEVEL;
@@ -42,25 +43,24 @@ impl ReportRelay {
         let reports = &self.services.sessions.worker_reports;
         let has_vote = self.services.sessions.mode.has_common_log();
         let mut again = interval(REPEAT_INTERVAL);
-        // Reports went out without their volumes, which the leader could not read yet.
-        let mut lacks_volumes = false;
+        // Reports went out without lasting facts that the leader could not read at this level.
+        let mut cut_at: Option<FeatureLevel> = None;
         loop {
             tokio::select! {
                 () = self.services.common.stopping.cancelled() => return,
                 Ok(()) = leadership.changed() => reports.reset(),
                 _ = again.tick(), if !has_vote => reports.reset(),
                 () = reports.changed() => {}
-                () = sleep(RETRY_INTERVAL), if reports.has_deferred() || lacks_volumes => {}
+                () = sleep(RETRY_INTERVAL), if reports.has_deferred() || cut_at.is_some() => {}
             }
-            if lacks_volumes && self.level_of_leader() >= VOLUME_IDENTITY_LEVEL {
-                lacks_volumes = false;
+            if cut_at.take_if(|level| self.level_of_leader() > *level).is_some() {
                 reports.reset();
             }
             if self.is_level_raised() {
                 reports.release_deferred();
             }
             self.send_inventories().await;
-            while self.send_reports(&mut lacks_volumes).await {}
+            while self.send_reports(&mut cut_at).await {}
         }
     }
 
@@ -73,16 +73,26 @@ impl ReportRelay {
     }
 
     /// Send the next reports; return whether more may be there.
-    async fn send_reports(&self, lacks_volumes: &mut bool) -> bool {
+    async fn send_reports(&self, cut_at: &mut Option<FeatureLevel>) -> bool {
         let mut reports = self.services.sessions.worker_reports.take();
         if reports.is_empty() || self.services.common.stopping.is_cancelled() {
             return false;
         }
         let level = self.level_of_leader();
+        let mut is_cut = false;
+        if level < INCIDENTS_LEVEL {
+            for (_, report) in &mut reports {
+                is_cut |= std::mem::take(&mut report.guard_silent);
+                is_cut |= report.guard_death.take().is_some();
+            }
+        }
         if level < VOLUME_IDENTITY_LEVEL {
             for (_, report) in &mut reports {
-                *lacks_volumes |= !std::mem::take(&mut report.volumes).is_empty();
+                is_cut |= !std::mem::take(&mut report.volumes).is_empty();
             }
+        }
+        if is_cut {
+            cut_at.get_or_insert(level);
         }
         if level < PACKED_LEVEL {
             for (_, report) in &mut reports {

@@ -311,6 +311,13 @@ impl<'a> JobDocument<'a> {
         if let Some(why) = run_results::hold_up(self.planner, self.service, number) {
             return Some(why.text);
         }
+        let fleet = self.planner.fleet();
+        let mut nodes = self.service.lanes_of(number).map(|(_, replica, _)| replica.grant.node);
+        if let Some(node) = nodes
+            .find(|node| fleet.stalled().contains_key(node) && !fleet.view.not_ready.contains(node))
+        {
+            return Some(format!("waiting for node {}, which is stalled", fleet.names.of(node)));
+        }
         let current = self.job.current(self.service.job_spec()?);
         if !current.contains(&number) {
             return Some(format!("waiting for the end of run {}", current.first()?));
@@ -338,7 +345,11 @@ impl<'a> JobDocument<'a> {
         } else {
             "waiting for room".to_owned()
         };
-        let failure = self.memory.and_then(|memory| memory.last_failure.as_ref());
+        let name_of = |node| self.planner.fleet().names.of(node);
+        let avoided = self.avoided(number, run, &name_of).into_iter().next();
+        let avoided =
+            avoided.map(|node| format!("node {} is avoided: {}", node.node_name, node.text));
+        let failure = avoided.or_else(|| self.memory?.last_failure.clone());
         let failure = failure.map(|failure| format!("; {failure}")).unwrap_or_default();
         match self.explain(number, FleetState::shortage) {
             Some(shortage) => format!("{what}: {shortage}{failure}"),

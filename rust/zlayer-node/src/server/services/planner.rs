@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use zlayer_core::command::Command;
+use zlayer_core::incident::Stall;
 use zlayer_core::project::DEFAULT;
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
@@ -48,6 +50,8 @@ pub(crate) struct SharedPlanner {
     leading: Mutex<Option<Leading>>,
     /// Held by whoever is next. Without it, long work would take `leading` again before a waiting thread has woken.
     next: Mutex<()>,
+    /// The planner's stalled workers, for readers that must not wait for it.
+    stalled: Mutex<Arc<BTreeMap<NodeId, Stall>>>,
     clock: Arc<ClusterClock>,
 }
 
@@ -84,12 +88,17 @@ fn listed<'a>(
 
 impl SharedPlanner {
     pub(crate) fn new(clock: Arc<ClusterClock>) -> Self {
-        Self { leading: Mutex::default(), next: Mutex::default(), clock }
+        Self { leading: Mutex::default(), next: Mutex::default(), stalled: Mutex::default(), clock }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Leading>> {
         let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         self.leading.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Return why a node's worker is stalled, as of this server's latest leadership.
+    pub(crate) fn stall(&self, node: NodeId) -> Option<Stall> {
+        self.stalled.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
     /// Whether the planner of a leadership is not in use, and has taken over the control state.
@@ -145,6 +154,8 @@ impl SharedPlanner {
             leading.planner.follow(&state.with_state(State::clone), now);
         }
         state.with_state(|state| leading.planner.follow(state, now));
+        *self.stalled.lock().unwrap_or_else(PoisonError::into_inner) =
+            Arc::clone(leading.planner.fleet().stalled());
         leading
     }
 
@@ -197,18 +208,20 @@ impl SharedPlanner {
         }
     }
 
-    /// Decide about services for which something has changed, as many as one turn takes; also return when the next pass is due.
+    /// Decide about services for which something has changed, as many as one turn takes. Also return the commands that record
+    /// incidents, and when the next pass is due.
     pub(crate) fn pass(
         &self,
         state: &StateView,
         leader: LeaderId,
         now: MonoMs,
-    ) -> (Vec<Decision>, Option<MonoMs>) {
+    ) -> (Vec<Decision>, Vec<Command>, Option<MonoMs>) {
         self.with(state, leader, now, |planner| {
+            let incidents = state.with_state(|state| planner.take_incidents(state, now));
             let drafts = state.with_state(|state| planner.take_some_due(state, now, TURN_WEIGHT));
             // The log goes on meanwhile.
             let decisions = drafts.into_iter().filter_map(|draft| planner.decide(draft, now));
-            (decisions.collect(), planner.next_look())
+            (decisions.collect(), incidents, planner.next_look())
         })
     }
 

@@ -72,8 +72,13 @@ impl Scheduler {
             let passed = plan(services, move |services| {
                 services.planner.pass(&services.common.state, leader, services.common.clock.now())
             });
-            let (decisions, next_look) = passed.await.unwrap_or_default();
+            let (decisions, incidents, next_look) = passed.await.unwrap_or_default();
             due = next_look;
+            for incident in incidents {
+                let log = Arc::clone(&services.common.log);
+                // The planner repeats one that is lost.
+                tokio::spawn(async move { log.propose_if_leader(leader, incident).await });
+            }
             for decision in decisions {
                 let services = Arc::clone(services);
                 tokio::spawn(async move {

@@ -106,6 +106,9 @@ impl<'a> Judge<'a> {
             return Some(why.unwrap_or_default().after(&start));
         }
         if let Some(replica) = facts.unheard {
+            if fleet.stalled().contains_key(&replica.node) {
+                return Some(format!("the worker of {} is stalled", named(replica)).into());
+            }
             return Some(format!("no contact with the worker of {}", named(replica)).into());
         }
         let has_wait = !memory.waits.is_empty() && !service.rollout.keeps_trying();

@@ -255,6 +255,8 @@ class ReplicaReport(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
     HEALTHY_FIELD_NUMBER: _builtins.int
+    GUARD_SILENT_FIELD_NUMBER: _builtins.int
+    GUARD_DEATH_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
     tried to start the new ones, successfully or not.
@@ -263,6 +265,10 @@ class ReplicaReport(_message.Message):
     """The worker is preparing to stop: no new replicas are placed on it, and its replicas are moved to other nodes."""
     restarting: _builtins.bool
     """The worker's process is about to restart, and leaves its replicas running: they remain endpoints during the restart."""
+    guard_silent: _builtins.bool
+    """The process that supervises the replicas does not answer, so their states may be out of date. The node counts as
+    stalled. From feature level 7.
+    """
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReplicaStatus]:
         """Every replica that still has a process or may be restarted, and those that have ended but are still assigned. A
@@ -293,6 +299,12 @@ class ReplicaReport(_message.Message):
         32,768. Use it only in a stream whose first response had `reads_healthy`. Other servers take these replicas as ended.
         """
 
+    @_builtins.property
+    def guard_death(self) -> Global___GuardDeath:
+        """The latest death of that process. Optional. Repeat it for some minutes; it is recorded once. The first report with it
+        adds one to the `restarts` of each replica that died. From feature level 7.
+        """
+
     def __init__(
         self,
         *,
@@ -304,14 +316,46 @@ class ReplicaReport(_message.Message):
         volumes: _abc.Iterable[Global___DiskVolume] | None = ...,
         left: _abc.Iterable[Global___LeftFiles] | None = ...,
         healthy: _abc.Iterable[_builtins.int] | None = ...,
+        guard_silent: _builtins.bool = ...,
+        guard_death: Global___GuardDeath | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["guard_death", b"guard_death"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "healthy", b"healthy", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReplicaReport: _TypeAlias = ReplicaReport  # noqa: Y015
+
+@_typing.final
+class GuardDeath(_message.Message):
+    """The death of the process that supervises a worker's replicas. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNT_FIELD_NUMBER: _builtins.int
+    PID_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    """Number of deaths since the worker started, this one included."""
+    pid: _builtins.int
+    """Id of the process."""
+    replicas: _builtins.int
+    """Number of replicas that died with it."""
+    def __init__(
+        self,
+        *,
+        count: _builtins.int = ...,
+        pid: _builtins.int = ...,
+        replicas: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "pid", b"pid", "replicas", b"replicas"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GuardDeath: _TypeAlias = GuardDeath  # noqa: Y015
 
 @_typing.final
 class LeftFiles(_message.Message):

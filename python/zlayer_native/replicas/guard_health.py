@@ -1,0 +1,93 @@
+"""What the cluster is told of the guard itself: that it does not answer, or that it has died."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.replicas.guard import GuardClient, GuardRefused
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.session import GuardDeath, NodeReport, Plan
+
+#: Seconds between two probes, and for the answer to each.
+_PROBE_SECS = 5.0
+#: Probes in a row without an answer that make a guard silent. A pause of this process costs one.
+_MISSES_MAX = 3
+#: Seconds for which reports repeat a death. Chosen: it outlasts most outages of the servers.
+_DEATH_SECS = 3600.0
+
+_log = get_logger(__name__)
+
+
+class GuardHealth:
+    """Probes the guard of a folder, and counts its deaths."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self.deaths = 0
+        self._misses = 0
+        self._death: GuardDeath | None = None
+        self._died_at = 0.0
+        #: Starts under guards that have died, by fence. A new guard counts from 0.
+        self._earlier_starts: Counter[int] = Counter()
+
+    def note_death(self, pid: int, states: Mapping[int, Mapping[str, Any]]) -> None:
+        """Count the death of a guard, whose replicas had these states, by fence."""
+        killed = {fence: state for fence, state in states.items() if state["phase"] != "ended"}
+        for fence, state in killed.items():
+            self._earlier_starts[fence] += state["restarts"] + 1
+        self.deaths += 1
+        self._death = {"count": self.deaths, "pid": pid, "replicas": len(killed)}
+        self._died_at = time.monotonic()
+
+    def add_to(self, report: NodeReport, plan: Plan) -> None:
+        """Complete the report on a plan."""
+        if self._misses >= _MISSES_MAX:
+            report["guard_silent"] = True
+        if self._death is None:
+            return
+        if time.monotonic() - self._died_at < _DEATH_SECS:
+            report["guard_death"] = self._death
+        starts = self._earlier_starts
+        for fence in starts.keys() - plan["assigned"]:
+            del starts[fence]
+        report["replicas"] = [
+            {**status, "restarts": status["restarts"] + starts[status["fence"]]}
+            for status in report["replicas"]
+        ]
+
+    async def watch(self, on_change: Callable[[bool], None]) -> None:
+        """Probe until cancelled. `on_change` is told whether the guard is silent now."""
+        while True:
+            await asyncio.sleep(_PROBE_SECS)
+            was_silent = self._misses >= _MISSES_MAX
+            self._misses = self._misses + 1 if await self._misses_probe() else 0
+            if self._misses == _MISSES_MAX:
+                _log.warning("the guard does not answer", folder=str(self._folder))
+                on_change(True)
+            elif was_silent and not self._misses:
+                _log.info("the guard answers again")
+                on_change(False)
+
+    async def _misses_probe(self) -> bool:
+        """Greet the guard on a new connection, so that no request of a replica is in the way."""
+        try:
+            async with time_limit(_PROBE_SECS):
+                guard = await GuardClient.connect(self._folder)
+        except (FileNotFoundError, ConnectionRefusedError, GuardRefused):
+            return False  # There is no guard, or that was its answer.
+        except TimeoutError:
+            return True
+        except (ZLayerError, OSError):
+            # Such as a full backlog. It continues a silence, but is no evidence of one.
+            return self._misses > 0
+        await guard.close()
+        return False

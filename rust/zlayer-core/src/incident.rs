@@ -1,0 +1,82 @@
+//! What can go wrong with a worker whose machine is alive: it stalls, or its guard dies.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::event_record::EventKind;
+use crate::level_range::FeatureLevel;
+
+/// Level from which a leader reads what workers say of their guards, and the log records incidents.
+pub const INCIDENTS_LEVEL: FeatureLevel = 7;
+
+/// Time in which a daemon has to take up an assignment, milliseconds. Chosen: it usually takes a few.
+pub const STALL_MS: u64 = 30_000;
+
+/// The part of a stalled worker that does not work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Stall {
+    /// The daemon does not take up its assignments.
+    Daemon,
+    /// The guard does not answer the daemon.
+    Guard,
+}
+
+impl fmt::Display for Stall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Daemon => "its daemon does not take up assignments",
+            Self::Guard => "its guard does not answer",
+        })
+    }
+}
+
+/// The latest death of a worker's guard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct GuardDeath {
+    /// Number of deaths since the daemon started, this one included.
+    pub count: u32,
+    /// Process id of the guard.
+    pub pid: u32,
+    /// Number of replicas that died with it.
+    pub replicas: u32,
+}
+
+/// Something about a worker that is recorded as an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Incident {
+    /// It has stalled.
+    Stalled(Stall),
+    /// It works again.
+    StallEnded,
+    /// Its guard has died.
+    GuardDied(GuardDeath),
+}
+
+impl Incident {
+    /// Return the kind of its event.
+    pub fn kind(self) -> EventKind {
+        match self {
+            Self::Stalled(_) => EventKind::Stalled,
+            Self::StallEnded => EventKind::StallEnded,
+            Self::GuardDied(_) => EventKind::GuardDied,
+        }
+    }
+
+    /// Return the detail of its event. It is part of the control state, so another wording needs a feature level.
+    pub fn detail(self) -> String {
+        match self {
+            Self::Stalled(stall) => stall.to_string(),
+            Self::StallEnded => String::new(),
+            Self::GuardDied(GuardDeath { count, pid, replicas }) => format!(
+                "process {pid}; replicas killed: {replicas}; deaths since the daemon started: {count}"
+            ),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Which stalls and deaths of guards the event log has, and which it lacks. A new leader learns of stalls from there.
+
+use std::collections::BTreeMap;
+
+use crate::command::Command;
+use crate::event_record::{EventKind, EventRecord};
+use crate::incident::{GuardDeath, INCIDENTS_LEVEL, Incident, Stall};
+use crate::record::NodeId;
+use crate::state::State;
+use crate::time::MonoMs;
+
+/// Least time between two rounds of commands, milliseconds. Chosen.
+const ROUND_MS: u64 = 1_000;
+
+/// Commands of one round. Chosen: applying one is a pass over the events of its class.
+const COMMANDS_MAX: usize = 32;
+
+/// Least time between two events of one kind about one node, milliseconds. Chosen: a guard that keeps dying must not displace
+/// all other events.
+const APART_MS: u64 = 10_000;
+
+/// The incidents that are recorded, and the deaths that workers have reported.
+#[derive(Debug, Default)]
+pub(super) struct Incidents {
+    /// The nodes that are stalled according to the event log.
+    pub(super) recorded_stalls: BTreeMap<NodeId, Stall>,
+    /// Detail of each node's latest event `guard_died`.
+    recorded_deaths: BTreeMap<NodeId, String>,
+    /// The death in each worker's latest report.
+    reported_deaths: BTreeMap<NodeId, GuardDeath>,
+    /// The events that were proposed lately, and when.
+    proposed: Vec<(NodeId, EventKind, MonoMs)>,
+    next_round: MonoMs,
+}
+
+impl Incidents {
+    /// Take note of an event.
+    pub(super) fn follow(&mut self, EventRecord { kind, node_id, detail, .. }: &EventRecord) {
+        match kind {
+            EventKind::Stalled => {
+                let is_guard = *detail == Incident::Stalled(Stall::Guard).detail();
+                let stall = if is_guard { Stall::Guard } else { Stall::Daemon };
+                self.recorded_stalls.insert(*node_id, stall);
+            }
+            EventKind::StallEnded => _ = self.recorded_stalls.remove(node_id),
+            EventKind::GuardDied => _ = self.recorded_deaths.insert(*node_id, detail.clone()),
+            _ => {}
+        }
+    }
+
+    /// Take the death in a worker's report; return whether its previous report did not have it.
+    pub(super) fn take_death(&mut self, node: NodeId, death: Option<GuardDeath>) -> bool {
+        let Some(death) = death else {
+            self.reported_deaths.remove(&node);
+            return false;
+        };
+        self.reported_deaths.insert(node, death) != Some(death)
+    }
+
+    /// Return commands for events that are missing. One that gets lost is returned again later.
+    pub(super) fn take_due(
+        &mut self,
+        state: &State,
+        stalled: &BTreeMap<NodeId, Stall>,
+        now: MonoMs,
+    ) -> Vec<Command> {
+        if now < self.next_round || state.feature_level() < INCIDENTS_LEVEL {
+            return Vec::new();
+        }
+        self.next_round = now.plus(ROUND_MS);
+        self.proposed.retain(|(.., at)| now.since(*at) < APART_MS);
+        self.recorded_stalls.retain(|node, _| state.node(*node).is_some());
+        self.recorded_deaths.retain(|node, _| state.node(*node).is_some());
+        self.reported_deaths.retain(|node, _| state.node(*node).is_some());
+        let begun = (stalled.iter())
+            .filter(|(node, stall)| self.recorded_stalls.get(node) != Some(stall))
+            .map(|(node, stall)| (*node, Incident::Stalled(*stall)));
+        let ended = (self.recorded_stalls.keys())
+            .filter(|node| !stalled.contains_key(node))
+            .map(|node| (*node, Incident::StallEnded));
+        let deaths = (self.reported_deaths.iter())
+            .map(|(node, death)| (*node, Incident::GuardDied(*death)))
+            .filter(|(node, death)| self.recorded_deaths.get(node) != Some(&death.detail()));
+        let is_due = |(node, incident): &(NodeId, Incident)| {
+            !self.proposed.iter().any(|(other, kind, _)| other == node && *kind == incident.kind())
+        };
+        let due: Vec<_> =
+            begun.chain(ended).chain(deaths).filter(is_due).take(COMMANDS_MAX).collect();
+        self.proposed.extend(due.iter().map(|(node, incident)| (*node, incident.kind(), now)));
+        due.into_iter()
+            .map(|(node_id, incident)| Command::NoteIncident { node_id, incident })
+            .collect()
+    }
+}

@@ -1,0 +1,119 @@
+//! Finds the workers that hold their leases but do no work.
+//!
+//! Heartbeats come from a thread of their own, and go on while the rest of a daemon hangs. So the leader compares the revision that
+//! a worker reports with the one that it is assigned. That works with every release, and adds nothing to a heartbeat.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::report::NodeReport;
+use crate::incident::{STALL_MS, Stall};
+use crate::record::{Liveness, NodeId};
+use crate::state::State;
+use crate::time::MonoMs;
+
+/// Least time between two checks, milliseconds. Chosen.
+const CHECK_MS: u64 = 1_000;
+
+/// Most time between two checks that counts, milliseconds. After a longer one, the leader itself may have been paused.
+const COUNTED_MS_MAX: u64 = 3_000;
+
+/// The stalled workers, and those that are behind their assignments.
+#[derive(Debug, Default)]
+pub(super) struct Stalls {
+    /// Shared with the readers of nodes, who must not wait for the planner.
+    pub(super) stalled: Arc<BTreeMap<NodeId, Stall>>,
+    /// Nodes that have stalled or recovered since this was last emptied.
+    pub(super) changed: BTreeSet<NodeId>,
+    /// Workers that may be behind, and for how long they have made no progress, milliseconds.
+    behind: BTreeMap<NodeId, u64>,
+    /// The time of the last check, and the index of the log then.
+    checked: Option<(MonoMs, u64)>,
+}
+
+impl Stalls {
+    /// Take a worker's report. `before` is the revision of its previous report to this leader.
+    pub(super) fn take_report(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        report: &NodeReport,
+        before: Option<u64>,
+    ) {
+        let is_behind = is_behind(state, node, report.revision);
+        let has_progressed = !is_behind || before.is_some_and(|before| report.revision > before);
+        if has_progressed {
+            self.behind.remove(&node);
+        }
+        if is_behind {
+            self.behind.entry(node).or_default();
+        }
+        if report.guard_silent && can_stall(state, node) {
+            self.set(node, Some(Stall::Guard));
+        } else if has_progressed {
+            self.set(node, None);
+        } else if self.stalled.contains_key(&node) {
+            self.set(node, Some(Stall::Daemon));
+        }
+    }
+
+    /// Count the time of the workers that are behind. `carried_out` has the revision that each has reported last.
+    pub(super) fn check(
+        &mut self,
+        state: &State,
+        carried_out: &BTreeMap<NodeId, u64>,
+        now: MonoMs,
+    ) {
+        if self.checked.is_some_and(|(at, _)| now.since(at) < CHECK_MS) {
+            return;
+        }
+        let (at, index) = self.checked.replace((now, state.applied_index())).unwrap_or((now, 0));
+        let lags = |node| is_behind(state, node, carried_out.get(&node).copied().unwrap_or(0));
+        self.behind.retain(|node, _| lags(*node));
+        let mut overdue = Vec::new();
+        for (node, waited_ms) in &mut self.behind {
+            // Assignments do not reach a worker that is out of contact.
+            let is_ready = state.node(*node).is_some_and(|node| node.liveness == Liveness::Ready);
+            *waited_ms = if is_ready { *waited_ms + now.since(at).min(COUNTED_MS_MAX) } else { 0 };
+            if *waited_ms >= STALL_MS && !self.stalled.contains_key(node) {
+                overdue.push(*node);
+            }
+        }
+        for node in overdue {
+            self.set(node, Some(Stall::Daemon));
+        }
+        let gone = self.stalled.keys().copied().filter(|node| !can_stall(state, *node));
+        for node in gone.collect::<Vec<_>>() {
+            self.set(node, None);
+        }
+        let assigned = state.assigned_after(index);
+        let assigned = assigned.unwrap_or_else(|| state.assigned_nodes().collect());
+        for node in assigned.into_iter().filter(|node| lags(*node)) {
+            self.behind.entry(node).or_default();
+        }
+    }
+
+    /// Note that a worker is stalled, or with none that it is not.
+    pub(super) fn set(&mut self, node: NodeId, stall: Option<Stall>) {
+        if self.stalled.get(&node).copied() == stall {
+            return;
+        }
+        let stalled = Arc::make_mut(&mut self.stalled);
+        match stall {
+            Some(stall) => stalled.insert(node, stall),
+            None => stalled.remove(&node),
+        };
+        self.changed.insert(node);
+    }
+}
+
+/// Whether a node's worker starts processes. A program that embeds one may hold the GIL for as long as it likes.
+fn can_stall(state: &State, node: NodeId) -> bool {
+    let inventory = state.node(node).and_then(|node| node.inventory.as_ref());
+    inventory.is_some_and(|inventory| inventory.attached.is_empty())
+}
+
+fn is_behind(state: &State, node: NodeId, revision: u64) -> bool {
+    state.assignments(node).is_some_and(|assigned| revision < assigned.revision())
+        && can_stall(state, node)
+}
