@@ -34,6 +34,7 @@ def mount(tmp_path: Path) -> Iterator[HangingMount]:
         (tool := mounted.source / "home/tool").parent.mkdir()
         tool.write_text(f"#!/bin/sh\n: >{tmp_path}/ran\n")
         tool.chmod(0o755)
+        mounted.path.stat()  # Until its handshake is done, every wait for it can be killed.
         yield mounted
 
 
@@ -108,8 +109,12 @@ async def test_a_slow_start_outlives_an_upgrade_and_goes_on_with_its_mount(
     await start(guard, "web", "sleep", 1000, workdir=f"{mount.path}/home")
     await start(guard, "missing", mount.path / "none")
     await guard.upgrade(find_guard())
-    await until(guard, "web", says(NO_ANSWER))
+    await start(guard, "lane", "sleep", 1000, workdir=f"{mount.path}/home", tasks={"run": 1})
+    await guard.hand_tasks("lane", 1, ONE_TASK)
+    for name in ("web", "lane"):
+        await until(guard, name, says(NO_ANSWER))
     mount.resume()
+    await until(guard, "lane", lambda state: status_of(state)["state"] == "healthy")
     state = await until(guard, "web", lambda state: state["health"] == "healthy")
     assert status_of(state)["detail"] == ""
     await until(guard, "missing", says(f"could not start: {mount.path}/none: No such file"))

@@ -170,11 +170,15 @@ impl Guard {
             let marks = marks(&self.instance, &spec.replica, spec.fence);
             self.watch_tree(name, Tree::Session(Session::new(pid, marks)));
         }
-        self.watch_start(name, report);
         let stdout = self.watch_output(name, Stream::Stdout, out_read);
         let stderr = self.watch_output(name, Stream::Stderr, err_read);
         if let Some(entry) = self.replicas.get_mut(name) {
             (entry.stdout, entry.stderr) = (stdout, stderr);
+            entry.start = Some((report, None));
+        }
+        // Nothing waits for the start of a task, so the guard is woken for it only once it is slow.
+        if spec.tasks.is_none() {
+            self.watch_start(name);
         }
         Ok(pid)
     }

@@ -12,12 +12,12 @@ use crate::sys::tree::Tree;
 
 impl Guard {
     /// Hear when a replica's start is over. If the poller refuses, its deadline has the guard look.
-    pub(super) fn watch_start(&mut self, name: &str, report: StartReport) {
-        let Some(entry) = self.replicas.get_mut(name) else { return };
+    pub(super) fn watch_start(&mut self, name: &str) {
+        let start = self.replicas.get_mut(name).and_then(|entry| entry.start.as_mut());
+        let Some((report, token)) = start.filter(|(_, token)| token.is_none()) else { return };
         // Only the closing of the pipe is reported.
-        let token = self.poller.add(&report.0, EventFlags::ONESHOT).ok();
+        *token = self.poller.add(&report.0, EventFlags::ONESHOT).ok();
         self.sources.extend(token.map(|token| (token, Source::Start { replica: name.to_owned() })));
-        entry.start = Some((report, token));
     }
 
     /// Stop following a replica's start; return its report, if it was still pending.
@@ -51,6 +51,7 @@ impl Guard {
             .as_ref()
             .map(|(report, _)| obstacle(spec, &spec.argv, report))
             .unwrap_or_default();
+        self.watch_start(name);
         self.note(now, name, &detail);
         Some(ReplicaEvent::Slow { detail })
     }

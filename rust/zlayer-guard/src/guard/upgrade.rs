@@ -331,6 +331,8 @@ impl Guard {
         let mut entry = Entry::new(state.replica, log, journal);
         (entry.log_run, entry.limits_missing) = (state.log_run, state.limits_missing);
         (entry.probed_at, entry.signalled) = (state.probed_at, state.signalled);
+        entry.start =
+            state.start_report.map(inherit).transpose()?.map(|fd| (StartReport(fd), None));
         self.replicas.insert(name.clone(), Box::new(entry));
         let stdout = state.stdout.map(inherit).transpose()?;
         let stdout = stdout.and_then(|fd| self.watch_output(&name, Stream::Stdout, fd));
@@ -339,9 +341,7 @@ impl Guard {
         if let Some(entry) = self.replicas.get_mut(&name) {
             (entry.stdout, entry.stderr) = (stdout, stderr);
         }
-        if let Some(report) = state.start_report {
-            self.watch_start(&name, StartReport(inherit(report)?));
-        }
+        self.watch_start(&name);
         if let Some(path) = state.cgroup {
             self.watch_tree(&name, Tree::Cgroup(Cgroup::open(path)?));
         } else if let Some(leader) = state.session {

@@ -229,7 +229,7 @@ impl Replica {
             ReplicaEvent::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
             ReplicaEvent::Probed(result) => self.probed(now, result, out),
             ReplicaEvent::NotProbed(why) => {
-                self.health.iter_mut().for_each(|health| health.not_probed(&why))
+                self.health.iter_mut().for_each(|health| health.not_probed(&why));
             }
             ReplicaEvent::Listening(scopes) => {
                 let (started, ports) = (self.started.boot, &self.spec.ports);
