@@ -11,12 +11,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.isolation.faults import (
-    Faults,
-    is_expected,
-    log_if_unexpected,
-    text_of,
-)
+from zlayer_native.replicas.isolation.faults import Faults, is_expected, log_if_unexpected, text_of
 from zlayer_native.replicas.status import NODE_FAULT
 
 if TYPE_CHECKING:

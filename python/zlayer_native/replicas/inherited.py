@@ -7,9 +7,7 @@ import site
 import sys
 from pathlib import Path
 
-from zlayer_native.replicas.isolation.faults import (
-    printable,
-)
+from zlayer_native.replicas.isolation.faults import printable
 from zlayer_native.system.processes import utf8_mode
 from zlayer_native.system.processes.interpreter import find_interpreter
 

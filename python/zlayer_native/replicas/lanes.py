@@ -11,9 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.model.scalars.projects import local_name
 from zlayer_native.model.workload.variables import fill, script_positions
-from zlayer_native.replicas.isolation.faults import (
-    Faults,
-)
+from zlayer_native.replicas.isolation.faults import Faults
 from zlayer_native.replicas.isolation.operations import Operations
 
 if TYPE_CHECKING:

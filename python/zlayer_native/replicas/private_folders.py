@@ -20,10 +20,7 @@ from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
 
 from zlayer_native.replicas.account import Ids
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.workdir import delete_tree, let_users_through, private_link
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn

@@ -32,14 +32,8 @@ from zlayer_native.model.generated.session import (
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of, volume_slots
 from zlayer_native.replicas.driver import CannotStart, Driver, boot_ms
-from zlayer_native.replicas.isolation.bulkhead import (
-    end_threads,
-    slow_activities,
-)
-from zlayer_native.replicas.isolation.faults import (
-    NODE,
-    printable,
-)
+from zlayer_native.replicas.isolation.bulkhead import end_threads, slow_activities
+from zlayer_native.replicas.isolation.faults import NODE, printable
 from zlayer_native.replicas.isolation.operations import Operations
 from zlayer_native.replicas.lanes import is_any_awaited
 from zlayer_native.replicas.status import NODE_FAULT

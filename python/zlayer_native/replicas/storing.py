@@ -11,14 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import ArtifactError
 from zlayer_native.model.output.lines import OUTPUTS_WAIT
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-    Overdue,
-)
-from zlayer_native.replicas.isolation.faults import (
-    is_expected,
-    printable,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue
+from zlayer_native.replicas.isolation.faults import is_expected, printable
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.system.supervision import first_of

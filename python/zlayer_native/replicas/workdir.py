@@ -12,10 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.account import Ids
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.system.log import get_logger
 
 if TYPE_CHECKING:

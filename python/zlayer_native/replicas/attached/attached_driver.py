@@ -12,9 +12,7 @@ from zlayer_native.replicas.assigned import variables_of
 from zlayer_native.replicas.attached.assignment import Handler
 from zlayer_native.replicas.attached.attached_replica import AttachedReplica
 from zlayer_native.replicas.driver import CannotStart, boot_ms, no_logs
-from zlayer_native.replicas.isolation.faults import (
-    Faults,
-)
+from zlayer_native.replicas.isolation.faults import Faults
 from zlayer_native.system.machine.gpus import Gpus
 
 if TYPE_CHECKING:

@@ -26,17 +26,8 @@ from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import is_contained, name_of
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guarded.lane_facts import LaneFacts, has_fresh_folders, read_facts
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-    activity,
-)
-from zlayer_native.replicas.isolation.faults import (
-    NODE,
-    Faults,
-    log_if_unexpected,
-    text_of,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
+from zlayer_native.replicas.isolation.faults import NODE, Faults, log_if_unexpected, text_of
 from zlayer_native.replicas.lanes import keeps_changes
 from zlayer_native.system.supervision import first_of, spawn
 

@@ -10,9 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import ArtifactError
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.preparing.helper import run_step
 
 if TYPE_CHECKING:

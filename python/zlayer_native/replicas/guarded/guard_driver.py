@@ -30,15 +30,8 @@ from zlayer_native.replicas.guarded.attended import DAMAGED, AttendedLanes
 from zlayer_native.replicas.guarded.guard_spec import check_sendable, guard_spec
 from zlayer_native.replicas.guarded.leftovers import Leftovers
 from zlayer_native.replicas.guarded.logs import keep_ms, read_logs
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-    Overdue,
-    activity,
-)
-from zlayer_native.replicas.isolation.faults import (
-    NODE,
-    Faults,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue, activity
+from zlayer_native.replicas.isolation.faults import NODE, Faults
 from zlayer_native.replicas.kept.lanes import KeptFiles
 from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.status import NODE_FAULT, status_of

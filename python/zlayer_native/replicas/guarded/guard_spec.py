@@ -18,9 +18,7 @@ from zlayer_native.replicas.account import account_of, is_kept_apart
 from zlayer_native.replicas.additions import HOSTS, NOTHING, Additions
 from zlayer_native.replicas.assigned import folder_of, is_contained, name_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.isolation.faults import (
-    printable,
-)
+from zlayer_native.replicas.isolation.faults import printable
 from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.storage.volumes import prepare_volumes

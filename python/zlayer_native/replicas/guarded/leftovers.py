@@ -24,9 +24,7 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
 

@@ -20,10 +20,7 @@ from typing import TYPE_CHECKING, Any
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import name_of, own_account_of, slot_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    activity,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, activity
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Record
 from zlayer_native.replicas.kept.store import KeptLane, Store

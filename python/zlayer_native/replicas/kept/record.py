@@ -11,9 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Literal, Self, TypeAlias, TypeVar
 
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.scans import Figures
 from zlayer_native.system.files.folders import Entry, Folder

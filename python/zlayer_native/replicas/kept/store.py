@@ -21,10 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from zlayer_native.replicas import workdir
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Outcome, Record
 from zlayer_native.replicas.kept.scans import Figures

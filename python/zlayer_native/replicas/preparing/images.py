@@ -24,9 +24,7 @@ from typing import Any, TypedDict
 
 from zlayer_native.model.scalars.image_reference import for_podman
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.podman import prepare_store

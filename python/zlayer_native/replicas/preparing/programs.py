@@ -19,9 +19,7 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 from zlayer_native.replicas.additions import Additions
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.preparing import environments
 from zlayer_native.replicas.preparing.building import Build
 from zlayer_native.replicas.preparing.cache import Cache

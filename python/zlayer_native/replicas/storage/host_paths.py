@@ -19,9 +19,7 @@ from zlayer_native.replicas.account import Ids, is_kept_apart
 from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.workdir import volumes_folder, work_folder
 from zlayer_native.system.files.state_files import read_state
 

@@ -10,11 +10,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from zlayer_native.model.generated.session import DiskVolume
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-    Overdue,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, Overdue
 from zlayer_native.replicas.storage import volume_store
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn

@@ -20,9 +20,7 @@ from zlayer_native.replicas.guard import (
     GuardSilent,
     socket_path,
 )
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder

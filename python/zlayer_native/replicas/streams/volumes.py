@@ -20,10 +20,7 @@ from zlayer_native.model.scalars.volume_names import is_shared
 from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.account import account_of
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.storage import volume_archive, volume_store

@@ -14,12 +14,8 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
-from zlayer_native.replicas.isolation.faults import (
-    text_of,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
+from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn

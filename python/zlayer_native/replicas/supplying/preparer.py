@@ -20,11 +20,7 @@ from zlayer_native.replicas.additions import NOTHING, Additions, Provider
 from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
-from zlayer_native.replicas.isolation.bulkhead import (
-    BULK_SECS,
-    Bulkhead,
-    activity,
-)
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.storage.host_paths import HostPaths, host_paths_of
 from zlayer_native.replicas.storage.volumes import fill_from_image, to_seed

@@ -11,9 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.assigned import low_ports
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.workdir import images_folder
 
 if TYPE_CHECKING:

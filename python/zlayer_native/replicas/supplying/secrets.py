@@ -14,9 +14,7 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import (
-    Bulkhead,
-)
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.log import get_logger
