@@ -2,6 +2,7 @@
 //! on the machine: the account, the folders, the variables, and the command with those filled in.
 
 use serde_json::{Map, Value, json};
+use zlayer_core::placement::Demand;
 use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 
 /// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.
@@ -94,7 +95,7 @@ pub fn guard_spec(
         "logs": logs,
         "health": health.as_ref().map(|health| health_of(health, &ports, version)).transpose()?,
         "ports": ports.iter().map(|(name, port)| (port_name(name), port.clone())).collect::<Map<_, _>>(),
-        "limits": {},
+        "limits": if *limit == Limit::Hard { hard_limits(place) } else { json!({}) },
         "stop": {"signal": stop_signal, "timeout_ms": update.stop_within_ms},
         "restart": restart_of(restart),
         "fence_after_ms": disconnect.stop_on_worker_after_ms,
@@ -108,13 +109,6 @@ pub fn guard_spec(
         let required =
             route.as_ref().filter(|_| *reachable_route).map(|route| port_name(&route.port));
         fields["listening"] = json!({"required": required});
-    }
-    if *limit == Limit::Hard {
-        let (memory, cpu) = (place.memory_bytes, place.cpu_millicores);
-        fields["limits"] = json!({
-            "memory_bytes": (memory > 0).then_some(memory),
-            "cpu_millis": (cpu > 0).then_some(cpu.max(CPU_MILLIS_MIN)),
-        });
     }
     if let Some(pids) = pids {
         if version < 5 {
@@ -142,6 +136,14 @@ pub fn guard_spec(
         fields["tasks"] = tasks.into();
     }
     Ok(fields)
+}
+
+fn hard_limits(place: &Demand) -> Value {
+    let (memory, cpu) = (place.memory_bytes, place.cpu_millicores);
+    json!({
+        "memory_bytes": (memory > 0).then_some(memory),
+        "cpu_millis": (cpu > 0).then_some(cpu.max(CPU_MILLIS_MIN)),
+    })
 }
 
 /// Return the name that the guard knows a port by. It makes a variable of it, and so accepts no dot.

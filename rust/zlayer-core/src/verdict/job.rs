@@ -4,7 +4,7 @@ use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown};
 use super::health::{HealthState, Verdict, counted};
 use crate::job::{JobRecord, RunRecord, RunState};
 use crate::schedule::Overlap;
-use crate::scheduling::{Planner, ReplicaCause};
+use crate::scheduling::{Planner, ReplicaCause, ReplicaState};
 use crate::service::{Intent, ServiceRecord};
 use crate::time::MonoMs;
 
@@ -14,6 +14,8 @@ const OVERDUE_MS: u64 = 60_000;
 /// What keeps tasks from going on although they have their place. The later one is the worse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HoldUp {
+    /// A lane waits because of its machine, as on a mount that hangs.
+    NodeFault,
     /// A task has ended, and its outputs can't be stored.
     OutputsWait,
     /// No server has the checkpoint of a task.
@@ -27,7 +29,10 @@ impl HoldUp {
     pub fn of(planner: &Planner, service: &ServiceRecord, run: u64) -> Option<(Self, u64)> {
         let lanes = service.lanes_of(run).filter(|(.., lane)| !lane.tasks.is_empty());
         let held = lanes.filter_map(|(_, replica, _)| {
-            let found = match planner.fleet().statuses.get(&replica.fence)?.cause? {
+            let status = planner.fleet().statuses.get(&replica.fence)?;
+            let is_ending = matches!(status.state, ReplicaState::Stopping | ReplicaState::Ended);
+            let found = match status.cause? {
+                ReplicaCause::Node if !is_ending => Self::NodeFault,
                 ReplicaCause::OutputsWait => Self::OutputsWait,
                 ReplicaCause::NeedsGone => Self::NeedsGone,
                 ReplicaCause::CheckpointGone => Self::CheckpointGone,
@@ -103,6 +108,9 @@ impl RunFacts {
             }
             _ if self.hold_up == Some(HoldUp::CheckpointGone) => {
                 Verdict::notice(Degraded, "a checkpoint is gone")
+            }
+            _ if self.hold_up == Some(HoldUp::NodeFault) => {
+                Verdict::notice(Degraded, "a task is held up by a fault of its node")
             }
             _ if self.hold_up.is_some() => Verdict::notice(Degraded, "its outputs can't be stored"),
             _ if self.failed > 0 => Verdict::notice(Degraded, failures()),
@@ -201,6 +209,7 @@ impl JobFacts {
             Down => "can never fit",
             _ if hold_up == Some(HoldUp::NeedsGone) => "needs outputs that are gone",
             _ if hold_up == Some(HoldUp::CheckpointGone) => "needs a checkpoint that is gone",
+            _ if hold_up == Some(HoldUp::NodeFault) => "is held up by a fault of a node",
             _ if hold_up.is_some() => "can't store its outputs",
             Failed => "failed its last run",
             _ => "does not keep its schedule",

@@ -149,7 +149,7 @@ fn below_the_level_a_command_runs_and_is_kept_as_before() {
 }
 
 #[test]
-fn outputs_that_wait_or_are_gone_are_an_alarm_for_as_long_as_that_lasts() {
+fn what_holds_up_a_task_is_an_alarm_for_as_long_as_that_lasts() {
     let mut rig = Rig::at_level(RESULTS_LEVEL, &[1], 60_000);
     rig.apply("train", command());
     rig.pass(200);
@@ -158,6 +158,7 @@ fn outputs_that_wait_or_are_gone_are_an_alarm_for_as_long_as_that_lasts() {
         (Some(ReplicaCause::OutputsWait), HealthState::Degraded, "can't be stored"),
         (Some(ReplicaCause::CheckpointGone), HealthState::Degraded, "checkpoint is gone"),
         (Some(ReplicaCause::NeedsGone), HealthState::Degraded, "are gone"),
+        (Some(ReplicaCause::Node), HealthState::Degraded, "a fault of its node"),
         (None, HealthState::Ok, ""),
     ] {
         report_from(&mut rig, node, |report| report.replicas[0].cause = cause);

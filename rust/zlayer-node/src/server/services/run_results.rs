@@ -40,6 +40,10 @@ pub(super) fn hold_up(
     let run = service.job.as_ref()?.runs.get(&number).filter(|run| run.halt.is_none())?;
     let (hold_up, fence) = HoldUp::of(planner, service, number)?;
     let detail = &planner.fleet().statuses.get(&fence)?.detail;
+    if hold_up == HoldUp::NodeFault {
+        let node = planner.fleet().names.of(run.node_of_lane(fence)?);
+        return Some(Explanation::new(format!("on node {node}: {detail}")));
+    }
     let cancel = Advice::new(AdviceVerb::JobCancel, &service.name).with(number);
     if hold_up == HoldUp::OutputsWait {
         let node = planner.fleet().names.of(run.node_of_lane(fence)?);
