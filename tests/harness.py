@@ -22,6 +22,7 @@ from typing import Any, TypeVar
 
 import psutil
 
+from tests import forked
 from tests.patience import LONG_PATIENCE, PATIENCE, patient
 from tests.ports import free_port
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker
@@ -114,6 +115,8 @@ class Server(LocalServer):
             "ZLAYER_ADDR": self.url,
             "ZLAYER_TOKEN_FILE": str(self.admin_token),
         }
+        if self.program() == ZLAYERD:
+            return forked.zlayerd(args, env, LONG_PATIENCE)
         command = [*self.program(), *args]
         return subprocess.run(
             command, capture_output=True, text=True, env=env, timeout=LONG_PATIENCE, check=False

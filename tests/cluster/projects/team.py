@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import httpx
 
-from tests.harness import ZLAYERD
+from tests import forked
 from tests.patience import LONG_PATIENCE
 from zlayer_native import blocking
 from zlayer_native.pytest_plugin.cluster import TemporaryCluster
@@ -34,15 +33,8 @@ class Person:
 
     def cli(self, *words: str, **env: str) -> tuple[int, str]:
         """The exit code of a verb, and all that it printed."""
-        done = subprocess.run(
-            [*ZLAYERD, *words],
-            env=os.environ | {"ZLAYER_ADDR": self.url, "ZLAYER_TOKEN": self.secret} | env,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=LONG_PATIENCE,
-            check=False,
-        )
+        env = os.environ | {"ZLAYER_ADDR": self.url, "ZLAYER_TOKEN": self.secret} | env
+        done = forked.zlayerd(words, env, LONG_PATIENCE)
         return done.returncode, " ".join((done.stdout + done.stderr).split())
 
     def invite(self, name: str, project: str, scope: str = "operate", **more: str) -> Person:
