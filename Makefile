@@ -12,19 +12,23 @@ DEV_SECONDS ?=
 # Processes for the Python tests, and threads for the Rust tests: most tests wait more than they compute.
 TEST_PROCESSES ?= 3
 CLUSTER_TEST_PROCESSES ?= 4
-# Few, because these tests have the product's own timeouts, and must not starve each other.
-TIMING_TEST_PROCESSES ?= 2
 TEST_THREADS ?= 4
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # Runs all of its arguments as commands, also after one has failed.
 EACH := tools/each.sh
 # tools/stages.py sets TEST_REPORTS, and reads the durations of the tests there.
-PYTEST = $(BIN)/pytest -q --benchmark-disable --failures-at-once $(if $(TEST_REPORTS),--junitxml "$(TEST_REPORTS)/$@.xml")
-# A file's tests stay in one process, so that what they share is set up once. tests/conftest.py puts long files first.
+PYTEST = $(BIN)/pytest -q --benchmark-disable --failures-at-once $(if $(TEST_REPORTS),--junitxml "$(TEST_REPORTS)/$@.xml" --costs="$(TEST_REPORTS)")
+# A file's tests stay in one process, so that what they share is set up once. tests/tiers.py puts costly files first.
 BY_FILE := --dist loadfile --no-loadscope-reorder
 CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked --no-fail-fast
-# Rust tests that are beside the code, but run whole clusters.
-RAFT_CLUSTER_TESTS := replicated::tests::
+SIM_TEST := $(CARGO) test --quiet --locked --no-fail-fast -p zlayer-sim --profile sim
+# The tiers of the Rust tests; tests/tiers.txt has Python's. These unit tests run in the gate, but not in `make test`.
+RUST_LONG_TESTS := replicated::tests:: state::tests::limits:: histories:: any_history generations_start_over
+# The programs in the crates' tests/ folders.
+RUST_GATE_PROGRAMS := durability guard server session
+RUST_MORE_PROGRAMS := descriptors load memory models peer_load servers
+# Simulations of the second tier: the searches for planted bugs, and the largest fleets.
+SIM_MORE_TESTS := is_detected hundred_mixed ten_thousand
 PROTOS_BASELINE := proto/baseline.binpb
 unexport PYTHONDONTWRITEBYTECODE # Set in many images; each process of a test would compile its modules again.
 RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)
@@ -130,10 +134,10 @@ dev: build ## Set all up and run the main job: a server, three workers, a live t
 	$(BIN)/zlayerd dev $(if $(DEV_SECONDS),--seconds $(DEV_SECONDS))
 
 .PHONY: test
-test: test-setup ## Set all up and run the unit, contract and boundary tests, and one real cluster
+test: test-setup ## Set all up and run the unit, contract and boundary tests, and a real cluster with a service and a job
 	@$(EACH) \
-	  '$(CARGO_TEST) --lib --bins -- --skip $(RAFT_CLUSTER_TESTS)' \
-	  '$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal -m "quick and not timing and not slow"'
+	  '$(CARGO_TEST) --lib --bins -- $(RUST_LONG_TESTS:%=--skip %)' \
+	  '$(PYTEST) -n $(TEST_PROCESSES) --dist worksteal --tier quick -m "not timing and not slow"'
 
 # --- Gates --------------------------------------------------------------------------------------
 
@@ -144,38 +148,45 @@ test-setup: system-packages build $(VENV)/.dev-installed
 .PHONY: test-tools test-binaries
 test-tools: system-packages test-programs-setup $(VENV)/.dev-installed
 test-binaries:
-	$(CARGO_TEST) --no-run
+	$(CARGO_TEST) --no-run --lib --bins $(RUST_GATE_PROGRAMS:%=--test %)
 
 .PHONY: check
-check: ## Format, lint, types, architecture and all tests but the slow ones, or only STAGES; changes no source
+check: ## The gate: format, lint, types, architecture and the first tier of tests, or only STAGES; changes no source
 	@set -f; .ci/run $(STAGES)
 
-.PHONY: test-rest
-test-rest: ## What `make test` leaves out: the next two
-	@$(EACH) '$(MAKE) test-sim' '$(MAKE) test-system'
+.PHONY: test-more
+test-more: ## The second tier of tests, or only STAGES; run it before you finish a feature
+	@set -f; $(PYTHON) tools/stages.py $(STAGES) < tools/test_more.plan
 
-.PHONY: test-sim
-test-sim: ## The simulations; no test of theirs depends on the machine's speed
-	$(CARGO) test --quiet --locked --no-fail-fast -p zlayer-sim --profile sim
+.PHONY: tiers
+tiers: ## Write the processor times of the last `check` and `test-more` into tests/tiers.txt
+	$(BIN)/python -m tests.tiers
 
-.PHONY: test-system
-test-system: ## Everything with real processes or real time: the next three
-	@$(EACH) '$(MAKE) test-clusters' '$(MAKE) test-rust-system' '$(MAKE) test-timing'
+# The stages of the two tiers.
+.PHONY: test-sim more-sim test-clusters more-clusters test-timing more-timing test-rust-system more-rust-system more-binaries
+test-sim: ## The gate's simulations, and more-sim the others; none depends on the machine's speed
+	$(SIM_TEST) --tests -- $(SIM_MORE_TESTS:%=--skip %)
+# It also compiles the simulator without its planted bugs; `make build` does so for the other crates.
+more-sim:
+	@$(EACH) '$(SIM_TEST) --tests -- $(SIM_MORE_TESTS)' '$(CARGO) check --quiet --locked -p zlayer-sim --profile sim'
 
-.PHONY: test-clusters
-test-clusters: test-setup test-programs-setup ## Clusters, security, property tests, earlier releases, the docs' commands, real programs
-	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) $(BY_FILE) -m "not quick and not timing and not slow"
+test-clusters: test-setup test-programs-setup
+	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) $(BY_FILE) --tier gate -m "not timing and not slow"
+more-clusters: test-setup test-programs-setup
+	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) $(BY_FILE) --tier more -m "not timing and not slow"
 
-.PHONY: test-rust-system
-test-rust-system: ## Rust's tests of whole servers, Raft clusters and the guard; many have real deadlines
-	@$(EACH) \
-	  '$(CARGO_TEST) --lib $(RAFT_CLUSTER_TESTS)' \
-	  '$(CARGO_TEST) --test "*"' \
-	  '$(CARGO_TEST) --doc'
+# One process each: these tests have the product's own timeouts, and must not starve each other.
+test-timing: test-setup test-programs-setup
+	$(PYTEST) --tier quick --tier gate -m "timing and not slow"
+more-timing: test-setup test-programs-setup
+	$(PYTEST) --tier more -m "timing and not slow"
 
-.PHONY: test-timing
-test-timing: test-setup test-programs-setup ## The Python tests of real deadlines; let nothing else compute meanwhile
-	$(PYTEST) -n $(TIMING_TEST_PROCESSES) $(BY_FILE) -m "timing and not slow"
+test-rust-system:
+	@$(EACH) '$(CARGO_TEST) --lib -- $(RUST_LONG_TESTS)' '$(CARGO_TEST) $(RUST_GATE_PROGRAMS:%=--test %)'
+more-binaries:
+	$(CARGO_TEST) --no-run $(RUST_MORE_PROGRAMS:%=--test %)
+more-rust-system:
+	@$(EACH) '$(CARGO_TEST) $(RUST_MORE_PROGRAMS:%=--test %)' '$(CARGO_TEST) --doc'
 
 STRESS_OPTIONS = $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(STALL),--stall $(STALL)) \
   $(if $(LOAD),--load $(LOAD)) $(if $(MINUTES),--minutes $(MINUTES))
@@ -189,12 +200,10 @@ stress: test-setup ## Repeat TEST (arguments of pytest or cargo test) under load
 lint: ## The part of check that runs no tests
 	@$(EACH) '$(MAKE) lint-sources' '$(MAKE) lint-built' '$(MAKE) lint-rust'
 
-# The last one compiles the simulator without its planted bugs; `make build` does so for the other crates.
 lint-rust:
 	@$(EACH) \
 	  '$(CARGO) fmt --all --check' \
-	  '$(CARGO) clippy --quiet --locked --keep-going --workspace --all-targets -- -D warnings' \
-	  '$(CARGO) check --quiet --locked -p zlayer-sim --profile sim'
+	  '$(CARGO) clippy --quiet --locked --keep-going --workspace --all-targets -- -D warnings'
 
 MYPY_CLIENT := $(BIN)/mypy --config-file tools/mypy_client.ini
 

@@ -14,13 +14,11 @@ from pathlib import Path
 
 import pytest
 
+from tests import tiers
 from tests.ports import release_ports_for_replicas
 
 #: Programs that `make system-packages` unpacks instead of installing them.
 _PROGRAMS = Path(__file__).parents[1] / "target" / "programs" / "bin"
-
-#: Folders whose tests `make test` runs.
-_QUICK = [Path(__file__).with_name(name) for name in ("boundary", "contract", "unit")]
 
 _UMASK = 0o022
 _LINES_AT_ONCE = 30
@@ -83,6 +81,10 @@ def pytest_configure(config: pytest.Config) -> None:
     """Prepares the process before any test module is imported."""
     if config.getoption("--failures-at-once") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(_FailuresAtOnce(config))
+    if wanted := config.getoption("--tier"):
+        config.pluginmanager.register(tiers.Selection(tiers.Tiers(tiers.TABLE.read_text()), wanted))
+    if folder := config.getoption("--costs"):
+        config.pluginmanager.register(tiers.Costs(folder))
     reset_process()
     # Earlier tests leave objects of libraries that can't be collected in a forked child.
     os.register_at_fork(after_in_child=gc.freeze)
@@ -116,32 +118,6 @@ def pytest_collection():
         gc.enable()
 
 
-@pytest.hookimpl(tryfirst=True)  # Before -m selects.
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Marks the tests of `make test`. Property tests, with thousands of examples, are not."""
-    for item in items:
-        is_property = hasattr(getattr(item, "obj", None), "hypothesis")
-        if not is_property and any(map(item.path.is_relative_to, _QUICK)):
-            item.add_marker("quick")
-    if not config.getoption("loadscopereorder", True):
-        _put_long_files_first(items)
-
-
-def _put_long_files_first(items: list[pytest.Item]) -> None:
-    """Sorts the files by their tests' time limits, so that no long file is left for the end.
-
-    xdist's own order is by the number of tests, and a file with one test is often the longest.
-    """
-    weights: dict[Path, tuple[float, bool]] = {}
-    for item in items:
-        if not item.get_closest_marker("slow"):
-            limit = item.get_closest_marker("timeout")
-            seconds = limit.args[0] if limit and limit.args else 0
-            weight = (seconds, "cluster" in item.keywords)  # The marker, or the folder.
-            weights[item.path] = max(weight, weights.get(item.path, weight))
-    items.sort(key=lambda item: weights.get(item.path, (0, False)), reverse=True)
-
-
 @pytest.fixture(autouse=True)
 def _own_clock():
     """Forgets how far an earlier test's server was ahead of this machine."""
@@ -157,6 +133,10 @@ def _ports_for_replicas():
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier", action="append", choices=tiers.BUDGETS, help="run only this tier of tiers.txt"
+    )
+    parser.addoption("--costs", type=Path, help="write the tests' processor times into this folder")
     parser.addoption(
         "--failures-at-once", action="store_true", help="print each failure when it happens"
     )

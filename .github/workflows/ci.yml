@@ -1,4 +1,4 @@
-# The gate, the parts of the release check, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
+# Both tiers of tests, the parts of the release check, the documentation, the bounds of the dependencies, and what the Rust crates are licensed under.
 name: CI
 
 on:
@@ -27,6 +27,9 @@ jobs:
           persist-credentials: false
       # As root, for the tests of partitions, power cuts and systemd.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+        env:
+          PYTEST_ADDOPTS: --fail-on-skip
+      - run: sudo --preserve-env env "PATH=$PATH" make test-more
         env:
           PYTEST_ADDOPTS: --fail-on-skip
 

@@ -38,7 +38,6 @@ def start_workers(running: Cluster, count: int) -> dict[str, object]:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.quick
 def test_twenty_workers_five_deaths_and_a_killed_server(running: Cluster):
     token = running.token(uses=WORKERS)
     names = [f"w{i:02d}" for i in range(WORKERS)]
