@@ -260,9 +260,8 @@ class ServiceRunner:
             await self._driver.adopt()
         finally:
             self._streams.has_adopted.set()
-        busy = {
-            *self._operations.fences
-        }  # Such a start may end at any time after the plan is made.
+        # Such a start may end at any time after the plan is made.
+        busy = {*self._operations.fences}
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
         deaths = self._guard_deaths
