@@ -150,6 +150,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item):
     report = yield
+    # A captured log may have a file name that is not UTF-8, and xdist would end the whole run.
+    report.sections = [
+        (title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections
+    ]
     is_skipped = report.skipped and not hasattr(report, "wasxfail")
     if is_skipped and item.config.getoption("--fail-on-skip"):
         report.outcome = "failed"
