@@ -107,7 +107,7 @@ class Server(LocalServer):
                 return float(line.split()[1])
         raise AssertionError(f"/metrics has no {name}")
 
-    def cli_result(self, *args: str) -> subprocess.CompletedProcess[str]:
+    def cli_result(self, *args: str, may_fork: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs a CLI verb against this server."""
         env = {
             **os.environ,
@@ -115,7 +115,7 @@ class Server(LocalServer):
             "ZLAYER_ADDR": self.url,
             "ZLAYER_TOKEN_FILE": str(self.admin_token),
         }
-        if self.program() == ZLAYERD:
+        if may_fork and self.program() == ZLAYERD:
             return forked.zlayerd(args, env, LONG_PATIENCE)
         command = [*self.program(), *args]
         return subprocess.run(

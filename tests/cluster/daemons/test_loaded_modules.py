@@ -42,7 +42,7 @@ def test_a_command_whose_output_is_piped_loads_no_terminal_library(
 ) -> None:
     with cluster(tmp_path) as running:
         monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
-        done = running.cli_result("node", "ls")
+        done = running.cli_result("node", "ls", may_fork=False)
     assert done.returncode == 0, done.stderr
     modules = {line.split("|")[-1].strip() for line in done.stderr.splitlines()}
     assert "http.client" in modules
