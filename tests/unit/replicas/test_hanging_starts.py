@@ -140,6 +140,33 @@ async def test_starts_end_at_their_deadline_and_a_job_leaves_only_so_many(
             refused = await start(guard, "lab..job.8.1", "true", fence=refused["fence"] + 1)
 
 
+async def test_a_start_that_no_kill_ends_does_not_keep_the_next_guard_away(
+    mount: HangingMount, tmp_path: Path
+) -> None:
+    @contextlib.asynccontextmanager
+    async def guard_that_dies() -> AsyncIterator[GuardClient]:
+        client = await GuardClient.open(tmp_path / "guard", cgroup="auto")
+        process = psutil.Process(client.hello["pid"])
+        try:
+            yield client
+        finally:
+            await client.close()
+            process.kill()
+            process.wait(PATIENCE)
+
+    mount.hang(is_killable=False)
+    async with guard_that_dies() as first:
+        await start(first, "job", mount.path / "home/tool")
+        hanging = psutil.Process((await until(first, "job", says(NO_ANSWER)))["pid"])
+    async with guard_that_dies() as second:
+        await start(second, "web", "sleep", 1000)
+        await until(second, "web", lambda state: state["health"] == "healthy")
+    assert hanging.is_running()
+    mount.resume()
+    hanging.wait(PATIENCE)
+    assert not (tmp_path / "ran").exists()
+
+
 async def test_a_probe_that_cannot_start_kills_no_healthy_service(
     guard: GuardClient, mount: HangingMount, tmp_path: Path
 ) -> None:

@@ -23,6 +23,9 @@ use crate::wire::message::Isolation;
 /// How long a start waits for what an earlier guard left.
 const SWEEP_MS: u64 = 10_000;
 
+/// How long it waits for starts that were killed. After that their cgroup is left behind.
+const KILLED_STARTS_MS: u64 = 1_000;
+
 const SOCKET: &str = "guard.sock";
 
 /// Has the id of the process that watches the directory's guard. It is written before `cgroup`.
@@ -130,9 +133,11 @@ fn sweep(dir: &Path) -> Result<(), String> {
         return Ok(());
     }
     let mark = [format!("ZLAYER_GUARD={instance}")];
-    let until = now().boot + SWEEP_MS;
+    let began = now().boot;
     loop {
-        let gone = cgroup.is_empty() || Subtree::destroy(Path::new(&cgroup));
+        let gone = cgroup.is_empty()
+            || Subtree::destroy(Path::new(&cgroup))
+            || (now().boot > began + KILLED_STARTS_MS && has_only_starts(Path::new(&cgroup)));
         let own = std::process::id() as i32;
         let marked: Vec<_> = process_table::all()
             .into_values()
@@ -146,7 +151,7 @@ fn sweep(dir: &Path) -> Result<(), String> {
         for &process in &marked {
             process_table::kill(process);
         }
-        if now().boot > until {
+        if now().boot > began + SWEEP_MS {
             let pids: Vec<String> = marked.iter().map(|process| process.pid.to_string()).collect();
             return Err(format!(
                 "processes of an earlier guard have not exited: {} {cgroup}; kill them manually, \
@@ -156,6 +161,13 @@ fn sweep(dir: &Path) -> Result<(), String> {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
+}
+
+/// Whether no process of a subtree has started its program. A mount that hangs can hold such a process for ever, but once it is
+/// killed it runs nothing.
+fn has_only_starts(subtree: &Path) -> bool {
+    let pids = Subtree::pids(subtree);
+    !pids.is_empty() && pids.into_iter().all(process_table::is_fork_of_guard)
 }
 
 fn isolate(settings: &Settings, instance: &str) -> (Option<Subtree>, Isolation) {

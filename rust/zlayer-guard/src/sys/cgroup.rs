@@ -67,6 +67,13 @@ impl Subtree {
         kill(path);
         remove(path).is_ok()
     }
+
+    /// Returns the processes in all groups of a subtree.
+    pub(crate) fn pids(path: &Path) -> Vec<i32> {
+        let mut found = Vec::new();
+        visit(path, &mut |group| found.extend(pids(group)));
+        found
+    }
 }
 
 /// The group of one run of a replica.

@@ -106,6 +106,14 @@ pub(crate) fn is_marked(pid: i32, marks: &[String]) -> bool {
     marks.iter().all(|mark| environ.split(|&byte| byte == 0).any(|text| text == mark.as_bytes()))
 }
 
+/// Whether the process still has a guard's command line, as a child has until it starts its program.
+pub(crate) fn is_fork_of_guard(pid: i32) -> bool {
+    let Ok(command) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
+    let mut words = command.split(|&byte| byte == 0);
+    words.next().is_some_and(|program| program.ends_with(b"zlayer-guard"))
+        && matches!(words.next(), Some(b"run" | b"resume"))
+}
+
 #[cfg(test)]
 #[allow(clippy::expect_used)] // A test fails by panicking.
 mod tests {
