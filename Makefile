@@ -155,6 +155,10 @@ check: ## The gate: format, lint, types, architecture and the first tier of test
 	@set -f; .ci/run $(STAGES)
 
 .PHONY: test-more
+# As .ci/run decides it: with another setting, cargo would compile our crates again.
+ifeq ($(wildcard target/debug/incremental/*),)
+test-more: export CARGO_INCREMENTAL := 0
+endif
 test-more: ## The second tier of tests, or only STAGES; run it before you finish a feature
 	@set -f; $(PYTHON) tools/stages.py $(STAGES) < tools/test_more.plan
 
