@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import ast
+import fnmatch
 import hashlib
 import json
 import os
 import subprocess
 from collections.abc import Iterable
-from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 
 #: Hashes kept for each part, so that undoing a change brings its pass back.
@@ -29,21 +29,23 @@ class Sources:
             why = os.fsdecode(listed.stderr).strip()
             raise ValueError(f"the release check needs a git checkout in {root}: {why}")
         self._contents = {
-            name: (path.read_bytes(), os.access(path, os.X_OK))
+            name: path.read_bytes()
             for name in os.fsdecode(listed.stdout).split("\0")
             if (path := root / name).is_file() and path != without
+        }
+        self._marks = {
+            name: (name, os.access(root / name, os.X_OK), hashlib.sha256(content).hexdigest())
+            for name, content in self._contents.items()
         }
         self._mentions: dict[str, set[str]] = {}
 
     def matching(self, *patterns: str) -> set[str]:
         """Return the names that match any pattern, in which `*` also matches `/`."""
-        return {
-            name for pattern in patterns for name in self._contents if fnmatchcase(name, pattern)
-        }
+        return {name for pattern in patterns for name in fnmatch.filter(self._contents, pattern)}
 
     def content(self, name: str) -> bytes:
         """Return the bytes of a file."""
-        return self._contents[name][0]
+        return self._contents[name]
 
     def used_by(self, tests: Iterable[str]) -> set[str]:
         """Return these test files, the test code that they import, and the pages that it names."""
@@ -75,11 +77,8 @@ class Sources:
 
     def digest(self, names: Iterable[str], settings: Iterable[str]) -> str:
         """Return a hash of these files and of whatever else decides a result."""
-        digest = hashlib.sha256(json.dumps(list(settings)).encode())
-        for name in sorted(names):
-            content, is_program = self._contents[name]
-            digest.update(json.dumps([name, is_program, len(content)]).encode() + content)
-        return digest.hexdigest()[:32]
+        facts = [*settings, *(self._marks[name] for name in sorted(names))]
+        return hashlib.sha256(json.dumps(facts).encode()).hexdigest()[:32]
 
 
 class Passes:
@@ -100,7 +99,10 @@ class Passes:
             return {}
         except (OSError, ValueError):
             passes = None
-        if isinstance(passes, dict) and all(isinstance(kept, list) for kept in passes.values()):
+        if isinstance(passes, dict) and all(
+            isinstance(kept, list) and all(isinstance(digest, str) for digest in kept)
+            for kept in passes.values()
+        ):
             return passes
         raise ValueError(f"{self._path} is not a record of passes; remove it, or name another file")
 

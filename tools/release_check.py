@@ -11,6 +11,7 @@ are `slow-hour`, whose test is an hour without servers, and `slow-reboots` where
 from __future__ import annotations
 
 import argparse
+import functools
 import os
 import sys
 import time
@@ -149,6 +150,7 @@ def inputs(name: str, sources: Sources) -> set[str]:
     return everything
 
 
+@functools.cache
 def _part_of(test: str) -> str:
     """Return the part that names this test file, or the folder nearest to it."""
     parts = {PurePath(path): name for name, part in SLOW_TESTS.items() for path in part.paths}

@@ -125,11 +125,13 @@ def test_a_record_in_the_checkout_is_not_its_own_input(check):
     assert check("--passes", "passes.json") == (0, [])
 
 
-def test_another_file_is_not_overwritten_with_the_record(check, capsys):
+@pytest.mark.parametrize("text", ["some notes", '{"docs": [{}]}'])
+def test_another_file_is_not_overwritten_with_the_record(check, capsys, text):
+    append("other.json", text)
     with pytest.raises(SystemExit):
-        check("--passes", ".gitignore")
-    assert ".gitignore is not a record of passes" in capsys.readouterr().err
-    assert Path(".gitignore").read_text() == FILES[".gitignore"]
+        check("--passes", "other.json")
+    assert "other.json is not a record of passes" in capsys.readouterr().err
+    assert Path("other.json").read_text() == text
 
 
 def test_the_simulations_depend_on_every_crate_that_they_compile(release_check):

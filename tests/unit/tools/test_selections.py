@@ -65,7 +65,7 @@ def test_every_file_is_in_a_tier():
 def test_every_row_names_what_exists():
     for name in TABLE.rows:
         path, _, function = name.partition("::")
-        assert (tiers.TESTS / path).exists(), name
+        assert (tiers.TESTS / path).exists(), f"tiers.txt names {path}, which is not below tests/"
         assert not function or f"def {function}(" in (tiers.TESTS / path).read_text(), name
 
 
@@ -144,6 +144,7 @@ def test_measured_costs_go_to_the_rows_of_their_tests():
         "unit/test_b.py::test_x": 9,
     }
     assert tiers.with_costs(SAMPLE, costs) == SAMPLE.replace("1", "7").replace("3", "9")
+    assert tiers.with_costs(SAMPLE.replace("  unit", "\tunit"), {}) == SAMPLE
 
 
 @pytest.mark.parametrize("line", ["nightly 1 ui", "gate ui", "gate 1 unit"])
