@@ -1,4 +1,4 @@
-"""What the cluster is told of the guard itself: that it does not answer, or that it has died."""
+"""What the worker reports of the guard itself: that it does not answer, or that it has died."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class GuardHealth:
         ]
 
     async def watch(self, on_change: Callable[[bool], None]) -> None:
-        """Probe until cancelled. `on_change` is told whether the guard is silent now."""
+        """Probe until cancelled. `on_change` receives whether the guard is silent now."""
         while True:
             await asyncio.sleep(_PROBE_SECS)
             was_silent = self._misses >= _MISSES_MAX

@@ -230,7 +230,7 @@ class AttendedLanes:
     ) -> list[AssignedLane]:
         """Return the lanes with the tasks that may start; forget those that are gone."""
         known = self._lanes.keys() | self.damaged
-        for fence in known - states.keys() - {one["fence"] for one in assigned}:
+        for fence in known - states.keys() - {lane["fence"] for lane in assigned}:
             self._faults.call(fence, "deleting its folder", self._drop, fence)
         for fence in self._lanes.keys() & states.keys():
             if states[fence]["phase"] == "ended":

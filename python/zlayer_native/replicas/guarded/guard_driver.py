@@ -236,7 +236,7 @@ class GuardDriver:
         async def ask() -> None:
             while spec["fence"] not in self._states:
                 with contextlib.suppress(GuardSilent), activity(spec["fence"], _WAITS_FOR_GUARD):
-                    # The watch may have told of a later state already, such as a short run's end.
+                    # The watch may have reported a later state, such as a short run's end.
                     self._states.setdefault(spec["fence"], await guard.start(spec))
 
         asking = start(ask())
@@ -290,7 +290,7 @@ class GuardDriver:
             self._leftovers.note_log(slot_of(replica), replica["fence"])
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:  # noqa: D102 - see Driver
-        fences = self._states.keys() | {one["fence"] for one in lanes}
+        fences = self._states.keys() | {lane["fence"] for lane in lanes}
         self.faults.call(NODE, _KEEPING, self.kept.keep_only, fences)
         for fence in self.attended.damaged & self._states.keys():
             if fence in self.live_names():

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.session import NewReplica
 
 #: Seconds for looking up a path or an account; for other calls; and for those that take as long
-#: as a user's data is large. Chosen.
+#: as a user's data is large. Each is far above the usual time, so only a hang reaches it.
 LOOK_UP_SECS, CALL_SECS, BULK_SECS = 20.0, 600.0, 86_400.0
 #: Threads for one kind of call, abandoned ones included: of one job or path, and of all.
 THREADS_PER_JOB = 4
