@@ -1,12 +1,13 @@
 //! What is to be committed and sent.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use crate::job::JobStep;
 use crate::placement::Fleet;
 use crate::record::NodeId;
 use crate::rollout::{Rollout, Wait};
-use crate::service::{NewReplica, ServiceRecord, ServiceStep};
+use crate::service::{NewReplica, ServiceRecord, ServiceStep, StopCause};
 
 /// Replicas that one entry starts at most. Chosen: an entry of the log stays below a megabyte.
 pub const STARTS_MAX: usize = 5_000;
@@ -20,6 +21,8 @@ pub struct Change {
     pub later: Vec<NewReplica>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
+    /// Why each of those is stopped, and why replicas are given up that were never asked to stop, by fence.
+    pub causes: BTreeMap<u64, StopCause>,
     /// Fences of replicas to replace by others on other nodes, as somebody asked.
     pub leave: Vec<u64>,
     /// Fences of replicas to kill, which were told to stop.
@@ -64,6 +67,7 @@ impl Change {
             start: Vec::new(),
             later: Vec::new(),
             stop: Vec::new(),
+            causes: BTreeMap::new(),
             leave: Vec::new(),
             kill: Vec::new(),
             give_up: Vec::new(),
@@ -104,6 +108,14 @@ impl Change {
         if self.start.len() > STARTS_MAX {
             self.start.sort_by_key(|new| new.grant.node);
             self.later = self.start.split_off(STARTS_MAX);
+        }
+    }
+
+    /// Stop a replica. If this change stops it already, the first cause stands.
+    pub fn add_stop(&mut self, fence: u64, cause: StopCause) {
+        if let Entry::Vacant(entry) = self.causes.entry(fence) {
+            entry.insert(cause);
+            self.stop.push(fence);
         }
     }
 

@@ -81,6 +81,8 @@ pub struct View {
     pub draining: BTreeSet<NodeId>,
     /// Nodes of these whose replicas stop at once.
     pub forced: BTreeSet<NodeId>,
+    /// Nodes of these whose drain waits for replicas that have no other place: `--keep-serving`.
+    pub keep_serving: BTreeSet<NodeId>,
     /// Nodes whose workers are shutting down.
     pub shutting_down: BTreeSet<NodeId>,
     /// [`crate::state::State::volumes`].

@@ -23,6 +23,7 @@ mod shared_volumes;
 mod slots;
 mod spec;
 mod step;
+mod stop_cause;
 mod verb;
 mod versions;
 mod volume_identity;
@@ -50,6 +51,7 @@ pub(crate) use shared_volumes::may_hold;
 pub use shared_volumes::{shared_key, shared_name, volume_name};
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};
+pub use stop_cause::StopCause;
 pub use verb::ServiceVerb;
 pub use volume_identity::{
     DiskVolume, HOLD_MS, Hold, SlotCopies, VOLUME_IDENTITY_LEVEL, VolumeChange, VolumeIdentity,
