@@ -129,6 +129,9 @@ pub enum Command {
         /// Stop its replicas at once, before their successors run elsewhere. Of feature level 2.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
+        /// Wait for replicas that have no other place, instead of stopping them. Of feature level 7.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keep_serving: bool,
         /// Why, for people; may be empty. Of feature level 2.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         reason: String,

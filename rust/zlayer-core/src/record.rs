@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::container_support::ContainerSupport;
 use crate::grant::Grant;
-use crate::level_range::LevelRange;
+use crate::level_range::{FeatureLevel, LevelRange};
 use crate::time::UnixMs;
 
 /// Labels of a node, or the bounds of a token. Sorted, so that equal sets are equal bytes.
@@ -254,6 +254,9 @@ impl NodeRecord {
     }
 }
 
+/// Level of [`DrainRecord::keep_serving`].
+pub const KEEP_SERVING_LEVEL: FeatureLevel = 7;
+
 /// Why and how a node is being drained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Drain"))]
@@ -267,6 +270,9 @@ pub struct DrainRecord {
     pub since_ms: UnixMs,
     /// Whether replicas stop immediately, without waiting for their replacements.
     pub force: bool,
+    /// Whether the drain waits for replicas that have no other place, instead of stopping them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_serving: bool,
 }
 
 /// Certificates remembered for each node.

@@ -10,7 +10,7 @@ use crate::incident::INCIDENTS_LEVEL;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::needs::NeedsStep;
-use crate::record::TokenRole;
+use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
 use crate::service::{ServiceVerb, VOLUME_IDENTITY_LEVEL};
 
 /// Level of [`Transition::closed_by_peer`].
@@ -72,6 +72,7 @@ impl Command {
                 ("transition", CLOSED_BY_PEER_LEVEL)
             }
             Self::Transition { .. } => ("transition", 1),
+            Self::SetDraining { keep_serving: true, .. } => ("set_draining", KEEP_SERVING_LEVEL),
             Self::SetDraining { force: false, reason, .. } if reason.is_empty() => {
                 ("set_draining", 1)
             }

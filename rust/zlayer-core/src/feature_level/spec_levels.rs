@@ -25,6 +25,7 @@ use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL};
 use crate::level_range::FeatureLevel;
 use crate::needs::{NEEDS_LEVEL, REVIVAL_LEVEL};
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
+use crate::record::KEEP_SERVING_LEVEL;
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
@@ -259,6 +260,9 @@ impl DesiredState {
         let Self { item, lineage: _, superseded } = self;
         let (record, volumes) = match item {
             DesiredItem::Service { name: _, record, volumes } => (record.as_deref(), Some(volumes)),
+            DesiredItem::Node { id: _, cordoned: _, drain: Some(drain) } if drain.keep_serving => {
+                return KEEP_SERVING_LEVEL;
+            }
             DesiredItem::Node { id: _, cordoned: _, drain: _ } => (None, None),
             DesiredItem::Secret { name: _, record: Some(secret) } if secret.value.for_job => {
                 return 6;

@@ -254,6 +254,7 @@ impl FleetState {
             self.view.not_ready.remove(&id);
             self.view.draining.remove(&id);
             self.view.forced.remove(&id);
+            self.view.keep_serving.remove(&id);
             self.view.shutting_down.remove(&id);
             self.awaited.remove(&id);
             self.carried_out.remove(&id);
@@ -279,6 +280,11 @@ impl FleetState {
             self.view.forced.insert(id);
         } else {
             self.view.forced.remove(&id);
+        }
+        if record.drain.as_ref().is_some_and(|drain| drain.keep_serving) {
+            self.view.keep_serving.insert(id);
+        } else {
+            self.view.keep_serving.remove(&id);
         }
         // A lost connection stops no replica: only the end of the lease puts them in doubt.
         if matches!(record.liveness, Liveness::Unreachable | Liveness::Left) {

@@ -97,8 +97,8 @@ impl State {
                 self.note_certificate(*node_id, certificate)
             }
             Command::Transition { items } => self.transition(items),
-            Command::SetDraining { node_id, draining: true, force, reason } => {
-                self.drain(*node_id, *force, reason, actor)
+            Command::SetDraining { node_id, draining: true, force, keep_serving, reason } => {
+                self.drain(*node_id, *force, *keep_serving, reason, actor)
             }
             Command::SetDraining { node_id, draining: false, .. } => self.undrain(*node_id),
             Command::RemoveNode { node_id, force } => self.remove_node(*node_id, *force),

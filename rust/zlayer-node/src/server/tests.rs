@@ -186,6 +186,7 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
             node_id: stays,
             draining: true,
             force: false,
+            keep_serving: false,
             reason: String::new(),
         })
         .await;

@@ -381,6 +381,7 @@ fn events_of_nodes_are_told_without_what_operators_said() {
         node_id: worker,
         draining: true,
         force: false,
+        keep_serving: false,
         reason: "secret".into(),
     };
     cluster.token();

@@ -79,6 +79,7 @@ async fn draining_is_told_with_the_next_ack() {
             node_id: id,
             draining,
             force: false,
+            keep_serving: false,
             reason: String::new(),
         });
         cluster.wait_state(id, if draining { "Draining" } else { "Ready" });
@@ -90,6 +91,7 @@ async fn draining_is_told_with_the_next_ack() {
         node_id: id,
         draining: true,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     });
     let worker = Worker::dial(&cluster, &leaf).await.unwrap();

@@ -222,6 +222,7 @@ fn a_drained_worker_ends_up_with_nothing_and_the_service_stays_whole() {
         node_id: node,
         draining: true,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     });
     let mut least = 2;
@@ -237,6 +238,7 @@ fn a_drained_worker_ends_up_with_nothing_and_the_service_stays_whole() {
         node_id: node,
         draining: false,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     });
     runners[1].draining = true;

@@ -58,7 +58,13 @@ pub(super) fn wish(rng: &mut SimRng, number: u64, nodes: &[NodeId]) -> Wish {
         16 | 17 => {
             let (draining, force) = (rng.once_in(2), rng.once_in(4));
             let reason = String::new();
-            return Wish::Node(Command::SetDraining { node_id, draining, force, reason });
+            return Wish::Node(Command::SetDraining {
+                node_id,
+                draining,
+                force,
+                keep_serving: false,
+                reason,
+            });
         }
         _ => return Wish::Node(Command::SetCordoned { node_id, cordoned: rng.once_in(2) }),
     };

@@ -259,6 +259,7 @@ impl ServiceWorld {
                     node_id,
                     draining: false,
                     force: false,
+                    keep_serving: false,
                     reason: String::new(),
                 };
                 let cordoned = Command::SetCordoned { node_id, cordoned: false };

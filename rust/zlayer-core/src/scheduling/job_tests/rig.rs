@@ -171,7 +171,13 @@ impl Rig {
     }
 
     pub(super) fn drain(&mut self, node_id: NodeId, draining: bool, force: bool) {
-        self.commit(Command::SetDraining { node_id, draining, force, reason: String::new() });
+        self.commit(Command::SetDraining {
+            node_id,
+            draining,
+            force,
+            keep_serving: false,
+            reason: String::new(),
+        });
     }
 
     /// Go on with another leader, which has only a snapshot. What was proposed is lost, or committed unnoticed.

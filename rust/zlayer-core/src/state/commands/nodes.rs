@@ -7,7 +7,8 @@ use crate::command::{DeclaredNode, Outcome, Refusal, Transition};
 use crate::desired::ItemKey;
 use crate::event_record::EventKind;
 use crate::record::{
-    Binding, DrainRecord, FIRST_WORKER_ID, Labels, Liveness, NodeId, NodeRecord, Profile, Reason,
+    Binding, DrainRecord, FIRST_WORKER_ID, KEEP_SERVING_LEVEL, Labels, Liveness, NodeId,
+    NodeRecord, Profile, Reason,
 };
 use crate::scope::Scope;
 use crate::state::control_state::{Applied, State};
@@ -63,21 +64,35 @@ impl State {
     }
 
     /// Begin a drain, or change how a node drains. A repeat without a reason changes nothing.
+    ///
+    /// A forced drain stays forced. `keep_serving` is that of the latest order, so a plain drain always ends.
     pub(in crate::state) fn drain(
         &mut self,
         node_id: NodeId,
         force: bool,
+        keep_serving: bool,
         reason: &str,
         by: &str,
     ) -> Applied {
         rules::check_reason(reason)?;
+        // In mode `static`, an older node would refuse the copy, and so not know of the drain.
+        if keep_serving && !self.all_hold(KEEP_SERVING_LEVEL) {
+            let why = "needs version 0.4.0 on all servers: upgrade them, or drain without it";
+            return Err(rules::invalid("keep_serving", why));
+        }
         let Some(node) = self.nodes.get_mut(&node_id) else {
             return Err(Refusal::NodeNotFound { node_id });
         };
         let known = node.drain.as_ref();
         let is_forced = known.is_some_and(|drain| drain.force);
         let is_told = reason.is_empty() || known.is_some_and(|drain| drain.reason == reason);
-        if node.draining && is_told && (is_forced || !force) {
+        if keep_serving && (force || is_forced) {
+            let why =
+                "not possible in a forced drain: undrain the node, and drain it without force";
+            return Err(rules::invalid("keep_serving", why));
+        }
+        let is_same = keep_serving == known.is_some_and(|drain| drain.keep_serving);
+        if node.draining && is_told && is_same && (is_forced || !force) {
             return Ok(Outcome::Done);
         }
         let reason = match known {
@@ -87,7 +102,7 @@ impl State {
         let force = force || is_forced;
         self.set_drain(
             node_id,
-            DrainRecord { by: by.to_owned(), reason, since_ms: self.now, force },
+            DrainRecord { by: by.to_owned(), reason, since_ms: self.now, force, keep_serving },
         );
         Ok(Outcome::Done)
     }
@@ -99,7 +114,13 @@ impl State {
             return;
         }
         let was_forced = node.drain.as_ref().is_some_and(|known| known.force);
-        let how = if drain.force && !was_forced { "at once" } else { "" };
+        let how = if drain.force && !was_forced {
+            "at once"
+        } else if drain.keep_serving {
+            "keep serving"
+        } else {
+            ""
+        };
         let detail = [how, &drain.reason].into_iter().filter(|text| !text.is_empty());
         let detail = detail.collect::<Vec<_>>().join(": ");
         self.digest.fold(&(node_id, true));

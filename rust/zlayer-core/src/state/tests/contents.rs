@@ -23,6 +23,7 @@ fn full() -> State {
         node_id: id,
         draining: true,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     });
     log.apply(Command::By { actor: "admin".into(), command });

@@ -10,7 +10,13 @@ use crate::record::{Liveness, NodeId, Reason};
 const MIN: u64 = EVENTS_KEPT_MIN as u64;
 
 fn drain(node_id: NodeId, draining: bool) -> Command {
-    Command::SetDraining { node_id, draining, force: false, reason: String::new() }
+    Command::SetDraining {
+        node_id,
+        draining,
+        force: false,
+        keep_serving: false,
+        reason: String::new(),
+    }
 }
 
 /// Record `count` audit events, an even number.

@@ -59,6 +59,7 @@ fn one_of_each() -> Vec<Command> {
             node_id: 1_000,
             draining: true,
             force: false,
+            keep_serving: false,
             reason: String::new(),
         },
         Command::RemoveNode { node_id: 1_000, force: false },

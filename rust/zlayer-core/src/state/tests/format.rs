@@ -126,6 +126,7 @@ fn commands_about_nodes() {
             node_id: 1_000,
             draining: true,
             force: false,
+            keep_serving: false,
             reason: String::new(),
         },
         &json!({"type": "set_draining", "node_id": 1_000, "draining": true}),

@@ -88,6 +88,7 @@ fn nodes_have_a_limit() {
             node_id: 1_000,
             draining: true,
             force: false,
+            keep_serving: false,
             reason: String::new(),
         },
     );

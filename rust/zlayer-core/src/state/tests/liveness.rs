@@ -155,6 +155,7 @@ fn draining_is_switched_once() {
         node_id: id,
         draining,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     };
     for draining in [false, true, true, false, false] {
@@ -162,8 +163,13 @@ fn draining_is_switched_once() {
         assert_eq!(log.state.node(id).unwrap().draining, draining);
     }
     assert_eq!(log.kinds()[2..], [EventKind::DrainStarted, EventKind::DrainStopped]);
-    let unknown =
-        Command::SetDraining { node_id: 9, draining: true, force: false, reason: String::new() };
+    let unknown = Command::SetDraining {
+        node_id: 9,
+        draining: true,
+        force: false,
+        keep_serving: false,
+        reason: String::new(),
+    };
     assert_eq!(log.refused(unknown), Refusal::NodeNotFound { node_id: 9 });
 }
 

@@ -72,7 +72,7 @@ fn command() -> impl Strategy<Value = Command> {
         4 => renew,
         4 => prop::collection::vec(item(), 0..6).prop_map(|items| Command::Transition { items }),
         1 => (node_id(), any::<bool>())
-            .prop_map(|(node_id, draining)| Command::SetDraining { node_id, draining, force: false, reason: String::new() }),
+            .prop_map(|(node_id, draining)| Command::SetDraining { node_id, draining, force: false, keep_serving: false, reason: String::new() }),
         1 => node_id().prop_map(|node_id| Command::RemoveNode { node_id, force: false }),
         1 => (any::<u64>(), any::<u64>())
             .prop_map(|(due, leases)| Command::HoldExpiry { due, leases }),

@@ -230,7 +230,13 @@ fn a_drain_keeps_who_wants_it_and_why() {
     let mut log = log();
     let drain = |reason: &str, force| {
         let (node_id, reason) = (1_000, reason.to_owned());
-        let command = Box::new(Command::SetDraining { node_id, draining: true, force, reason });
+        let command = Box::new(Command::SetDraining {
+            node_id,
+            draining: true,
+            force,
+            keep_serving: false,
+            reason,
+        });
         Command::By { actor: "ada".into(), command }
     };
     let events = log.events().len();
@@ -251,6 +257,7 @@ fn a_drain_keeps_who_wants_it_and_why() {
         node_id: 1_000,
         draining: false,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     };
     log.apply(end);

@@ -22,6 +22,7 @@ fn full() -> Log {
         node_id: id,
         draining: true,
         force: false,
+        keep_serving: false,
         reason: String::new(),
     });
     log.apply(Command::RemoveNode { node_id: third, force: false });

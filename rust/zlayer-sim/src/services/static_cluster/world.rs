@@ -212,7 +212,8 @@ impl StaticWorld {
         if self.now == STORM_MS + MEND_MS {
             for node_id in self.ids.clone() {
                 let (draining, force, reason) = (false, false, String::new());
-                let draining = Command::SetDraining { node_id, draining, force, reason };
+                let draining =
+                    Command::SetDraining { node_id, draining, force, keep_serving: false, reason };
                 let cordoned = Command::SetCordoned { node_id, cordoned: false };
                 self.wishes.push_back((node_id, Wish::Node(draining)));
                 self.wishes.push_back((node_id, Wish::Node(cordoned)));

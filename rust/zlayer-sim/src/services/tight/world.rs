@@ -188,8 +188,13 @@ impl TightWorld {
     }
 
     fn drain(&mut self, node_id: NodeId, draining: bool) {
-        let command =
-            Command::SetDraining { node_id, draining, force: false, reason: String::new() };
+        let command = Command::SetDraining {
+            node_id,
+            draining,
+            force: false,
+            keep_serving: false,
+            reason: String::new(),
+        };
         self.journal.apply(self.now, command);
     }
 
