@@ -36,8 +36,12 @@ _EVENTS_MAX = 1024
 class Session:
     """Owner of a `WorkerSession`. Only `next_event` and `leave` need a running event loop."""
 
-    def __init__(self, session: WorkerSession, servers: Sequence[str] = ()) -> None:
+    def __init__(
+        self, session: WorkerSession, servers: Sequence[str] = (), ca_pem: str = ""
+    ) -> None:
         self._session = session
+        #: The CAs that it trusts now.
+        self.ca_pem = ca_pem
         #: The servers that it was started with.
         self.servers = tuple(servers)
         #: How often its certificate was replaced.
@@ -57,7 +61,7 @@ class Session:
             CoreError: a certificate, an address or an option can't be used.
         """
         servers = [*options["servers"], *options.get("learned", ())]
-        return cls(WorkerSession.start(json.dumps(options).encode()), servers)
+        return cls(WorkerSession.start(json.dumps(options).encode()), servers, options["ca_pem"])
 
     def state(self) -> SessionState:
         """What the session is doing now."""
@@ -92,6 +96,7 @@ class Session:
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
         """Open a connection with the new certificate, then close the old one: no gap."""
         self._session.set_identity(certificate_pem, key_pem, ca_pem)
+        self.ca_pem = ca_pem
         self.renewals += 1
 
     async def fetch_artifact(

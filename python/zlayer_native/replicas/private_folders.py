@@ -119,6 +119,17 @@ class PrivateFolders:
         finally:
             Path(temporary).unlink(missing_ok=True)
 
+    def replace_all(self, name: str, content: bytes) -> int:
+        """Replace a file of each replica that has it, and return their number. Blocks."""
+        root = self._root()
+        fences = [fence for fence in self.fences() if os.path.lexists(f"{root}/{fence}/{name}")]
+        for fence in fences:
+            try:
+                self.replace(fence, name, content)
+            except (FileNotFoundError, IsADirectoryError, PermissionError):
+                continue  # The replica has ended, or has changed its own folder.
+        return len(fences)
+
     def is_on_disk(self, path: Path) -> bool:
         """Whether a folder that `write` returned is not in memory."""
         return not _is_in_memory(path)

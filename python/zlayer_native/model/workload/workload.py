@@ -59,7 +59,8 @@ class Workload(Block):
             `pyproject.toml` in the artifact, or a list.
         build: a command that each worker runs once in the artifact, after the requirements;
             replicas get the result. Of the declared variables it gets `PATH` and those that it
-            names.
+            names. Without an artifact, it runs among the `files` that are not secrets, to check
+            them.
         exec: the program and its arguments; they are not passed through a shell.
         python: `module:function` in place of `exec`; it runs in a separate process with the
             worker's interpreter.
@@ -173,9 +174,9 @@ class Workload(Block):
             yield ("requirements",), field_error(told, "artifact beside it, or a list of packages")
 
     def _shared_errors(self) -> Errors:
-        if self.build and self.artifact is None:
+        if self.build and self.artifact is None and not self.files:
             told = "a build runs in the artifact, and there is none"
-            yield ("build",), field_error(told, "artifact beside it")
+            yield ("build",), field_error(told, "artifact beside it, or files for it to check")
         for name, volume in self.volumes.items():
             if self.kind == "job" and volume.host is None and not volume.shared:
                 told = "a job can't have a named volume of its own"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import errno
 import os
 import shutil
@@ -30,9 +31,11 @@ class BuildOrder(TypedDict):
 
     command: list[str]
     #: Entries of the cache, which are only read: the artifact, and those of `Packages`.
-    tree: str
+    tree: str | None
     environment: str | None
     code: str | None
+    #: Without an artifact: the files that it runs among, in base64.
+    files: NotRequired[dict[str, str]]
     #: Empty folders: for the result, and for the meantime.
     target: str
     scratch: str
@@ -50,7 +53,9 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
     target, ids = Path(order["target"]), order["ids"]
     source = target / "source"
     owner = None if ids is None else [ids["uid"], ids["gid"]]
-    if order["code"] is None:
+    if order["tree"] is None:
+        _write_files(order["files"], source, owner)
+    elif order["code"] is None:
         source.mkdir()
         trees.copy(order["tree"], str(source), owner, shares=False)
     else:
@@ -72,6 +77,15 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
     if source.is_symlink():
         raise Failure("the build has replaced its folder with a link", "version")
     return trees.size_of(target)
+
+
+def _write_files(files: dict[str, str], folder: Path, owner: list[int] | None) -> None:
+    folder.mkdir()
+    for name, content in files.items():
+        (folder / name).write_bytes(base64.b64decode(content))
+    if owner is not None:
+        for path in (*folder.iterdir(), folder):
+            os.lchown(path, *owner)
 
 
 def _variables(order: BuildOrder) -> dict[str, str]:

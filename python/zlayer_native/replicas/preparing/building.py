@@ -40,7 +40,11 @@ class Build:
     """
 
     def __init__(
-        self, spec: Mapping[str, Any], tree: Path, packages: Packages | None, account: Account
+        self,
+        spec: Mapping[str, Any],
+        tree: Path | None,
+        packages: Packages | None,
+        account: Account,
     ) -> None:
         named, secrets = named_in(spec["build"]) | {"PATH"}, spec.get("env_from_secret", {})
         self._declared = {name: spec["env"][name] for name in sorted(named & spec["env"].keys())}
@@ -48,11 +52,16 @@ class Build:
         self._account = account
         self._inputs = {
             "command": spec["build"],
-            "tree": str(tree),
+            "tree": tree and str(tree),
             "environment": str(packages.environment) if packages else None,
             "code": str(packages.code) if packages and packages.code else None,
             "ids": None if account.ids is None else dataclasses.asdict(account.ids),
         }
+        if tree is None:
+            files = spec["files"].items()
+            self._inputs["files"] = {
+                name: file["content"] for name, file in files if "content" in file
+            }
         if (root := account.root) is not None:
             self._inputs["root"] = root._asdict() | {"user": dataclasses.asdict(root.user)}
         self.key = hash_of(self._inputs, self._declared, self._secrets, spec.get("project"))

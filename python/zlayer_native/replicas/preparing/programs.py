@@ -90,10 +90,10 @@ class Programs:
         additions, ids = Additions(), account.ids
         if packages is not None:
             additions = Additions(None, packages.environment, warnings=packages.warnings)
+        built = await self._built(replica, account, progress, (tree, packages), is_successor=False)
         if tree is None:
             return additions
         code = None if packages is None else packages.code
-        built = await self._built(replica, account, progress, (tree, packages), is_successor=False)
         async with self._sorting_failures(), self._local_steps:
             own = self._cache.new_copy(replica["fence"])
             if built is None and code is None:
@@ -146,7 +146,7 @@ class Programs:
     ) -> Path | None:
         """Return the entry with the result of a version's `build`, if it has one."""
         (tree, packages), fence = cached, replica["fence"]
-        if tree is None or not replica["spec"].get("build"):
+        if not replica["spec"].get("build"):
             return None
         build = Build(replica["spec"], tree, packages, account)
         secret = functools.partial(self._secret, fence, is_successor)

@@ -286,4 +286,4 @@ class Preparer:
 
 
 def _has_program(replica: NewReplica) -> bool:
-    return bool(replica["spec"].get("artifact") or replica["spec"].get("requirements"))
+    return any(replica["spec"].get(key) for key in ("artifact", "requirements", "build"))

@@ -16,6 +16,7 @@ from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.replicas.supplying.cluster_ca import CA_FILE, ClusterCaFiles
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.log import get_logger
 
@@ -44,6 +45,8 @@ class SecretsProvider:
         self._folder, self._data_dir = folder, data_dir
         self._requests = asyncio.Semaphore(_REQUESTS_MAX)
         self._folders = self._open_folders() if private_link(folder, _KIND).is_symlink() else None
+        self._ca_files = ClusterCaFiles(session)
+        self._has_earlier_files = self._folders is not None
 
     def wants(self, replica: NewReplica) -> bool:  # noqa: D102 - see Provider
         return bool(replica["spec"].get("env_from_secret") or replica["spec"].get("files"))
@@ -61,6 +64,8 @@ class SecretsProvider:
             name: values[file["secret"]] if "secret" in file else base64.b64decode(file["content"])
             for name, file in files.items()
         }
+        if CA_FILE in contents:
+            contents[CA_FILE] = self._session.ca_pem.encode()
         await _check(replica, contents)
         bulkhead, doing = Bulkhead.of(replica), "writing its files"
         folders = self._folders = self._folders or self._open_folders()
@@ -72,6 +77,8 @@ class SecretsProvider:
         except OSError as error:
             told = f"{NODE_FAULT}its files can't be written: {error}"
             raise CannotStart(told, is_early=True, cause="node") from None
+        if CA_FILE in contents:
+            self._ca_files.watch(folders)
         if any("secret" in file for file in files.values()) and folders.is_on_disk(path):
             _log.warning(
                 "a replica's secret files are on disk: this machine has no writable tmpfs",
@@ -108,8 +115,12 @@ class SecretsProvider:
     def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
         if self._folders is not None:
             self._folders.keep_only(fences)
+            if self._has_earlier_files:
+                self._has_earlier_files = False
+                self._ca_files.watch(self._folders)
 
     async def close(self) -> None:  # noqa: D102 - see Provider
+        self._ca_files.close()
         if self._folders is not None:
             await self._folders.wait_for_removals()
 

@@ -118,6 +118,7 @@ impl Spec {
             if env_from_secret.is_empty() { FIRST } else { 4 },
             highest(files.values().map(|(ReplicaFile::Content(_) | ReplicaFile::Secret(_))| 4)),
             if build.is_empty() { FIRST } else { 5 },
+            if build.is_empty() || artifact.is_some() { FIRST } else { 7 },
             if self.has_shared_volumes() { 6 } else { FIRST },
             highest(
                 volumes

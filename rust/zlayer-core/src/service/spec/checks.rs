@@ -208,8 +208,8 @@ impl Spec {
         let bytes: usize = self.build.iter().map(String::len).sum();
         if self.build.is_empty() {
             Ok(())
-        } else if self.artifact.is_none() {
-            invalid("build", "it runs in the artifact, and there is none")
+        } else if self.artifact.is_none() && self.files.is_empty() {
+            invalid("build", "it runs in the artifact or among the files, and there are none")
         } else if !is_command(&self.build) || self.build.len() > WORDS_MAX || bytes > BUILD_MAX {
             let why = format!("a command of at most {WORDS_MAX} words and {BUILD_MAX} bytes");
             invalid("build", why)
