@@ -1,7 +1,7 @@
-"""Proxies that poll for routes with an expired token.
+"""Proxies that poll for routes with an expired token, or whose file names no present server.
 
-Traefik keeps its last routes then, which go wrong with the next update. Its own probe must not
-fail for that: a restart would leave it with no routes at all. So the servers raise the alarm.
+Such a Traefik serves until the next update or restart. Its own probe must not fail for that: a
+restart would leave it with no routes at all. So the servers raise the alarm.
 """
 
 from __future__ import annotations
@@ -15,15 +15,25 @@ from zlayer_native.model.generated.admin import ClusterHealth
 ROUTES_PATH = "/api/v1/discovery/traefik"
 #: Seconds for which a refusal counts. Traefik waits up to 90 s, and asks up to 7 servers in turn.
 _KEPT_SECS = 660.0
+#: The same for a poll that was answered.
+_FILE_KEPT_SECS = 30.0
 #: Addresses that are remembered. Chosen: they are named in one line.
 _PROXIES_MAX = 8
 
 
 class StaleProxies:
-    """The addresses whose last poll this server has refused."""
+    """The addresses whose last poll of this server has shown such a fault."""
 
     def __init__(self) -> None:
         self._until: dict[str, float] = {}
+        self._stale_files: dict[str, float] = {}
+
+    def note_file(self, host: str, *, is_stale: bool) -> None:
+        """Note whether an ingress would find no server after a restart."""
+        self._stale_files.pop(host, None)
+        if is_stale:
+            self._stale_files[host] = time.monotonic() + _FILE_KEPT_SECS
+            self._stale_files = dict([*self._stale_files.items()][-_PROXIES_MAX:])
 
     def note(self, scope: AsgiScope, status: int, code: str) -> None:
         """Note an answered request. An unknown token does not count: anybody can send one."""
@@ -38,6 +48,12 @@ class StaleProxies:
     def added_to(self, health: ClusterHealth) -> ClusterHealth:
         """Return the cluster's health, with an alarm if there are such proxies."""
         now = time.monotonic()
+        if hosts := ", ".join(sorted(host for host, end in self._stale_files.items() if now < end)):
+            health = with_alarm(
+                health,
+                f"the ingress at {hosts} would get no routes after a restart: all servers in its"
+                " file have been replaced; print and apply it again",
+            )
         if hosts := ", ".join(sorted(one for one, end in self._until.items() if now < end)):
             return with_alarm(
                 health,

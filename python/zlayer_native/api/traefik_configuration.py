@@ -38,18 +38,25 @@ class ServedRoute:
     urls: list[str]
 
 
-def served(routes: Iterable[RouteView], services: Mapping[str, ServiceState]) -> list[ServedRoute]:
-    """Join the core's routes, which has one for each variant during an update, with endpoints."""
+def served(
+    routes: Iterable[RouteView], services: Mapping[str, ServiceState], *, by_service: bool = True
+) -> list[ServedRoute]:
+    """Join the core's routes, which has one for each variant during an update, with endpoints.
+
+    Two services have a route while a release moves it. Without `by_service`, they are joined too.
+    """
     variants: dict[tuple[str, str, str], list[RouteView]] = {}
     for route in routes:
-        variants.setdefault((route["service"], route["host"], route["path"]), []).append(route)
-    return [_joined(own, services.get(name)) for (name, _, _), own in variants.items()]
+        service = route["service"] if by_service else ""
+        variants.setdefault((service, route["host"], route["path"]), []).append(route)
+    return [_joined(own, services) for own in variants.values()]
 
 
-def _joined(variants: list[RouteView], service: ServiceState | None) -> ServedRoute:
+def _joined(variants: list[RouteView], services: Mapping[str, ServiceState]) -> ServedRoute:
     urls: set[str] = set()
     serving = []
     for route in variants:
+        service = services.get(route["service"])
         endpoints = endpoints_of(service, route["port"]) if service else ()
         if own := {f"http://{one}" for one in endpoints if one.version in route["versions"]}:
             urls |= own

@@ -11,6 +11,7 @@ from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
+from zlayer_native.api.ingress_servers import current_urls, listed_urls
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.operations.feeds import services_of_core
@@ -28,12 +29,15 @@ from zlayer_native.errors import CoreStopped, NoLeader
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.model.generated.views import RouteView
 from zlayer_native.model.scalars.projects import local_name, project_of
-from zlayer_native.model.services.route import MIDDLEWARES_HEADER
+from zlayer_native.model.services.ingress import way_to_servers
+from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
 from zlayer_native.system.supervision import spawn
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for which services are followed after the last poll, and that a poll waits for them.
 _FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0
+#: Feature level from which on every server tells an ingress where to poll.
+_SERVERS_LEVEL = 7
 
 
 class TraefikParameters(parsing.Parameters):
@@ -94,10 +98,7 @@ class Traefik:
     async def servers(self, request: Request) -> Json[ApiServers]:
         """Get the URLs and CAs of the servers' APIs, for a proxy that polls them."""
         urls = self._options.remote_urls() or self._origins.all()
-        ca_pem, level = (
-            self._options.https_ca(),
-            parse(self._core.status())["feature_level"]["level"],
-        )
+        ca_pem, level = self._options.https_ca(), self._level()
         return Json({"urls": sorted(urls), "ca_pem": ca_pem, "feature_level": level})
 
     async def index(self, request: Request, query: parsing.AcrossProjects) -> Json[RoutesAnswer]:
@@ -116,10 +117,31 @@ class Traefik:
         middlewares of its file provider in the header `Zlayer-Middlewares`, separated by commas.
         """
         routes = await self._routes(access.core(request))
+        address = request.client.host if request.client else "-"
         if (names := request.headers.get(MIDDLEWARES_HEADER)) is not None:
-            address = request.client.host if request.client else "-"
             self._options.proxy_middlewares.note(address, access.named(request), names, routes)
-        return Json(configuration(served(routes, self._services), query.ping))
+        answer = configuration(served(routes, self._services, by_service=False), query.ping)
+        if (header := request.headers.get(SERVERS_HEADER)) and self._level() >= _SERVERS_LEVEL:
+            urls = self._urls_to_poll(address, header)
+            for key, part in way_to_servers(urls, self._options.https_ca(), priority=2).items():
+                answer["http"].setdefault(key, {}).update(part)
+        return Json(answer)
+
+    def _level(self) -> int:
+        return parse(self._core.status())["feature_level"]["level"]
+
+    def _urls_to_poll(self, address: str, header: str) -> list[str]:
+        """Those of its file stay: they may be the only ones that it can reach."""
+        listed = listed_urls(header)
+        if not header.endswith("*"):
+            return listed
+        addresses = (member["api_addr"] for member in self._core.members()["items"])
+        current = current_urls(listed, addresses, self._origins.all())
+        known = {*current, *self._options.remote_urls()}
+        self._options.stale_proxies.note_file(
+            address, is_stale=bool(current) and known.isdisjoint(listed)
+        )
+        return sorted({*listed, *current})
 
     def _summary(self, route: ServedRoute) -> RouteSummary:
         project, known = project_of(route.service), self._options.proxy_middlewares

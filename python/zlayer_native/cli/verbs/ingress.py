@@ -11,6 +11,7 @@ import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.http.target import check_secrecy, parse_addresses
 from zlayer_native.model.services.ingress import Ingress
 from zlayer_native.model.services.ingress_middlewares import read_middlewares
@@ -19,6 +20,8 @@ app = options.new_app("Print the service file that runs Traefik for all routes."
 
 #: Feature level of the key `certificates`.
 _CERTIFICATES_LEVEL = 6
+#: Feature level of a `build` without an artifact.
+_TRIAL_LEVEL = 7
 
 
 @app.callback()
@@ -87,8 +90,7 @@ def print_command(
 ) -> None:
     """Print the service file that runs Traefik on chosen nodes. Nothing is changed.
 
-    With --acme or --cert-secret, routes are served over HTTPS, and HTTP redirects there. The file
-    has the servers' addresses and CA: print and apply it again when those change.
+    With --acme or --cert-secret, routes are served over HTTPS, and HTTP redirects there.
 
     Examples:
         zlayerd ingress print --select role=edge --acme ops@example.com
@@ -124,12 +126,19 @@ def print_command(
         trusted=trusted,
         read_secs=read_secs,
         middlewares=defined,
+        tries_middlewares=bool(defined) and level >= _TRIAL_LEVEL and _can_try(remote, select),
+        follows_servers=not server,
     )
     Service(**ingress.declaration())  # Checks the names, the ports and the selector.
     if certs and not ingress.checks_certificates:
         output.note(
             "warning: this cluster can't check that a certificate fits its key yet; print the file"
             " again once it is upgraded"
+        )
+    if defined and not ingress.tries_middlewares:
+        output.note(
+            "warning: a mistake in the middlewares takes a node's ingress down, because servers and"
+            " workers before 0.4.0 can't try them first; print the file again after the upgrade"
         )
     if acme:
         output.note("run it on one node: Traefik can't share ACME challenges between nodes")
@@ -147,6 +156,14 @@ def _networks(given: list[str]) -> list[str]:
     except ValueError:
         pass
     raise typer.BadParameter("--trust: expected an address, or a network such as 10.0.0.0/24")
+
+
+def _can_try(remote: Remote, select: str | None) -> bool:
+    """Return whether all of these nodes can try the middlewares."""
+    with remote.connect() as api:
+        nodes = list_nodes(api, selector=select or "")["items"]
+    inventories = [node["inventory"] for node in nodes]
+    return all((known.get("feature_level") or 0) >= _TRIAL_LEVEL for known in inventories if known)
 
 
 def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str, int]:

@@ -1,7 +1,8 @@
 """The declaration of the service that runs Traefik in front of all routes.
 
 Traefik's HTTP provider takes one URL. So that it outlives any one server, that URL is a port of
-Traefik's own on loopback, which balances over the APIs of all servers.
+Traefik's own on loopback, which balances over the APIs of all servers. The file has the first
+such balancer; the servers answer with one that has their present addresses and CAs.
 """
 
 from __future__ import annotations
@@ -10,7 +11,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from zlayer_native.model.services.route import MIDDLEWARES_HEADER
+from zlayer_native.model.services.ingress_trial import TRIAL, TRIAL_FILE, trial_router
+from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
 
 #: The middlewares through which the ingress polls the servers.
 OWN_MIDDLEWARES = ("cluster", "cluster-header")
@@ -18,6 +20,8 @@ OWN_MIDDLEWARES = ("cluster", "cluster-header")
 _DISCOVERY = "/api/v1/discovery/traefik"
 #: `$REPLICA_FILES` in a file of Traefik's, which is a Go template.
 _FILES = '{{ env "REPLICA_FILES" }}'
+#: Workers keep the CAs in a file of this name current.
+_CA_FILE = "zlayer-cluster-ca.pem"
 #: Starts Traefik, which is `$0`. If it finds one of these files, it ignores all its variables.
 _START = """\
 for file in /etc/traefik/traefik.toml /etc/traefik/traefik.yaml /etc/traefik/traefik.yml; do
@@ -43,6 +47,8 @@ class Ingress:
         trusted: networks of the balancers in front of it.
         read_secs: time for a client to send a request with its body; 0 for no limit.
         middlewares: Traefik's definitions by name; `{secret: NAME}` stands for a secret's file.
+        tries_middlewares: its nodes can run a `build` without an artifact.
+        follows_servers: it also polls the servers that join later.
     """
 
     name: str
@@ -60,6 +66,8 @@ class Ingress:
     trusted: Sequence[str] = ()
     read_secs: int = 3600
     middlewares: Mapping[str, Any] = field(default_factory=dict)
+    tries_middlewares: bool = False
+    follows_servers: bool = True
 
     @property
     def _has_tls(self) -> bool:
@@ -80,6 +88,7 @@ class Ingress:
             "name": self.name,
             "kind": "per_node",
             "select": self.select,
+            "build": ["sh", "-c", TRIAL, self.program] if self.tries_middlewares else None,
             "exec": ["sh", "-c", _START, self.program],
             "ports": {"http": self.http_port, **https, "internal": "auto"},
             "health": {"http": "/ping", "port": "internal", "every": "1s", "failures": 10},
@@ -131,36 +140,48 @@ class Ingress:
         return settings
 
     def _files(self) -> dict[str, Any]:
-        transport: dict[str, Any] = {"forwardingTimeouts": {"dialTimeout": "1s"}}
-        balancer = {
-            "servers": [{"url": url} for url in self.servers],
-            "passHostHeader": False,
-            "serversTransport": "cluster",
-            "healthCheck": {"path": "/readyz", "interval": "5s", "timeout": "4s"},
-        }
-        router = {"rule": f"Path(`{_DISCOVERY}`)", "entryPoints": ["internal"]}
-        parts = {
-            "routers": {**router, "service": "cluster", "middlewares": [*OWN_MIDDLEWARES]},
-            "middlewares": {"retry": {"attempts": len(self.servers) + 1}},
-            "services": {"loadBalancer": balancer},
-            "serversTransports": transport,
-        }
-        dynamic: dict[str, Any] = {"http": {key: {"cluster": one} for key, one in parts.items()}}
+        ca_file = self.ca_pem and f"{_FILES}/{_CA_FILE}"
+        dynamic: dict[str, Any] = {"http": way_to_servers(self.servers, ca_file)}
         files: dict[str, Any] = {}
         # The servers learn the names, so that they can say which route lacks its middleware.
         names = {MIDDLEWARES_HEADER: ",".join(["cluster", *self.middlewares])}
+        names[SERVERS_HEADER] = ",".join([*self.servers, *["*"] * self.follows_servers])
         dynamic["http"]["middlewares"] |= {
             "cluster-header": {"headers": {"customRequestHeaders": names}},
             **{name: _with_paths(one, files) for name, one in self.middlewares.items()},
         }
         if self.ca_pem:
-            transport["rootCAs"] = [f"{_FILES}/ca.pem"]
-            files["ca.pem"] = {"text": self.ca_pem}
+            files[_CA_FILE] = {"text": self.ca_pem}
+        if self.tries_middlewares:
+            files[TRIAL_FILE] = {"text": _yaml(trial_router(self.middlewares))}
         for number, (cert, key) in enumerate(self.certificates, 1):
             files |= {f"{number}.crt": {"secret": cert}, f"{number}.key": {"secret": key}}
             pair = {"certFile": f"{_FILES}/{number}.crt", "keyFile": f"{_FILES}/{number}.key"}
             dynamic.setdefault("tls", {"certificates": []})["certificates"].append(pair)
         return {"cluster.yaml": {"text": _yaml(dynamic)}, **files}
+
+
+def way_to_servers(urls: Sequence[str], ca: str, priority: int = 1) -> dict[str, dict[str, Any]]:
+    """Return the balancer through which the ingress polls. `ca` is PEM, a path, or empty."""
+    balancer = {
+        "servers": [{"url": url} for url in urls],
+        "passHostHeader": False,
+        "serversTransport": "cluster",
+        "healthCheck": {"path": "/readyz", "interval": "5s", "timeout": "4s"},
+    }
+    router = {"rule": f"Path(`{_DISCOVERY}`)", "entryPoints": ["internal"], "priority": priority}
+    trusted = {"rootCAs": [ca]} if ca else {}
+    parts = {
+        "routers": {
+            **router,
+            "service": "cluster",
+            "middlewares": ["cluster", "cluster-header@file"],
+        },
+        "middlewares": {"retry": {"attempts": len(urls) + 1}},
+        "services": {"loadBalancer": balancer},
+        "serversTransports": {"forwardingTimeouts": {"dialTimeout": "1s"}, **trusted},
+    }
+    return {key: {"cluster": part} for key, part in parts.items()}
 
 
 def _with_paths(value: Any, files: dict[str, Any]) -> Any:

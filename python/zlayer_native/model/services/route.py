@@ -22,6 +22,8 @@ FILE_PROVIDER = "file"
 MIDDLEWARE_WORD = r"[A-Za-z0-9._-]{1,126}"
 #: The header in which a proxy that polls for routes lists the middlewares of its file provider.
 MIDDLEWARES_HEADER = "Zlayer-Middlewares"
+#: In which the printed ingress lists the URLs that it polls, and `*` for those of all servers.
+SERVERS_HEADER = "Zlayer-Servers"
 
 _MIDDLEWARES_MAX = 16
 _MIDDLEWARE = re.compile(f"{MIDDLEWARE_WORD}(@{MIDDLEWARE_WORD})?")

@@ -1,0 +1,56 @@
+"""The command with which a node tries the middlewares before it stops its running Traefik.
+
+Traefik has no command that checks a file, and keeps running with one that it has refused. So the
+trial has one router, with the middlewares and one more that does not exist. Traefik builds them
+from the last to the first, and reports the first error: the file is good if it gets that far.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+#: The file with that router.
+TRIAL_FILE = "trial.yaml"
+_LAST = "zlayer-end-of-trial"
+#: `$0` is Traefik. With a file of settings, it reads no other one.
+TRIAL = f"""\
+command -v "$0" >/dev/null || exit 0  # The start reports that, as a fault of this node.
+cat >settings.yaml <<END
+global: {{checkNewVersion: false, sendAnonymousUsage: false}}
+log: {{noColor: true}}
+entryPoints: {{trial: {{address: "127.0.0.1:0"}}}}
+providers: {{file: {{directory: dynamic, watch: false}}}}
+END
+mkdir dynamic && cp cluster.yaml {TRIAL_FILE} dynamic || exit
+REPLICA_FILES=$PWD "$0" --configFile=settings.yaml >log 2>&1 &
+for second in $(seq 60); do
+  sleep 1
+  verdict=$(grep -E 'routerName=zlayer-trial|ERR.*(providerName=file|file\\.Provider)' log) && break
+  kill -0 $! || break
+done
+kill -9 $!
+case $verdict in *{_LAST}*) exit 0; esac
+echo "Traefik refuses the middlewares: correct their file, and print the ingress again"
+[ "$verdict" ] && echo "$verdict" || cat log
+exit 1
+"""
+
+
+def trial_router(middlewares: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the content of `TRIAL_FILE`."""
+    names = [name for name, definition in middlewares.items() if _stands_alone(definition)]
+    router = {
+        "rule": "Path(`/`)",
+        "service": "noop@internal",
+        "middlewares": [_LAST, "cluster", *names],
+    }
+    return {"http": {"routers": {"zlayer-trial": router}}}
+
+
+def _stands_alone(value: Any) -> bool:
+    """Whether it can be built without secrets, plugins, services and other middlewares."""
+    if isinstance(value, dict):
+        refers = value.keys() & {"secret", "plugin", "service", "chain"}
+        return not refers and _stands_alone([*value.values()])
+    return not isinstance(value, list) or all(map(_stands_alone, value))
