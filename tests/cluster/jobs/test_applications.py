@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
@@ -402,3 +403,19 @@ def test_apply_names_what_has_left_the_same_files(remote: zl.blocking.Connection
     assert warnings(declare(tmp_path / "other/b.yaml", "deleted")) == []
     remote.services.remove("cut")
     assert warnings(first.parent) == []
+
+
+def test_an_apply_whose_service_is_stopped_before_it_has_run_is_not_done(
+    remote: zl.blocking.Connection, tmp_path: Path
+):
+    folder = written(tmp_path, "name: unplaced\nselect: a=b\nexec: ['true']")
+    with ThreadPoolExecutor() as pool:
+        applying = pool.submit(remote.apply, folder, wait=True, timeout=LONG_PATIENCE)
+        eventually(
+            lambda: "unplaced" in [service.name for service in remote.services.list()],
+            within=LONG_PATIENCE,
+            what="the service",
+        )
+        remote.services.stop("unplaced")
+        with pytest.raises(zl.RolloutFailed, match="unplaced is stopped"):
+            applying.result()

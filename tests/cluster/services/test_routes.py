@@ -14,7 +14,7 @@ from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.site_certificates import make_certificate
 from zlayer_native import blocking
-from zlayer_native.errors import ApiError
+from zlayer_native.errors import ApiError, RolloutFailed
 from zlayer_native.model.services import Service
 from zlayer_native.model.services.advice import advise
 
@@ -178,3 +178,33 @@ def test_half_a_certificate_stops_no_replica(operator: Operator, tmp_path: Path)
         assert "secret put --from-folder" in failed["verdict"]["reason"]
         put(second, number)
     assert once("done", 5)["replicas"][0]["version"] == 5
+
+
+def test_commands_say_when_they_open_a_path_or_undo_a_scale(operator: Operator) -> None:
+    def release(*declarations: dict[str, Any]) -> str:
+        body = {"declarations": declarations}
+        done = operator.call("POST", "applications/open/releases", json=body).raise_for_status()
+        return " ".join(done.json()["notes"])
+
+    operator.deploy("public", **site("open.test"), replicas=0)
+    private = {"name": "private", **site("open.test", "/admin"), "replicas": 0, "select": "a=b"}
+    private["route"]["middlewares"] = ["staff"]
+    assert release(private) == ""
+    operator.call("POST", "services/private/scale", json={"replicas": 4}).raise_for_status()
+    assert "private: `replicas` scales it from 4 to 0" in release(private)
+    warning = "open.test/admin go to public, and no longer pass staff"
+    assert warning in operator.call("DELETE", "applications/open").text
+    operator.deploy(**private | {"name": "alone"})
+    assert warning in operator.call("DELETE", "services/alone").text
+
+
+def test_a_build_without_an_artifact_checks_the_files(operator: Operator) -> None:
+    def deploy(text: str) -> int:
+        keys = {"build": ["grep", "-q", "good", "conf"], "files": {"conf": {"text": text}}}
+        update = {"order": "stop_first", "healthy_for": "0s"}
+        return operator.deploy("checked", **keys, update=update).replicas[0].fence
+
+    fence = deploy("good")
+    with pytest.raises(RolloutFailed, match="the build exited with code 1"):
+        deploy("bad")
+    assert operator.call("GET", "services/checked").json()["replicas"][0]["fence"] == fence

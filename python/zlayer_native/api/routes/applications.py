@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native.api.application_routes import dead_routes, mark_dead_routes, unguarded_paths
+from zlayer_native.api.application_routes import dead_routes, mark_dead_routes
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.problem import Problem
@@ -93,9 +93,6 @@ class Applications:
             why = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
             raise parsing.invalid_field("declarations", why)
         declared = [*map(_declared, body.declarations)]
-        # Read first: a release that changes nothing else prunes at once.
-        core = access.core(request)
-        routes = parse(core.within(core.project).routes())["items"] if body.prune else []
         done = await _as_caller(request).release(
             name,
             declared,
@@ -104,7 +101,6 @@ class Applications:
             force=access.may_force(request, body.force),
             dry_run=body.dry_run,
         )
-        done["notes"] += dict.fromkeys(unguarded_paths(routes, declared, done["prune"]))
         return Json(done)
 
     async def roll_back(self, request: Request, body: EarlierRelease) -> Json[ApplicationChanged]:

@@ -27,7 +27,7 @@ from zlayer_native.client.library.events import follow as follow_nodes
 from zlayer_native.client.library.jobs import ClusterJobs
 from zlayer_native.client.library.secrets import ClusterSecrets
 from zlayer_native.client.library.selectors import NodeSelector
-from zlayer_native.client.library.services import ClusterServices
+from zlayer_native.client.library.services import ClusterServices, wait_for_version
 from zlayer_native.client.library.volumes import ClusterVolumes
 from zlayer_native.errors import (
     DrainTimeout,
@@ -145,7 +145,9 @@ class Connection(ProcessBound):
             await self.apps.wait(begun["name"], begun["release"], timeout)
         for one in done if wait else ():
             if one.kind == "service":
-                await self.services.wait(one, timeout)
+                await wait_for_version(
+                    self._backend, one.name, one.version, timeout, is_applied=True
+                )
             elif one.run is not None:
                 await self.jobs.wait(one, timeout)
         return done

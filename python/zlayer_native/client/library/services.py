@@ -279,11 +279,21 @@ class ClusterServices(ProcessBound):
 
 
 async def wait_for_version(
-    cluster: ClusterBackend, name: str, version: int | None, timeout: float | None
+    cluster: ClusterBackend,
+    name: str,
+    version: int | None,
+    timeout: float | None,
+    *,
+    is_applied: bool = False,
 ) -> Mapping[str, Any]:
-    """Wait as `ClusterServices.wait` does, and return the service's document."""
+    """Wait as `ClusterServices.wait` does, and return the service's document.
+
+    With `is_applied`, it also fails if the service is stopped or gets another version meanwhile.
+    """
 
     def is_over(found: Mapping[str, Any]) -> bool:
+        if is_applied and version and (why := rollout.overruled(found, version, "apply")):
+            raise RolloutFailed(why, phase=found["phase"])
         if failed := rollout.failure(found, version):
             raise RolloutFailed(failed, phase=found["phase"])
         return rollout.is_done(found, version)

@@ -74,6 +74,28 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
     return f"{service['name']} {told}{why}"
 
 
+def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
+    """Say why a change can't be completed although no rollout failed; None if it can."""
+    name, intent = service["name"], service["intent"]
+    if intent == "stop" and verb != "stop":
+        return f"{name} is stopped: `zlayerd service start {name}` runs it"
+    if intent == "run" and verb == "stop":
+        return f"{name} was started again meanwhile"
+    is_replaced = service["version"] != version and service["phase"] in ("rolling", "done")
+    if waiting(service, version) or _has_only_moved(service, version):
+        return None
+    if is_replaced and verb in ("apply", "rollback"):
+        return f"{name} was changed meanwhile: version {service['version']} replaces {version}"
+    return None
+
+
+def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
+    """Whether all later versions are restarts of this one for a new address of a needed service."""
+    later = [one for one in service.get("versions", ()) if one["version"] > version]
+    messages = [one.get("note", {}).get("message", "") for one in later]
+    return bool(later) and all(one.startswith("the address of ") for one in messages)
+
+
 def awaited(service: Mapping[str, Any]) -> str:
     """Say what a rollout waits for."""
     if service["intent"] != "run":

@@ -1,6 +1,7 @@
 //! How far the services of a release have come.
 
-use super::record::Part;
+use super::record::{ApplicationRecord, Part};
+use crate::qualified_name::local_name;
 use crate::rollout::Phase;
 use crate::service::{Intent, ServiceRecord};
 
@@ -40,5 +41,13 @@ impl Part {
             (None, Phase::Held(why)) => Progress::Failed(format!("is held, because {why}")),
             (None, Phase::Done | Phase::RolledBack) => Progress::Done,
         }
+    }
+}
+
+impl ApplicationRecord {
+    /// Whether an operator has stopped a member since the open release began.
+    pub(crate) fn is_stopped_midway(&self, member: &ServiceRecord) -> bool {
+        let before = self.before.get(local_name(&member.name)).and_then(Option::as_ref);
+        member.intent == Intent::Stop && before.is_none_or(|before| !before.was_stopped)
     }
 }

@@ -46,6 +46,14 @@ pub struct ApplicationRecord {
     pub releases: Vec<Arc<Release>>,
     /// What the release under way, and those that it has superseded, have changed; none for what they have created.
     pub before: BTreeMap<String, Option<Before>>,
+    /// Highest number that a release may have had before a restore; 0 without one. Of feature level 7.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lost_up_to: u64,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref)] // Serde passes a reference.
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// What a service or job was before a release.

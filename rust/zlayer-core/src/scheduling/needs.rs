@@ -11,7 +11,7 @@ use crate::needs::NeedsState::{Failed, Met, Waiting};
 use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
 use crate::qualified_name::{DEFAULT, project_of, sibling};
 use crate::reconcile::PlanBug;
-use crate::rollout::Phase;
+use crate::rollout::{HoldReason, Phase};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
@@ -37,7 +37,8 @@ impl NeedsLook<'_> {
     ) -> Result<Vec<NeedsStep>, ServiceError> {
         let mut steps = Vec::new();
         if service.intent == Intent::Remove
-            || service.versions.values().all(|one| one.spec.needs.is_empty())
+            || service.waiting.is_none()
+                && service.versions.values().all(|one| one.spec.needs.is_empty())
         {
             return Ok(steps);
         }
@@ -149,7 +150,10 @@ impl NeedsLook<'_> {
         run: Option<&RunRecord>,
     ) -> Needs {
         let mut new = Needs { bound: old.bound.clone(), state: Met };
-        for name in service.needs_of(version) {
+        let declared = service.needs_of(version);
+        // A release also binds the services that take a route over from this one.
+        let takers = old.bound.keys().filter(|name| run.is_none() && !declared.contains(name));
+        for name in declared.iter().chain(takers) {
             let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
             let known = known.filter(|bound| !is_replaced_by_other(service, run, needed, *bound));
             let end = service.needed_end(version, name);
@@ -195,6 +199,8 @@ impl NeedsLook<'_> {
         let is_rolled_out = matches!(rollout.phase, Phase::Done | Phase::RolledBack)
             || version == 0 && rollout.from.is_some();
         let is_abandoned = target < version || rollout.goes_back && rollout.to == version;
+        let is_wanted =
+            |(_, replica): &(u32, &ReplicaRecord)| version == 0 || replica.version == target;
         match waiting {
             Some(one) if one.needs.failure().is_some() => {
                 Failed(format!("version {} of {name} was not started", one.version))
@@ -203,12 +209,27 @@ impl NeedsLook<'_> {
             _ if needed.intent == Intent::Stop => {
                 Waiting(format!("waiting for {name}, which is stopped"))
             }
-            None if is_rolled_out && !self.serving(needed).is_empty() => Met,
+            None if is_rolled_out && self.serving(needed).iter().any(is_wanted) => Met,
             None if version > 0 && !rollout.is_active() => {
                 Failed(format!("the update of {name} is held"))
             }
+            None if self.has_failed_to_begin(needed) => {
+                Failed(format!("the first version of {name} keeps failing"))
+            }
             _ => Waiting(format!("waiting for {name} to be healthy")),
         }
+    }
+
+    /// Whether the first version of a service was given up, or still fails after its `update.healthy_within`.
+    fn has_failed_to_begin(&self, needed: &ServiceRecord) -> bool {
+        let rollout = &needed.rollout;
+        let limit_ms = needed.spec(rollout.to).map_or(0, |spec| spec.update.healthy_within_ms);
+        let is_overdue = |(_, replica): (u32, &ReplicaRecord)| {
+            let seen = self.fleet.view.replicas.get(&replica.fence);
+            seen.is_some_and(|seen| self.now.since(seen.placed) > limit_ms)
+        };
+        rollout.phase == Phase::Held(HoldReason::NoFormerVersion)
+            && (!rollout.keeps_trying() || needed.replicas().any(is_overdue))
     }
 
     /// Return the endpoints of a service that do not keep crashing; none while a new leader waits for its reports.
@@ -275,6 +296,7 @@ pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<I
     let cancelled = revival::candidates(state, service);
     let awaited = cancelled.flat_map(|(_, run)| revival::awaited(state, run));
     names.extend(awaited.map(|(name, ..)| name.clone()));
+    names.extend(service.waiting.iter().flat_map(|waiting| waiting.needs.bound.keys().cloned()));
     names.into_iter().map(|name| sibling(&service.name, &name))
 }
 

@@ -34,6 +34,24 @@ pub struct Route {
 }
 
 impl Route {
+    /// Return the first of its hosts that another route has too.
+    pub(crate) fn common_host(&self, other: &Self) -> Option<&String> {
+        self.hosts.iter().find(|host| other.hosts.contains(host))
+    }
+
+    /// Whether it matches a request for this host and path.
+    pub(crate) fn matches(&self, host: &str, path: &str) -> bool {
+        let rest = path.strip_prefix(self.path.trim_end_matches('/'));
+        self.hosts.iter().any(|own| own == host)
+            && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Whether its requests pass this middleware. `NAME` is short for `NAME@file`.
+    pub(crate) fn passes(&self, middleware: &str) -> bool {
+        let name = middleware.trim_end_matches("@file");
+        self.middlewares.iter().any(|own| own.trim_end_matches("@file") == name)
+    }
+
     /// Check the route. `ports` are the names of the ports that a replica has.
     pub(super) fn check(&self, ports: &[&str]) -> Result<(), ServiceError> {
         let Self { hosts, path, port, middlewares } = self;

@@ -163,6 +163,10 @@ impl ServiceRecord {
         if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
             // It now waits for the newest runs.
             self.wait_for_needs(declared);
+            // Without needs, it has only waited for its route to be taken over.
+            if self.waiting.is_none() {
+                self.roll_out(declared);
+            }
             return Ok(declared);
         }
         if let Some(current) = self.versions.get(&target) {

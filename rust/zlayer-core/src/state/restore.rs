@@ -24,7 +24,7 @@ pub const RESUME_MARGIN_NODES: u64 = 100_000_000;
 /// The same for ids of servers, of which there are 999. Chosen: a server a day for seven weeks, and 19 such restores.
 pub const RESUME_MARGIN_SERVERS: u64 = 50;
 
-/// The same for the numbers of a job's runs, which people type: a run a minute for two years.
+/// The same for the numbers of runs and releases, which people type: one a minute for two years.
 const RESUME_MARGIN_RUNS: u64 = 1_000_000;
 
 // A `per_node` service takes a node's id as its slot, which has 32 bits: they must last as long as the ids of servers.
@@ -58,6 +58,7 @@ impl State {
         self.locks_revision = self.applied_index;
         self.values.changes = ValueChanges::after(self.applied_index);
         self.restore_services(now);
+        self.skip_release_numbers();
         self.correct_clock(now);
         let others = self.servers.keys().copied().filter(|id| *id != server_id);
         for id in others.collect::<Vec<_>>() {
@@ -99,6 +100,17 @@ impl State {
         // Of every node: one may have been assigned its first replica since.
         let revisions = self.nodes.keys().map(|id| (*id, self.applied_index)).collect();
         self.assignments = AssignmentIndex::restored(self.applied_index, revisions, &self.services);
+    }
+
+    /// Skip the numbers of the releases that may have been made since the backup.
+    fn skip_release_numbers(&mut self) {
+        // Earlier releases refuse the field, and a level is held so that they can come back.
+        if self.feature_level() >= 7 || !self.is_feature_level_held() {
+            for app in self.applications.values_mut().map(Arc::make_mut) {
+                let newest = app.newest().map_or(0, |release| release.number);
+                app.lost_up_to = newest.max(app.lost_up_to) + RESUME_MARGIN_RUNS;
+            }
+        }
     }
 
     /// Record the next servers as removed: they may have joined, and have certificates that are valid.
@@ -158,6 +170,7 @@ impl State {
         self.lineages.clear();
         self.superseded.clear();
         self.restore_services(now);
+        self.skip_release_numbers();
         for service in self.services.values_mut() {
             // No node of the new cluster has their output.
             Arc::make_mut(service).former.clear();

@@ -206,6 +206,8 @@ impl ServiceFacts {
                 match stage.filter(|_| !has_ended(fleet, replica)) {
                     _ if replica.stopping || replica.leaving => return None,
                     Some(Stage::Stopping { .. }) => return None,
+                    _ if replica.version != service.rollout.target() => {}
+                    _ if fleet.is_in_doubt(replica.grant.node) => {}
                     Some(Stage::Healthy { since }) => {
                         is_ready = true;
                         // Without a probe it is healthy until it crashes.

@@ -221,7 +221,7 @@ def remove(
         output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
         if not output.is_document(form):
             # Older servers also give advice on updates here.
-            own = ("still needed", "its volumes", f"{name} belongs to")
+            own = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
             notes = [note for note in answer["notes"] if note.startswith(own)]
             service_output.draw_notes({**answer, "notes": notes})
         if wait:

@@ -66,7 +66,7 @@ def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str
         for found in states:
             if found["revision"] < changed["revision"]:
                 continue
-            if overruled := _overruled(found, version, verb):
+            if overruled := rollout.overruled(found, version, verb):
                 output.note(overruled)
                 raise typer.Exit(exits.DEGRADED)
             if rollout.is_done(found, version):
@@ -119,28 +119,6 @@ def _states(
         if late.found is not None and on_late is not None:
             on_late(late.found)
         raise _late(name, timeout, late.found, late.trouble) from None
-
-
-def _overruled(service: dict[str, Any], version: int, verb: str) -> str | None:
-    """Say why a change can't be completed although no rollout failed; None if it can."""
-    name, intent = service["name"], service["intent"]
-    if intent == "stop" and verb != "stop":
-        return f"{name} is stopped: `zlayerd service start {name}` runs it"
-    if intent == "run" and verb == "stop":
-        return f"{name} was started again meanwhile"
-    is_replaced = service["version"] != version and service["phase"] in ("rolling", "done")
-    if rollout.waiting(service, version) or _has_only_moved(service, version):
-        return None
-    if is_replaced and verb in ("apply", "rollback"):
-        return f"{name} was changed meanwhile: version {service['version']} replaces {version}"
-    return None
-
-
-def _has_only_moved(service: dict[str, Any], version: int) -> bool:
-    """Whether all later versions are restarts of this one for a new address of a needed service."""
-    later = [one for one in service.get("versions", ()) if one["version"] > version]
-    messages = [one.get("note", {}).get("message", "") for one in later]
-    return bool(later) and all(one.startswith("the address of ") for one in messages)
 
 
 def _progress(service: dict[str, Any]) -> str:

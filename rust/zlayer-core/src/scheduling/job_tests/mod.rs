@@ -23,6 +23,7 @@ mod resuming;
 mod retention;
 mod rig;
 mod rollbacks;
+mod route_moves;
 mod runs;
 mod scripts;
 mod services;

@@ -1,11 +1,13 @@
 //! Runs and versions that wait for their needs, and the addresses of needed services.
 
 use super::rig::{Rig, array, job};
+use super::worker::status;
 use crate::command::Command;
 use crate::container_support::ContainerSupport;
 use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
 use crate::placement::PortDemand;
 use crate::schedule::Schedule;
+use crate::scheduling::{ReplicaState, ReplicaStatus};
 use crate::service::{Run, ServiceRecord, ServiceVerb, Spec};
 use crate::time::MonoMs;
 use crate::verdict::{HealthState, ServiceFacts};
@@ -237,4 +239,27 @@ fn a_move_restarts_a_container_that_knows_the_service_only_by_its_name() {
     assert_eq!(own.newest(), 2);
     assert_eq!(Some(&*own.address_hosts(2)["db"]), rig.state.node(node(&rig)).unwrap().address());
     assert!(web(&rig).address_hosts(2).is_empty(), "a plain process has the node's own file");
+}
+
+#[test]
+fn a_first_version_that_keeps_crashing_fails_its_dependants_after_its_time() {
+    let mut rig = Rig::new(&[4], 200);
+    rig.tick();
+    let mut db = server(&[], 1);
+    db.update.healthy_within_ms = 8_000;
+    rig.apply("db", db);
+    rig.apply("migrate", step(&["db"], 1));
+    rig.apply("web", server(&["db"], 1));
+    for restarts in 0..20 {
+        let crashed = ReplicaStatus { restarts, ..status(ReplicaState::Unhealthy, "exit code 1") };
+        rig.workers.values_mut().for_each(|worker| worker.refusal = Some(crashed.clone()));
+        rig.pass(1_000);
+        assert!(restarts > 6 || rig.run("migrate").waits_for_needs());
+    }
+    let why = Some("the first version of db keeps failing");
+    assert_eq!(rig.run("migrate").failed_need(), why);
+    assert_eq!(web(&rig).waiting.as_ref().unwrap().needs.failure(), why);
+    rig.workers.values_mut().for_each(|worker| worker.refusal = None);
+    rig.pass(25_000);
+    assert_eq!(running(&rig), [1]);
 }

@@ -13,10 +13,10 @@ use crate::rollout::OnFailure;
 use crate::scheduling::{ApplicationRequest, ApplicationVerb, Declaration, Undecided};
 use crate::secret::SealedSecret;
 use crate::service::{Artifact, Run, ServiceVerb, Spec, VersionNote, Volume};
-use crate::time::MonoMs;
+use crate::time::{MonoMs, UnixMs};
 use crate::verdict::{HealthState, MemberFacts, ServiceFacts};
 
-const SHOP: &str = "shop";
+pub(super) const SHOP: &str = "shop";
 
 fn tagged(mut spec: Spec, tag: &str, needs: &[&str]) -> Spec {
     spec.env.insert("TAG".into(), tag.into());
@@ -25,7 +25,7 @@ fn tagged(mut spec: Spec, tag: &str, needs: &[&str]) -> Spec {
 }
 
 /// Declare a service. With the tag `broken`, its replicas end at once.
-fn service(tag: &str) -> Spec {
+pub(super) fn service(tag: &str) -> Spec {
     let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
     spec.update.healthy_for_ms = 100;
     tagged(spec, tag, &[])
@@ -38,7 +38,13 @@ fn cluster() -> Rig {
     rig
 }
 
-fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
+pub(super) fn newest_cluster() -> Rig {
+    let mut rig = cluster();
+    rig.commit(Command::RaiseFeatureLevel { to: 7 });
+    rig
+}
+
+pub(super) fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
     rig.commit_proposed();
     let (name, actor) = (name.to_owned(), rig.caller.0.to_owned());
     let user =
@@ -61,7 +67,7 @@ fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
     Ok(())
 }
 
-fn of(parts: &[(&str, Spec)], prune: bool) -> ApplicationVerb {
+pub(super) fn of(parts: &[(&str, Spec)], prune: bool) -> ApplicationVerb {
     let declare = |(name, spec): &(&str, Spec)| Declaration {
         name: (*name).to_owned(),
         replicas: None,
@@ -71,11 +77,11 @@ fn of(parts: &[(&str, Spec)], prune: bool) -> ApplicationVerb {
     ApplicationVerb::Release { declarations, note: VersionNote::default(), prune }
 }
 
-fn begin(rig: &mut Rig, parts: &[(&str, Spec)]) {
+pub(super) fn begin(rig: &mut Rig, parts: &[(&str, Spec)]) {
     ask(rig, SHOP, of(parts, true)).unwrap();
 }
 
-fn release(rig: &mut Rig, parts: &[(&str, Spec)]) {
+pub(super) fn release(rig: &mut Rig, parts: &[(&str, Spec)]) {
     begin(rig, parts);
     rig.pass(3_000);
 }
@@ -92,7 +98,7 @@ fn shop(rig: &Rig) -> &ApplicationRecord {
     rig.state.application(SHOP).unwrap()
 }
 
-fn state(rig: &Rig) -> &ReleaseState {
+pub(super) fn state(rig: &Rig) -> &ReleaseState {
     &shop(rig).newest().unwrap().state
 }
 
@@ -105,7 +111,7 @@ fn failure(app: &ApplicationRecord) -> &Failure {
 }
 
 /// Return the replicas of all services, such as `api=1 worker=1`.
-fn running(rig: &Rig) -> String {
+pub(super) fn running(rig: &Rig) -> String {
     let services = rig.state.services_after("").filter(|one| one.job.is_none());
     let all = services.flat_map(|one| {
         let tag = |version| format!("{}={}", one.name, one.spec(version).unwrap().env["TAG"]);
@@ -497,4 +503,45 @@ fn a_service_remembers_its_file_and_no_version_does() {
         let one = rig.state.service(name).unwrap();
         assert_eq!((&*one.source, one.newest(), &one.versions[&1].note), ("1a/web.yaml", 1, &None));
     }
+}
+
+#[test]
+fn a_restore_skips_the_numbers_that_lost_releases_may_have_had() {
+    let mut rig = newest_cluster();
+    both(&mut rig, "1", "1");
+    rig.state = rig.state.clone().resumed(1, UnixMs(rig.now)).unwrap();
+    rig.entries = rig.state.entry_index();
+    rig.fail_over(false);
+    rig.pass(3_000);
+    both(&mut rig, "2", "1");
+    both(&mut rig, "3", "1");
+    let numbers: Vec<u64> = shop(&rig).releases.iter().map(|release| release.number).collect();
+    assert_eq!(numbers, [1, 1_000_002, 1_000_003]);
+}
+
+#[test]
+fn a_release_that_gives_a_version_its_first_replicas_is_judged_by_them() {
+    for (tag, succeeds) in [("1", true), ("broken", false)] {
+        let mut rig = newest_cluster();
+        for replicas in [Some(0), Some(2)] {
+            let declarations =
+                vec![Declaration { name: "api".into(), replicas, spec: Box::new(service(tag)) }];
+            let note = VersionNote::default();
+            ask(&mut rig, SHOP, ApplicationVerb::Release { declarations, note, prune: false })
+                .unwrap();
+            rig.pass(3_000);
+        }
+        assert_eq!(state(&rig) == &ReleaseState::Succeeded, succeeds, "{:?}", state(&rig));
+        assert_eq!(rig.state.service("api").unwrap().wanted, if succeeds { 2 } else { 0 });
+    }
+}
+
+#[test]
+fn stopping_a_service_does_not_make_its_release_succeed() {
+    let mut rig = newest_cluster();
+    both(&mut rig, "1", "1");
+    begin(&mut rig, &[("api", service("broken"))]);
+    rig.ask("api", ServiceVerb::Stop).unwrap();
+    rig.pass(3_000);
+    assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Rolling, "worker=1"));
 }

@@ -84,7 +84,10 @@ impl Planner {
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
         state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
         self.fleet.check_shared(state, &service, verb).map_err(Undecided::Refused)?;
-        state.check_routes_of(&service, verb).map_err(Undecided::Refused)?;
+        match verb.application() {
+            Some(_) => state.check_routes_of_part(&service, verb)?,
+            None => state.check_routes_of(&service, verb)?,
+        }
         let wanted_before = known.map_or(0, |known| known.wanted);
         if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
             return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));

@@ -149,6 +149,11 @@ impl Planner {
             let service = state.member(app, &part.name).map(Arc::as_ref);
             let how = match part.progress(service) {
                 Progress::Done if planted.is(PlanBug::ReleaseEndsEarly) => break,
+                // Without replicas, its rollout ends whether or not the version works.
+                Progress::Done if service.is_some_and(|member| app.is_stopped_midway(member)) => {
+                    is_done = false;
+                    continue;
+                }
                 Progress::Done => continue,
                 Progress::Failed(_) if planted.is(PlanBug::FailureOfReleaseIgnored) => continue,
                 Progress::Failed(how) if release.state == ReleaseState::Rolling => how,

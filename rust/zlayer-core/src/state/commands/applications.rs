@@ -1,6 +1,7 @@
 //! Rules of applications: one entry changes all of their services and jobs, or none. The planner places their replicas afterwards.
 
 mod members;
+mod route_moves;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +13,17 @@ use crate::application::{
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::labels::{NAME_RULE, is_name};
+use crate::level_range::FeatureLevel;
 use crate::qualified_name::{is_qualified, local_name, project_of, sibling};
-use crate::rollout::{HoldReason, OnFailure, Phase};
-use crate::service::{Intent, ServiceRecord, Spec, VersionNote};
+use crate::rollout::{HoldReason, OnFailure, Phase, Rollout};
+use crate::service::{Intent, ServiceRecord, ServiceVerb, Spec, VersionNote};
 use crate::state::commands::services::refusal;
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
+
+/// Level from which on a release rolls a version out again when it gives it its first replicas.
+const FIRST_REPLICAS_LEVEL: FeatureLevel = 7;
 
 /// A service or job as a release leaves it, with what the release declares of it.
 struct Released {
@@ -188,7 +193,7 @@ impl State {
         actor: &str,
     ) -> Release {
         Release {
-            number: app.newest().map_or(1, |newest| newest.number + 1),
+            number: app.newest().map_or(1, |newest| newest.number.max(app.lost_up_to) + 1),
             state: ReleaseState::Rolling,
             note,
             owner: actor.to_owned(),
@@ -221,6 +226,15 @@ impl State {
                 if proven.is_none() && service.rollout.is_held() {
                     service.rollout.resume();
                 }
+                // A rollout without replicas has shown nothing about its version. If that fails, the release is undone.
+                if self.feature_level >= FIRST_REPLICAS_LEVEL
+                    && !known.wants_replicas()
+                    && service.wants_replicas()
+                    && service.waiting.is_none()
+                    && !matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack)
+                {
+                    service.rollout = Rollout::new(None, service.rollout.target());
+                }
             } else {
                 (service.id, next_id) = (next_id, next_id + 1);
                 app.before.insert(name.clone(), None);
@@ -237,6 +251,7 @@ impl State {
             });
             services.push(service);
         }
+        self.move_routes(&mut services, &release.prune)?;
         let number = release.number;
         app.add(release);
         check_application(app)?;
@@ -322,6 +337,14 @@ impl State {
             }
             Some(Before { spec, replicas, was_stopped }) => {
                 let mut service = self.returned(&known.name, spec, *replicas, &release.owner)?;
+                if known.spec(known.rollout.target()) != Ok(&**spec) {
+                    // Members that have taken its route over return as well.
+                    let verb =
+                        ServiceVerb::Apply { replicas: None, spec: Box::new(Spec::clone(spec)) };
+                    self.check_routes_among(&service, &verb, |other| {
+                        !app.members.values().any(|id| *id == other.id)
+                    })?;
+                }
                 if *was_stopped {
                     service.intent = Intent::Stop;
                 }

@@ -1,5 +1,7 @@
 //! Rules of routes: a host belongs to one project, and each of its paths to one service.
 
+use std::collections::BTreeMap;
+
 use crate::command::Refusal;
 use crate::qualified_name::{local_name, project_of};
 use crate::record::NodeRecord;
@@ -14,6 +16,34 @@ impl ServiceRecord {
         let specs = serves.then(|| self.current_specs()).into_iter().flatten();
         specs.filter_map(|spec| spec.route.as_deref())
     }
+
+    /// Return the route that it has once its declared version has rolled out.
+    pub fn declared_route(&self) -> Option<&Route> {
+        self.spec(self.declared()).ok()?.route.as_deref().filter(|_| self.intent != Intent::Remove)
+    }
+
+    /// Whether it is to serve a host and path that the replicas of another service serve now.
+    pub fn takes_route_of(&self, other: &Self) -> bool {
+        let served = other.spec(other.rollout.target()).ok().and_then(|spec| spec.route.as_deref());
+        self.name != other.name
+            && self.wants_replicas()
+            && !other.slots.is_empty()
+            && self.declared_route().zip(served).is_some_and(|(own, served)| {
+                own.path == served.path && own.common_host(served).is_some()
+            })
+    }
+}
+
+/// Refuse a route that has a host and the path of this route of another service.
+pub(super) fn check_path(own: &Route, route: &Route, other: &ServiceRecord) -> Result<(), Refusal> {
+    route.common_host(own).filter(|_| route.path == own.path).map_or(Ok(()), |host| {
+        let (path, name) = (&route.path, local_name(&other.name));
+        Err(taken(&format!("{host}{path} leads to service {name}: choose another host or path")))
+    })
+}
+
+fn taken(why: &str) -> Refusal {
+    rules::invalid("route.host", format!("{why}, or remove that route"))
 }
 
 impl State {
@@ -22,6 +52,16 @@ impl State {
         &self,
         service: &ServiceRecord,
         verb: &ServiceVerb,
+    ) -> Result<(), Refusal> {
+        self.check_routes_among(service, verb, |_| true)
+    }
+
+    /// The same, where only some services of its project keep their paths.
+    pub(super) fn check_routes_among(
+        &self,
+        service: &ServiceRecord,
+        verb: &ServiceVerb,
+        keeps_path: impl Fn(&ServiceRecord) -> bool,
     ) -> Result<(), Refusal> {
         let spec = match verb {
             ServiceVerb::Apply { spec, .. } => Some(&**spec),
@@ -33,22 +73,53 @@ impl State {
             self.check_all_know_middlewares()?;
         }
         for other in self.services.values().filter(|other| other.name != service.name) {
-            for Route { hosts, path, .. } in other.routes() {
-                let Some(host) = hosts.iter().find(|host| own.hosts.contains(host)) else {
-                    continue;
-                };
-                let (project, name) = (project_of(&other.name), local_name(&other.name));
-                let why = if project != project_of(&service.name) {
-                    format!("{host} belongs to project {project}: choose another host")
-                } else if *path == own.path {
-                    format!("{host}{path} leads to service {name}: choose another host or path")
-                } else {
-                    continue;
-                };
-                return Err(rules::invalid("route.host", format!("{why}, or remove that route")));
+            for route in other.routes() {
+                let Some(host) = route.common_host(own) else { continue };
+                let project = project_of(&other.name);
+                if project != project_of(&service.name) {
+                    let why = format!("{host} belongs to project {project}: choose another host");
+                    return Err(taken(&why));
+                }
+                if keeps_path(other) {
+                    check_path(own, route, other)?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// Warn of each path whose requests will go to another route, which lacks some of its middlewares. `changes` has the new
+    /// route of each service that changes, by its qualified name.
+    pub fn exposed_paths(&self, changes: &BTreeMap<&str, Option<&Route>>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (&name, &new) in changes {
+            let old = self.service(name).and_then(|known| known.declared_route());
+            let Some(old) = old.filter(|old| !old.middlewares.is_empty() && Some(*old) != new)
+            else {
+                continue;
+            };
+            for host in &old.hosts {
+                let heir = self
+                    .services_in(project_of(name), "")
+                    .map(|other| (other.name.as_str(), other.declared_route()))
+                    .filter(|(other, _)| !changes.contains_key(*other))
+                    .chain(changes.iter().map(|(other, route)| (*other, *route)))
+                    .filter_map(|(other, route)| Some((other, route?)))
+                    .filter(|(_, route)| route.matches(host, &old.path))
+                    .max_by_key(|(_, route)| route.path.len());
+                let Some((heir, route)) = heir else { continue };
+                let lost = old.middlewares.iter().filter(|middleware| !route.passes(middleware));
+                let lost = lost.cloned().collect::<Vec<_>>().join(", ");
+                // Whoever edits the middlewares of a route means that.
+                if !lost.is_empty() && (heir, &route.path) != (name, &old.path) {
+                    let (name, heir, path) = (local_name(name), local_name(heir), &old.path);
+                    warnings.push(format!(
+                        "warning: without the route of {name}, requests for {host}{path} go to {heir}, and no longer pass {lost}: make sure that {heir} serves nothing private there"
+                    ));
+                }
+            }
+        }
+        warnings
     }
 
     /// In mode `static` each node has its own level. An older one would keep the route as it was, without its middlewares.

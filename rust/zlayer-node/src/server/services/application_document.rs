@@ -8,6 +8,7 @@ use zlayer_core::qualified_name::local_name;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::state::State;
 
+use super::remarks::declared_scale;
 use crate::answers::applications::{
     ApplicationChanged, PartAction, PartChanged, PartKind, ReleasePart, ReleaseStatus, ReleaseView,
 };
@@ -72,10 +73,15 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
     }
     for member in &concerned {
         notes.extend(remark(before, after, member));
+        notes.extend(undone_scale(before, member));
+        notes.extend(route_gap(before, member, &concerned));
     }
     let is_removed = |member: &&Arc<ServiceRecord>| {
         release.is_none() || prune.iter().any(|name| name == local_name(&member.name))
     };
+    let removed = members().filter(is_removed).map(|member| (&*member.name, None));
+    let routes = concerned.iter().map(|member| (&*member.name, member.declared_route()));
+    notes.extend(before.exposed_paths(&routes.chain(removed).collect()));
     let mut specs = members().filter(is_removed).flat_map(|member| member.current_specs());
     if specs.any(Spec::has_named_volumes) {
         let list = Advice::new(AdviceVerb::VolumeLs, name);
@@ -107,6 +113,27 @@ fn remark(before: &State, after: &State, member: &ServiceRecord) -> Option<Strin
         let (version, number) = (known.declared(), release.number);
         format!("this replaces version {version} of {name}, which was not part of release {number}")
     })
+}
+
+/// Warn of a release that replaces a number of replicas which the release before has not declared.
+fn undone_scale(before: &State, member: &ServiceRecord) -> Option<String> {
+    let (name, known) = (local_name(&member.name), before.service(&member.name)?);
+    let declared =
+        before.application_of(known).and_then(|app| app.in_force()?.part(name)?.replicas);
+    (known.wanted != member.wanted && declared != Some(known.wanted))
+        .then(|| format!("warning: {name}: {}", declared_scale(known, member)))
+}
+
+/// Warn of a route whose service can't keep it until its new service is ready.
+fn route_gap(before: &State, member: &ServiceRecord, all: &[&ServiceRecord]) -> Option<String> {
+    let (name, known) = (local_name(&member.name), before.service(&member.name)?);
+    let takers = all.iter().filter(|other| other.takes_route_of(known));
+    let taker = takers.map(|other| local_name(&other.name)).find(|taker| {
+        member.waiting.as_ref().is_none_or(|waiting| !waiting.needs.bound.contains_key(*taker))
+    })?;
+    Some(format!(
+        "warning: {taker} takes the route of {name} over, but waits for {name} to be updated first: the route is down until {taker} is healthy"
+    ))
 }
 
 fn part_changed(before: &State, after: &ServiceRecord) -> PartChanged {

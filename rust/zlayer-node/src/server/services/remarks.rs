@@ -21,7 +21,23 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         ServiceVerb::Restart => [None, replacements(decision)],
         _ => [None, None],
     };
-    remarks.into_iter().flatten().chain(other_folder(before, after)).collect()
+    let mut remarks: Vec<String> =
+        remarks.into_iter().flatten().chain(other_folder(before, after)).collect();
+    // A release has these remarks for all of its services together.
+    if verb.application().is_none() {
+        remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));
+        let is_lowered = matches!(verb, ServiceVerb::Apply { .. }) && after.wanted < before.wanted;
+        remarks.extend(is_lowered.then(|| declared_scale(before, after)));
+    }
+    remarks
+}
+
+/// Say that a declaration replaces the number of replicas.
+pub(super) fn declared_scale(before: &ServiceRecord, after: &ServiceRecord) -> String {
+    format!(
+        "`replicas` scales it from {} to {}; without that key, a service keeps its number",
+        before.wanted, after.wanted
+    )
 }
 
 /// The warning for a volume that keeps its name, and is another folder from now on.

@@ -8,7 +8,7 @@ use crate::command::Refusal;
 use crate::event_record::EventKind;
 use crate::job::{JobRecord, JobVerb};
 use crate::qualified_name::{local_name, sibling};
-use crate::service::{Intent, ServiceRecord, ServiceStep, ServiceVerb, Spec};
+use crate::service::{Intent, Kind, ServiceRecord, ServiceStep, ServiceVerb, Spec};
 use crate::state::commands::services::refusal;
 use crate::state::control_state::State;
 use crate::state::rules;
@@ -105,7 +105,7 @@ impl State {
             service.rollout.withdraw();
         }
         self.check_secrets_of(&service, &verb)?;
-        self.check_routes_of(&service, &verb)?;
+        self.check_routes_of_part(&service, &verb)?;
         Ok(service)
     }
 
@@ -139,7 +139,7 @@ impl State {
             }
             self.check_secrets_of(&service, &ServiceVerb::Restart)?;
             self.check_volumes_of(&service, &verb)?;
-            self.check_routes_of(&service, &verb)?;
+            self.check_routes_of_part(&service, &verb)?;
         }
         // A version that has kept replicas through the release also has the values that they started with.
         let mut pinned = service.versions.get(&target).into_iter().flat_map(|one| &one.secrets);
@@ -187,6 +187,12 @@ impl State {
 }
 
 impl ServiceRecord {
+    /// Whether it is a service that is to have replicas.
+    pub(crate) fn wants_replicas(&self) -> bool {
+        let is_per_node = self.spec(self.declared()).is_ok_and(|spec| spec.kind == Kind::PerNode);
+        self.intent == Intent::Run && (self.wanted > 0 || is_per_node)
+    }
+
     /// Return the verb that removes it.
     pub(crate) fn removal(&self) -> ServiceVerb {
         if self.job.is_some() { ServiceVerb::Job(JobVerb::Remove) } else { ServiceVerb::Remove }
