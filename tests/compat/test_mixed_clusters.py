@@ -111,6 +111,58 @@ def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp
         check_tokens(running.all, load.ledger)
 
 
+def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path):
+    old, log, gate = release("d1e3f06e"), tmp_path / "starts", tmp_path / "gate"
+    orders = {"settled": "start_first", "start-first": "start_first", "stop-first": "stop_first"}
+    updated = ("start-first", "stop-first")
+    with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
+
+        def declare(name: str, healthy_with: Path) -> None:
+            start = f"echo $ZLAYER_SERVICE $ZLAYER_VERSION $$ >>{log}; exec sleep 3600"
+            service = {
+                "replicas": 2,
+                "exec": ["sh", "-c", start],
+                "health": {
+                    "exec": ["test", "-e", str(healthy_with)],
+                    "every": "1s",
+                    "failures": 100,
+                },
+                "update": {"order": orders[name], "healthy_for": "1s"},
+            }
+            cluster.client.put(f"/api/v1/services/{name}", json=service).raise_for_status()
+
+        def starts() -> list[list[str]]:
+            return sorted(line.split() for line in log.read_text().splitlines())
+
+        def alive() -> list[list[str]]:
+            return [start for start in starts() if psutil.pid_exists(int(start[2]))]
+
+        def are_done(*names: str) -> bool:
+            return all(cluster.get(f"/api/v1/services/{name}")["done_in_ms"] == 0 for name in names)
+
+        server = cluster.start_server(old.zlayerd, level=6)
+        worker = cluster.start_worker("a", cluster.token(), program=old.zlayerd)
+        for name in orders:
+            declare(name, log)
+        eventually(lambda: are_done(*orders), within=PATIENCE, what="the first versions")
+        for name in updated:
+            declare(name, gate)
+        eventually(lambda: len(starts()) == 8, within=PATIENCE, what="a new replica of each")
+        midway = alive()
+        assert len(midway) == 7
+
+        assert server.terminate() == 0
+        cluster.start_server(TODAY.zlayerd)
+        eventually(lambda: are_done("settled"), within=PATIENCE, what="the worker's report")
+        beating(cluster, "a", worker)
+        assert alive() == midway
+        gate.touch()
+        eventually(lambda: are_done(*orders), within=PATIENCE, what="the updates")
+        wanted = [[name, "2" if name in updated else "1"] for name in orders for _ in range(2)]
+        assert [start[:2] for start in alive()] == wanted
+        assert len(starts()) == 10, "a replica was started twice"
+
+
 def test_a_follower_of_a_released_leader_says_that_jobs_need_the_next_level(tmp_path: Path):
     with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
         running.form(release("274068e").zlayerd, level=0)
