@@ -1,11 +1,14 @@
-//! No decision stops a replica that serves, unless another one of its slot serves, it is surplus, or the old one has to go
-//! first: by its declaration, or because its node is full.
+//! No decision stops a replica that serves, unless another one serves in its place or the user has asked for the gap.
+//!
+//! That other one is of the same slot if the service starts first and the node has room; of a remaining slot after scaling down; and
+//! otherwise of any slot. This holds for every kind of service, through the delays that the exhaustive search leaves out.
 
 use std::collections::BTreeMap;
 
+use zlayer_core::placement::ServiceId;
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
-use zlayer_core::rollout::Order;
-use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, SlotRecord};
+use zlayer_core::rollout::{Order, Phase};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep};
 
 use super::invariant::{CheckResult, Invariant, Moment};
 use crate::Ms;
@@ -22,6 +25,10 @@ pub(super) struct Floor {
     given_at: BTreeMap<(NodeId, u32), Ms>,
     /// When each node was last being drained by force, which stops its replicas at once.
     forced_at: BTreeMap<NodeId, Ms>,
+    /// When each node was last being drained in any way.
+    drained_at: BTreeMap<NodeId, Ms>,
+    /// The fewest replicas that each service was meant to have since its present update began.
+    replicas_before: BTreeMap<ServiceId, u32>,
 }
 
 impl Invariant for Floor {
@@ -35,6 +42,9 @@ impl Invariant for Floor {
             if moment.state.node(*node).is_some_and(is_forced) {
                 self.forced_at.insert(*node, moment.now);
             }
+            if moment.state.node(*node).is_some_and(|record| record.draining) {
+                self.drained_at.insert(*node, moment.now);
+            }
         }
         Ok(())
     }
@@ -46,6 +56,12 @@ impl Invariant for Floor {
         step: &ServiceStep,
     ) -> CheckResult {
         self.look(moment)?;
+        if let Some(known) = moment.state.service(&service.name) {
+            let is_settled = matches!(known.rollout.phase, Phase::Done | Phase::RolledBack);
+            let before = self.replicas_before.get(&service.id).filter(|_| !is_settled);
+            let fewest = replica_count(known).min(before.copied().unwrap_or(u32::MAX));
+            self.replicas_before.insert(service.id, fewest);
+        }
         self.check(moment, service, step)?;
         // Until the log has a step, the leader holds both what it starts and what it forgets.
         for new in &step.start {
@@ -65,12 +81,14 @@ impl Floor {
         step: &ServiceStep,
     ) -> CheckResult {
         let Ok(spec) = service.spec(service.rollout.target()) else { return Ok(()) };
-        let is_kept = service.intent == Intent::Run
-            && spec.kind == Kind::Service
-            && spec.order().0 == Order::StartFirst;
-        if !is_kept {
+        if service.intent != Intent::Run || spec.kind == Kind::Service && service.wanted == 0 {
             return Ok(());
         }
+        let starts_first = spec.update.order == Order::StartFirst
+            && !spec.singleton
+            && spec.place.ports.iter().all(|port| port.port == 0);
+        let before = self.replicas_before.get(&service.id).copied().unwrap_or(u32::MAX);
+        let may_all_stop = before.min(replica_count(service)) <= spec.update.parallel;
         let had_room = |replica: &ReplicaRecord| {
             let node = replica.grant.node;
             let started = started_on(step, node);
@@ -79,26 +97,42 @@ impl Floor {
             full.all(|(_, at)| moment.now > at + LAG_MS)
         };
         // The decision may have been on its way into the log when the drain ended.
-        let was_forced = |replica: &ReplicaRecord| {
-            let at = self.forced_at.get(&replica.grant.node);
-            at.is_some_and(|at| moment.now <= at + COMMIT_MS_MAX)
+        let is_evicted = |replica: &ReplicaRecord| {
+            let drains =
+                if spec.kind == Kind::PerNode { &self.drained_at } else { &self.forced_at };
+            drains.get(&replica.grant.node).is_some_and(|at| moment.now <= at + COMMIT_MS_MAX)
         };
-        let slots = service.slots.iter().filter(|(slot, _)| **slot < service.wanted);
-        for (slot, SlotRecord { replicas }) in slots {
-            let is_stopped = |replica: &&ReplicaRecord| step.stop.contains(&replica.fence);
-            let (stopped, kept): (Vec<_>, Vec<_>) = replicas.iter().partition(is_stopped);
-            let loses = stopped.iter().any(|replica| {
-                is_known_to_serve(moment, replica) && had_room(replica) && !was_forced(replica)
-            });
-            if loses && !kept.iter().any(|replica| has_served_lately(moment, replica)) {
-                let (name, told) = (&service.name, &step.stop);
+        let running = service.replicas().filter(|(_, replica)| !replica.stopping);
+        let (stopped, mut serving): (Vec<_>, Vec<_>) = running.partition(|(_, replica)| {
+            step.stop.contains(&replica.fence) || step.forget.contains(&replica.fence)
+        });
+        serving.retain(|(_, replica)| has_served_lately(moment, replica));
+        for (slot, replica) in stopped {
+            if !is_known_to_serve(moment, replica) || is_evicted(replica) {
+                continue;
+            }
+            let mut slots = serving.iter().map(|(slot, _)| *slot);
+            let (is_covered, missing) = if spec.kind == Kind::Service && slot >= service.wanted {
+                (slots.any(|other| other < service.wanted || other == slot), "remaining slot")
+            } else if starts_first && had_room(replica) {
+                (slots.any(|other| other == slot), "successor")
+            } else {
+                (may_all_stop || !serving.is_empty(), "other replica")
+            };
+            if !is_covered {
+                let (name, fence, slots) = (&service.name, replica.fence, &service.slots);
                 return Err(format!(
-                    "slot {slot} of {name} serves no more: of {replicas:?} {told:?} are stopped"
+                    "replica {fence} of {name} is stopped, and no {missing} serves: {slots:?}"
                 ));
             }
         }
         Ok(())
     }
+}
+
+/// Return the number of replicas that a service is meant to have. A `per_node` service declares none.
+fn replica_count(service: &ServiceRecord) -> u32 {
+    if service.wanted == 0 { service.slots.len() as u32 } else { service.wanted }
 }
 
 fn is_forced(node: &NodeRecord) -> bool {
