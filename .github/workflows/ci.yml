@@ -67,6 +67,7 @@ jobs:
           - sim-jobs
           - sim-placement
           - sim-volumes
+          - sim-histories
           - wheel-manylinux-x86_64
           - wheel-manylinux-aarch64
           - wheel-musllinux-x86_64

@@ -18,6 +18,7 @@ usage: zlayer-sim [--seed N | --seeds A..B] [--workers N] [--hours N | --minutes
        zlayer-sim --volumes [--seed N | --seeds A..B]
        zlayer-sim --shared [--seed N | --seeds A..B]
        zlayer-sim --fleet [--seed N | --seeds A..B] [--workers N] [--servers N]
+       zlayer-sim --exhaustive [--shapes LIST] [--depth N | --replay STEPS]
 
 Runs one simulated world for each seed and prints a line for it. Exit code 0: every invariant held; 1: one was
 broken, and the report says which, when, and how to reproduce it; 2: the arguments are wrong.
@@ -38,7 +39,11 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --volumes        named volumes through lost disks, new enrolments, moves, imports and restores
   --shared         fair share, quotas, preemption and needs among projects, through failovers
   --fleet          up to 100000 workers with services on several servers, through failovers
-  --servers N      of --fleet: 3 to 7 (default 7)";
+  --servers N      of --fleet: 3 to 7 (default 7)
+  --exhaustive     every history of one service on up to three nodes, against the promises about stopping
+  --shapes LIST    kinds of service, sizes or both, such as port,2on3,volume/1on2 (default all)
+  --depth N        actions and faults in a history: 1 to 4 (default 2)
+  --replay STEPS   prints the trace of one history, such as off:a,wait,scale:1";
 
 /// Most workers at the start. Half of the control state's limit, so that more can enrol.
 const WORKERS_MAX: u32 = 50_000;

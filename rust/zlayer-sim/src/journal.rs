@@ -108,27 +108,7 @@ impl Journal {
 
     /// Set the liveness of a node; return whether that changed it.
     pub(crate) fn set_liveness(&mut self, now: Ms, node_id: NodeId, to: Liveness) -> bool {
-        let Some(node) = self.state.node(node_id).filter(|node| node.liveness != to) else {
-            return false;
-        };
-        let reason = match to {
-            Liveness::Ready => Reason::SessionOpened,
-            Liveness::Suspect => Reason::ConnectionLost,
-            _ => Reason::LeaseExpired,
-        };
-        let item = Transition {
-            node_id,
-            epoch: node.epoch,
-            to,
-            reason,
-            incarnation: 0,
-            ttl_ms: 0,
-            detail: String::new(),
-            folded: 0,
-            closed_by_peer: false,
-        };
-        self.apply(now, Command::Transition { items: vec![item] });
-        true
+        transition(&self.state, node_id, to).map(|command| self.apply(now, command)).is_some()
     }
 
     fn save(&mut self) {
@@ -226,6 +206,28 @@ impl Journal {
             _ => None,
         }
     }
+}
+
+/// Return the command that sets the liveness of a node; none if that would change nothing.
+pub(crate) fn transition(state: &State, node_id: NodeId, to: Liveness) -> Option<Command> {
+    let node = state.node(node_id).filter(|node| node.liveness != to)?;
+    let reason = match to {
+        Liveness::Ready => Reason::SessionOpened,
+        Liveness::Suspect => Reason::ConnectionLost,
+        _ => Reason::LeaseExpired,
+    };
+    let item = Transition {
+        node_id,
+        epoch: node.epoch,
+        to,
+        reason,
+        incarnation: 0,
+        ttl_ms: 0,
+        detail: String::new(),
+        folded: 0,
+        closed_by_peer: false,
+    };
+    Some(Command::Transition { items: vec![item] })
 }
 
 #[cfg(test)]

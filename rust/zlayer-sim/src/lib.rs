@@ -17,7 +17,8 @@
 //!
 //! [`ServiceWorld`] is a world of another kind: services on a few workers, with jobs or without. See `services/mod.rs`. [`StaticWorld`] has the
 //! nodes of mode `static`, which have no vote. [`FleetWorld`] has up to 100,000 workers with services on several servers.
-//! [`StallWorld`] has the election timeouts of three servers on a host that stalls.
+//! [`StallWorld`] has the election timeouts of three servers on a host that stalls. [`Findings::search`] has no seed: it tries every
+//! short history of one service. See `exhaustive/mod.rs`.
 //!
 //! # Invariants and their bounds
 //!
@@ -66,6 +67,7 @@
 
 mod connection;
 mod event_queue;
+mod exhaustive;
 mod fact;
 mod fleet;
 mod invariants;
@@ -83,6 +85,7 @@ mod trace;
 mod worker;
 mod world;
 
+pub use exhaustive::{Findings, History, Shape, replay};
 pub use fleet::{FleetFailure, FleetSettings, FleetSummary, FleetWorld};
 pub use planted_bug::PlantedBug;
 pub use report::{Failure, Summary, Violation};

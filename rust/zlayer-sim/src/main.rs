@@ -2,27 +2,31 @@
 #![allow(clippy::print_stderr, reason = "a command line program prints")]
 
 mod args;
+mod search_args;
 
 use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
 
 use args::{Args, Kind, USAGE};
+use search_args::SearchArgs;
 use zlayer_sim::{
-    FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld, VolumeWorld, World,
+    Findings, FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld,
+    VolumeWorld, World, replay,
 };
 
 fn main() -> ExitCode {
+    if std::env::args().nth(1).is_some_and(|word| word == "--exhaustive") {
+        return SearchArgs::read(std::env::args().skip(2))
+            .map_or_else(refuse, |args| search(&args));
+    }
     let args = match Args::read(std::env::args().skip(1)) {
         Ok(Some(args)) => args,
         Ok(None) => {
             print_line(USAGE);
             return ExitCode::SUCCESS;
         }
-        Err(error) => {
-            eprintln!("{error}\n{USAGE}");
-            return ExitCode::from(2);
-        }
+        Err(error) => return refuse(error),
     };
     let mut failed = false;
     for seed in args.seeds.clone() {
@@ -41,6 +45,28 @@ fn main() -> ExitCode {
         print_line(result.unwrap_or_else(|failure| failure));
     }
     ExitCode::from(u8::from(failed))
+}
+
+fn refuse(error: impl Display) -> ExitCode {
+    eprintln!("{error}\n{USAGE}");
+    ExitCode::from(2)
+}
+
+/// Search all short histories, or replay one.
+fn search(args: &SearchArgs) -> ExitCode {
+    if let Some(history) = &args.replay {
+        let result = replay(args.shapes[0], history);
+        let failed = result.is_err();
+        print_line(result.unwrap_or_else(|trace| trace));
+        return ExitCode::from(u8::from(failed));
+    }
+    let mut findings = Findings::default();
+    for shape in &args.shapes {
+        let states = findings.search(*shape, args.depth);
+        print_line(format_args!("{shape}, depth {}: {states} states", args.depth));
+    }
+    print_line(&findings);
+    ExitCode::from(u8::from(!findings.is_clean()))
 }
 
 /// Run a world of workers that come and go; return a line about it, or the report of a failure.

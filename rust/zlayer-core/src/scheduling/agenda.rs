@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// When services or jobs have to be looked at again.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Agenda<Time> {
     by_name: BTreeMap<String, Time>,
     by_time: BTreeSet<(Time, String)>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 /// A queue that has each name once.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Backlog {
     order: VecDeque<String>,
     names: BTreeSet<String>,

@@ -11,7 +11,7 @@ const APART_MS: u64 = 120_000;
 const RECOVERED_MS: u64 = 10_000;
 
 /// The restarts that this leader has seen.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Crashes {
     /// By fence: when the replica was last restarted, and whether that was soon after another restart.
     last: BTreeMap<u64, (MonoMs, bool)>,

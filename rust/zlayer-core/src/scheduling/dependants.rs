@@ -15,7 +15,7 @@ const SWEEP_MS: u64 = 10_000;
 type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
 
 /// The dependants of each needed name. One that is woken is forgotten, and is added again by its next look.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Dependants {
     by_need: BTreeMap<String, (Option<Progress>, BTreeSet<String>)>,
     sweep_at: MonoMs,

@@ -6,7 +6,7 @@ use crate::record::{NodeId, NodeRecord};
 use crate::service::{DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
 
 /// What each worker has reported last. It is kept while the node is away, until the node is removed.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Disks {
     by_node: BTreeMap<NodeId, Vec<DiskVolume>>,
     /// The nodes that have a copy of any volume of a service.

@@ -15,7 +15,7 @@ use crate::time::MonoMs;
 const KEPT_MS: u64 = 30_000;
 
 /// The newest report of each node, if it was early, and when it came.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct EarlyReports(BTreeMap<NodeId, (MonoMs, NodeReport)>);
 
 impl EarlyReports {

@@ -15,7 +15,7 @@ use crate::time::MonoMs;
 const SILENCE_GRACE_MS: u64 = 5_000;
 
 /// Where the nodes are, and whether requests may be sent there.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Reachability {
     nodes: BTreeMap<NodeId, Reach>,
     /// Number of them whose address is not a loopback address.

@@ -37,7 +37,7 @@ const HEAR_MS: u64 = 10_000;
 const REQUEST_HEAR_MS: u64 = 500;
 
 /// The fleet as the leader sees it.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct FleetState {
     /// Nodes with their room, and what is given to replicas.
     pub fleet: Fleet,

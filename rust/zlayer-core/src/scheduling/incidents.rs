@@ -20,7 +20,7 @@ const COMMANDS_MAX: usize = 32;
 const APART_MS: u64 = 10_000;
 
 /// The incidents that are recorded, and the deaths that workers have reported.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Incidents {
     /// The nodes that are stalled according to the event log.
     pub(super) recorded_stalls: BTreeMap<NodeId, Stall>,

@@ -11,7 +11,7 @@ use crate::service::{NewReplica, ServiceRecord};
 use crate::time::MonoMs;
 
 /// What the leader remembers of a service between two decisions.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct ServiceMemory {
     /// The rollout with the leader's own waits, as it was decided last.
@@ -59,7 +59,7 @@ pub struct ServiceMemory {
 }
 
 /// A job as a decision found it, and the lanes that the decision starts, each with the number of its run.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Unsettled {
     pub(super) service: ServiceRecord,
     pub(super) start: Vec<(u64, NewReplica)>,

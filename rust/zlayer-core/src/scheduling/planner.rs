@@ -33,7 +33,7 @@ use crate::time::{MonoMs, UnixMs};
 const REMOVED_MAX: usize = 10_000;
 
 /// Decides what services run where, during one leadership.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct Planner {
     fleet: FleetState,

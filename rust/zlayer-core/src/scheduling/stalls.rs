@@ -19,7 +19,7 @@ const CHECK_MS: u64 = 1_000;
 const COUNTED_MS_MAX: u64 = 3_000;
 
 /// The stalled workers, and those that are behind their assignments.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Stalls {
     /// Shared with the readers of nodes, who must not wait for the planner.
     pub(super) stalled: Arc<BTreeMap<NodeId, Stall>>,

@@ -9,7 +9,7 @@ use crate::record::NodeId;
 
 /// Sorted fences, by node, of the replicas of services that count as healthy, and whose last status was
 /// [`super::ReplicaStatus::healthy`]. That status is not stored.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Steady(BTreeMap<NodeId, Vec<u64>>);
 
 impl Steady {

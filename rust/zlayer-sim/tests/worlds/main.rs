@@ -2,6 +2,7 @@
 
 mod command;
 mod determinism;
+mod exhaustive;
 mod fleet;
 mod jobs;
 mod planted;

@@ -22,7 +22,7 @@ type Key = (Age, Arc<str>);
 pub(super) type Line = BTreeMap<Key, Queued>;
 
 /// A run that has not ended, or a service that holds resources or waits for room.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Queued {
     /// Qualified name of the job or service.
     pub name: Arc<str>,
@@ -44,7 +44,7 @@ pub struct Queued {
 }
 
 /// All that runs or waits, by priority and account.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(in crate::scheduling) struct Queue {
     pub(super) levels: BTreeMap<Priority, BTreeMap<Account, Line>>,
     /// Names of the jobs that have lanes, also of runs that have ended.

@@ -1,0 +1,144 @@
+//! The actions and faults of a history, and their names on the command line.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::shape::{Quality, SIZE_MAX};
+
+/// One thing that happens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Time passes until something changes, or until it is clear that nothing will.
+    Wait,
+    Apply(Quality),
+    /// A good version is applied together with `replicas: 1`.
+    ApplySingle,
+    Rollback,
+    Secret,
+    Scale(u8),
+    Rebalance,
+    /// A held update is resumed.
+    Resume,
+    /// `volume export --stop` of slot 0.
+    Export,
+    /// The server that exports or moves a volume dies.
+    AbortCopy,
+    NewLeader,
+    /// All machines lose their connections.
+    CutAll,
+    /// All faults end.
+    Heal,
+    /// All cordons and drains end.
+    Reopen,
+    /// Something happens to the machine with this index.
+    On(u8, NodeStep),
+}
+
+/// One thing that happens to a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NodeStep {
+    Cordon,
+    Drain,
+    DrainKeepServing,
+    /// The volume of slot 0 is moved here.
+    MoveTo,
+    /// Its connection breaks, and its replicas run on. It is silent at first, and lost once its lease ends.
+    Cut,
+    /// The same, but its replicas are gone.
+    PowerOff,
+    /// Its daemon announces a restart, and comes back by itself.
+    Restart,
+    /// The probes of its healthy replicas begin to fail.
+    Unhealthy,
+    /// Its faults end, while those of another machine go on.
+    Back,
+}
+
+const STEPS: [(&str, Step); 18] = [
+    ("wait", Step::Wait),
+    ("good", Step::Apply(Quality::Good)),
+    ("crashing", Step::Apply(Quality::Crashing)),
+    ("unfitting", Step::Apply(Quality::Unfitting)),
+    ("rollback", Step::Rollback),
+    ("secret", Step::Secret),
+    ("scale:1", Step::Scale(1)),
+    ("scale:2", Step::Scale(2)),
+    ("scale:3", Step::Scale(3)),
+    ("good-single", Step::ApplySingle),
+    ("rebalance", Step::Rebalance),
+    ("resume", Step::Resume),
+    ("export", Step::Export),
+    ("abort-copy", Step::AbortCopy),
+    ("new-leader", Step::NewLeader),
+    ("cut-all", Step::CutAll),
+    ("heal", Step::Heal),
+    ("reopen", Step::Reopen),
+];
+
+const NODE_STEPS: [(&str, NodeStep); 9] = [
+    ("cordon", NodeStep::Cordon),
+    ("drain", NodeStep::Drain),
+    ("keep-serving", NodeStep::DrainKeepServing),
+    ("move-to", NodeStep::MoveTo),
+    ("cut", NodeStep::Cut),
+    ("off", NodeStep::PowerOff),
+    ("restart", NodeStep::Restart),
+    ("unhealthy", NodeStep::Unhealthy),
+    ("back", NodeStep::Back),
+];
+
+/// Return the name of the machine with this index.
+pub(super) fn machine_name(index: u8) -> char {
+    char::from(b'a' + index)
+}
+
+impl Step {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        Self::named().map(|(_, step)| step)
+    }
+
+    fn named() -> impl Iterator<Item = (&'static str, Self)> {
+        let on = |index| NODE_STEPS.map(|(name, step)| (name, Self::On(index, step)));
+        STEPS.into_iter().chain((0..SIZE_MAX).flat_map(on))
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, _) = Self::named().find(|(_, step)| step == self).ok_or(fmt::Error)?;
+        match self {
+            Self::On(index, _) => write!(f, "{name}:{}", machine_name(*index)),
+            _ => f.write_str(name),
+        }
+    }
+}
+
+/// Steps in their order, written as `off:a,wait,scale:1`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct History(pub(super) Vec<Step>);
+
+impl History {
+    /// Return the number of actions and faults, and then the number of all steps.
+    pub(super) fn length(&self) -> (usize, usize) {
+        (self.0.iter().filter(|step| **step != Step::Wait).count(), self.0.len())
+    }
+}
+
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(Step::to_string).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl FromStr for History {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parse = |word: &str| {
+            Step::all().find(|step| step.to_string() == word).ok_or_else(|| {
+                format!("there is no step {word:?}; the steps are {}", Self(Step::all().collect()))
+            })
+        };
+        text.split_terminator(',').map(parse).collect::<Result<_, _>>().map(Self)
+    }
+}
