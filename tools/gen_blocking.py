@@ -69,11 +69,11 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 def _module(name: str, source: str, attribute: str | None) -> str:
     tree = ast.parse((PACKAGE / f"client/{source}.py").read_text())
     classes = {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
-    imports = [
-        ast.unparse(one) for one in tree.body if isinstance(one, ast.Import | ast.ImportFrom)
-    ]
     twins = {"annotations", "Connection", *CLASSES, *OF_CONNECT}
-    imports = [one for one in imports if one.split()[-1] not in twins]
+    statements = [node for node in tree.body if isinstance(node, ast.Import | ast.ImportFrom)]
+    for statement in statements:
+        statement.names = [alias for alias in statement.names if alias.name not in twins]
+    imports = [ast.unparse(statement) for statement in statements if statement.names]
     home = f"zlayer_native.client.{source.replace('/', '.')}"
     imports += [f"from {home} import {one}" for one in classes if one != name]
     imports.append(f"import {home} as original")
