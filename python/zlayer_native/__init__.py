@@ -133,6 +133,7 @@ if TYPE_CHECKING:
     from zlayer_native.node.cluster import ClusterServices as ClusterServices
     from zlayer_native.node.cluster import ClusterVolumes as ClusterVolumes
     from zlayer_native.node.cluster import Connection as Connection
+    from zlayer_native.node.cluster import EndedReplica as EndedReplica
     from zlayer_native.node.cluster import Endpoint as Endpoint
     from zlayer_native.node.cluster import Event as Event
     from zlayer_native.node.cluster import EventsCompacted as EventsCompacted
@@ -168,6 +169,7 @@ if TYPE_CHECKING:
     from zlayer_native.node.cluster import ServiceSummary as ServiceSummary
     from zlayer_native.node.cluster import ServiceVersion as ServiceVersion
     from zlayer_native.node.cluster import ServiceView as ServiceView
+    from zlayer_native.node.cluster import StrandedReplica as StrandedReplica
     from zlayer_native.node.cluster import TaskFailure as TaskFailure
     from zlayer_native.node.cluster import Usage as Usage
     from zlayer_native.node.cluster import ValueChange as ValueChange

@@ -302,9 +302,12 @@ async def test_nodes_and_their_events(cluster: zl.Connection, name: str) -> None
 
 async def test_drain_waits_for_replicas(cluster: zl.Connection) -> None:
     """`shout` can't move: each node has one port."""
+    stranded = {item.service: item for item in await cluster.preview_drain(DAEMON)}
+    assert (stranded["shout"].down, stranded["shout"].reason) == (False, "no_place")
+    assert {item.down for item in await cluster.preview_drain(DAEMON, force=True)} == {True}
     try:
         with pytest.raises(errors.DrainTimeout, match="the drain continues"):
-            await cluster.drain(DAEMON, reason="a test", timeout=0.5)
+            await cluster.drain(DAEMON, reason="a test", keep_serving=True, timeout=0.5)
         assert [node.state for node in await cluster.nodes()] == ["Draining", "Ready"]
     finally:
         await cluster.undrain(DAEMON)
@@ -421,6 +424,7 @@ REFUSED: dict[str, tuple[type[Exception], Call]] = {
     "selector": (errors.ConfigError, lambda c: c.nodes("a in (")),
     "cordon": (errors.NodeNotFound, lambda c: c.cordon(99)),
     "drain": (errors.NodeNotFound, lambda c: c.drain(99)),
+    "preview_drain": (errors.NodeNotFound, lambda c: c.preview_drain(99)),
     "label": (errors.InvalidRequest, lambda c: c.label(DAEMON, {"no key": "x"})),
     "rename": (errors.InvalidRequest, lambda c: c.rename(DAEMON, "no name")),
     "exec": (errors.ServiceNotFound, lambda c: c.exec("none", ["true"])),

@@ -105,6 +105,10 @@ class Administers(Protocol):
     async def admin_request(self, request: admin.AdminRequestVolumes) -> admin.DisksView: ...
     @overload
     async def admin_request(
+        self, request: admin.AdminRequestPreviewDrain
+    ) -> admin.DrainPreview: ...
+    @overload
+    async def admin_request(
         self, request: admin.AdminRequestChangeApplication
     ) -> applications.ApplicationChanged: ...
     @overload

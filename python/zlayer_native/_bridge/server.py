@@ -202,6 +202,10 @@ class Server(Requests):
     async def admin_request(self, request: admin.AdminRequestVolumes) -> admin.DisksView: ...
     @overload
     async def admin_request(
+        self, request: admin.AdminRequestPreviewDrain
+    ) -> admin.DrainPreview: ...
+    @overload
+    async def admin_request(
         self, request: admin.AdminRequestChangeApplication
     ) -> applications.ApplicationChanged: ...
     @overload

@@ -23,6 +23,7 @@ from zlayer_native.client.http.paths import (
     VOLUMES,
 )
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.views.verdicts import ready_of
 
 #: A word, and what is said beside it by shells that can.
 _Word = tuple[str, str]
@@ -83,7 +84,7 @@ def projects(ctx: typer.Context, incomplete: str) -> list[_Word]:
 def services(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of services."""
     items = _items(ctx, SERVICES, {"limit": _WORDS_MAX})
-    return [(item["name"], f"{item['ready']}/{item['wanted']} ready") for item in items]
+    return [(item["name"], f"{ready_of(item)}/{item['wanted']} ready") for item in items]
 
 
 @in_project

@@ -47,6 +47,7 @@ pub mod session_balance;
 mod shared_map;
 pub mod sharing;
 pub mod state;
+mod stop_cause;
 pub mod time;
 pub mod ttl;
 pub mod verdict;

@@ -130,6 +130,7 @@ impl Schemas {
             .gives::<members::MembersView>()
             .gives::<zlayer_core::verdict::ClusterHealth>()
             .gives::<crate::answers::disks::DisksView>()
+            .gives::<zlayer_core::scheduling::DrainPreview>()
             .gives::<members::Transferred>()
             .gives::<members::WallClock>()
             .gives::<crate::answers::artifacts::ArtifactFile>()

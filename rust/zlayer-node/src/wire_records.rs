@@ -9,6 +9,7 @@ use zlayer_core::labels::is_label_value;
 use zlayer_core::placement::{Allocation, DeviceGrant};
 use zlayer_core::record::{Device, Inventory, PortRange};
 use zlayer_core::rollout::Preparation;
+use zlayer_core::service::StopCause;
 use zlayer_wire::v1;
 
 use zlayer_core::scheduling::{
@@ -38,6 +39,7 @@ pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
                 .collect(),
         },
         stopping: wire.stopping,
+        stop_cause: StopCause::from_name(&wire.stop_cause),
         successor: (wire.successor_version != 0).then_some(wire.successor_version),
         lane: wire.lane.map(lane_of).map(Box::new),
     }
@@ -59,6 +61,7 @@ pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
             })
             .collect(),
         stopping: assignment.stopping,
+        stop_cause: assignment.stop_cause.map_or("", StopCause::name).to_owned(),
         successor_version: assignment.successor.unwrap_or(0),
         lane: assignment.lane.as_deref().map(lane_to_wire),
         volumes: Vec::new(),
@@ -317,6 +320,7 @@ mod tests {
             version: 4,
             grant: Allocation { node: 0, ports: vec![20_000], devices: vec![device] },
             stopping: true,
+            stop_cause: Some(StopCause::ForcedDrain),
             successor: Some(5),
             lane: None,
         };

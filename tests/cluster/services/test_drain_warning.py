@@ -19,5 +19,5 @@ def test_a_drain_names_the_pinned_services_and_no_others(tmp_path):
         eventually(lambda: running.nodes()["a"]["replicas"] == 2, within=60, what="the replicas")
         assert running.nodes()["a"]["pinned_services"] == ["redis"]
         said = running.cli_result("node", "drain", "a", "--detach").stderr
-        assert "warning: redis is pinned to" in said
+        assert "warning: redis.0 on a will be down: it is pinned" in said
         assert "web" not in said

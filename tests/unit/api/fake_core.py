@@ -123,6 +123,8 @@ class FakeCore(FakeValues):
             return self.codes.pop(request["take_code"]["hash"], None)
         if "artifacts" in request:
             return {"items": []}
+        if "preview_drain" in request:
+            return {"items": [], "omitted": 0}
         if "renew_locks" in request:
             return {"gone": []}
         return self.servers_view if "members" in request else {"type": "done"}

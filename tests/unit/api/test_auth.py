@@ -29,6 +29,7 @@ GUARDED = [
     ("GET", f"{NODES}/1000", Scope.READ),
     ("DELETE", f"{NODES}/1000", Scope.OPERATE),
     ("PUT", f"{NODES}/1000/drain", Scope.OPERATE),
+    ("POST", "/api/v1/cluster/drain-preview", Scope.OPERATE),
     ("PUT", f"{NODES}/1000/cordon", Scope.OPERATE),
     ("PUT", f"{NODES}/1000/labels", Scope.OPERATE),
     ("PUT", f"{NODES}/1000/name", Scope.OPERATE),
@@ -148,6 +149,7 @@ DASHBOARD_ROUTES = [
 ]
 BODIES = {
     f"{NODES}/1000/drain": {"draining": True},
+    "/api/v1/cluster/drain-preview": {"nodes": [1000]},
     f"{NODES}/1000/cordon": {"cordoned": True},
     f"{NODES}/1000/labels": {"set": {"zone": "a"}},
     f"{NODES}/1000/name": {"name": "gpu-7"},

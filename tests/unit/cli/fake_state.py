@@ -31,6 +31,8 @@ class FakeState:
         self.admitted: dict[str, list[int]] = {}
         #: Singletons by the node that runs them.
         self.singletons: dict[int, str] = {}
+        #: The replicas that any drain finds no place for.
+        self.stranded: list[dict[str, Any]] = []
         self.services = FakeServices()
         self.events: list[dict[str, Any]] = []
         self.first_kept = 1
@@ -123,6 +125,8 @@ class FakeState:
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
         if "health" in request:
             return self.health
+        if "preview_drain" in request:
+            return {"items": self.stranded, "omitted": 0}
         if "volumes" in request:
             return {"found": [], "missing": []}
         if "members" not in request:

@@ -9,10 +9,10 @@ from typing import TypedDict, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
-from zlayer_native.api.dashboard.service_health import ready_of
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.projects import project_of
+from zlayer_native.model.views.verdicts import ready_of
 from zlayer_native.system.supervision import restarted
 from zlayer_native.system.time_limits import time_limit
 

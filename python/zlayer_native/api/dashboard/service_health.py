@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import TypedDict, cast, get_args
 
 from zlayer_native.model.generated.services import HealthState, ServiceSummary
-from zlayer_native.model.views.verdicts import verdict_of
+from zlayer_native.model.views.verdicts import ready_of, verdict_of
 
 #: Worst first.
 HEALTHS: tuple[HealthState, ...] = get_args(HealthState)
@@ -31,11 +31,6 @@ class ServiceCounts(TypedDict):
 def health_of(service: ServiceSummary) -> HealthState:
     """Return the health of a service's verdict."""
     return verdict_of(service)["health"]
-
-
-def ready_of(service: ServiceSummary) -> int:
-    """Return the number of replicas that a service's verdict counts as ready."""
-    return service.get("serving", service["ready"])  # A leader before 0.3.0 has only the latter.
 
 
 def counts_of(services: Collection[ServiceSummary]) -> ServiceCounts:

@@ -227,6 +227,10 @@ class LocalBackend:
             case _:
                 await node.rename(node_id, body["name"])
 
+    async def preview_drain(self, **query: Any) -> Any:
+        request: Any = {"preview_drain": query}
+        return await self._core.admin_request(request)
+
     async def events(self, after: int, limit: int) -> Document:
         await self._core.read_barrier()
         return dict(json.loads(self._core.events(after, limit)))

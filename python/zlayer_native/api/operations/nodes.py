@@ -20,12 +20,22 @@ class NodeOperations:
         """Keep new replicas from a node, or allow them again."""
         await self._propose({"type": "set_cordoned", "node_id": node_id, "cordoned": on})
 
-    async def drain(self, node_id: int, *, on: bool, force: bool = False, reason: str = "") -> None:
+    async def drain(
+        self,
+        node_id: int,
+        *,
+        on: bool,
+        force: bool = False,
+        reason: str = "",
+        keep_serving: bool = False,
+    ) -> None:
         """Start or stop moving a node's replicas to other nodes."""
         command: SetDraining = {"type": "set_draining", "node_id": node_id, "draining": on}
-        # Left out unless they are given: they need feature level 2.
+        # Left out unless they are given: they need higher feature levels.
         if force:
             command["force"] = True
+        if keep_serving:
+            command["keep_serving"] = True
         if reason:
             command["reason"] = reason
         await self._propose(command)

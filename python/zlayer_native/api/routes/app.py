@@ -117,6 +117,7 @@ def create_app(
         _in_project("GET", f"{node}/checks", Scope.READ, Checks(core, options).show),
         ApiRoute("DELETE", node, Scope.OPERATE, nodes.remove),
         ApiRoute("PUT", f"{node}/drain", Scope.OPERATE, nodes.drain),
+        ApiRoute("POST", f"{cluster}/drain-preview", Scope.OPERATE, nodes.preview_drain),
         ApiRoute("PUT", f"{node}/cordon", Scope.OPERATE, nodes.cordon),
         ApiRoute("PUT", f"{node}/labels", Scope.OPERATE, nodes.label),
         ApiRoute("PUT", f"{node}/name", Scope.OPERATE, nodes.rename),

@@ -164,7 +164,11 @@ class Jobs:
         found = await read_job(
             access.core(request), name, **query.model_dump(exclude={"max_lanes"})
         )
-        lanes = sorted(found["lanes"], key=lambda lane: lane["state"] is None)
+        # If not all fit, those that run come first, and then those that were stopped.
+        lanes = sorted(
+            found["lanes"],
+            key=lambda lane: 0 if lane["state"] else 1 if "stop_cause" in lane else 2,
+        )
         return Json(
             {
                 **found,

@@ -13,6 +13,7 @@ from zlayer_native.api.routes.events import CLASSES
 from zlayer_native.api.routes.metric_texts import text_of
 from zlayer_native.model.generated.services import ServiceSummary
 from zlayer_native.model.generated.views import NodeState, Status
+from zlayer_native.model.views.verdicts import ready_of
 
 #: The texts of the core's numbers that it has for each class of events, as `events_kept_audit`.
 _OF_EVENTS = {
@@ -86,11 +87,11 @@ def of_services(
         is_complete: whether these are all of them; None at a server that does not report any.
     """
     wanted = ((one["name"], one["wanted"] if one["intent"] == "run" else 0) for one in services)
-    ready = ((one["name"], one["ready"]) for one in services)
+    ready = ((one["name"], ready_of(one)) for one in services)
     held = ((one["name"], one["phase"] == "held") for one in services)
     for name, text, series in (
         ("replicas_wanted", "replicas that a service should have", wanted),
-        ("replicas_ready", "replicas of a service that are ready", ready),
+        ("replicas_ready", "replicas of a service that serve: healthy, and in contact", ready),
         ("update_held", "1 while a service's update has failed and waits for an operator", held),
     ):
         yield prometheus.family(f"service_{name}", text, ["service"], series)

@@ -21,11 +21,14 @@ from zlayer_native.api.operations.nodes import NodeOperations
 from zlayer_native.api.operations.observing import observe
 from zlayer_native.api.security import access, actor
 from zlayer_native.errors import ConfigError, NodeNotFound
+from zlayer_native.model.generated.admin import DrainPreview, DrainQuery
 from zlayer_native.model.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native.model.scalars import labels
 
 #: One spelling for one node: no sign, no leading zero.
 _ID = re.compile(r"[1-9][0-9]{0,17}")
+#: Nodes of one preview. Derived: their ids fit into the body of a request.
+_PREVIEW_NODES_MAX = 5000
 
 
 class NodesParameters(parsing.Page, Consistency, NodeSearch):
@@ -56,6 +59,23 @@ class Draining(parsing.Body):
     force: fields.Switch = False
     #: Human-readable reason, stored with the node.
     reason: Annotated[str, fields.Expected("text")] = ""
+    #: Wait for replicas that have no other place, instead of stopping them. Needs feature level 7.
+    keep_serving: fields.Switch = False
+
+
+class PlannedDrain(parsing.Body):
+    """A drain to preview."""
+
+    #: Ids of the nodes that are drained together.
+    nodes: Annotated[
+        list[Annotated[int, fields.Whole(1, fields.ID_MAX)]],
+        Field(max_length=_PREVIEW_NODES_MAX),
+        fields.Expected(f"a list of at most {_PREVIEW_NODES_MAX} node ids"),
+    ]
+    #: The drain stops all replicas immediately.
+    force: fields.Switch = False
+    #: The drain waits for replicas that have no other place.
+    keep_serving: fields.Switch = False
 
 
 class Cordoned(parsing.Body):
@@ -194,10 +214,28 @@ class Nodes(Handlers):
         if not draining and (body.force or body.reason):
             why = "force and reason apply only when starting a drain"
             raise parsing.invalid_field("draining", why)
+        if not draining and body.keep_serving:
+            raise parsing.invalid_field("keep_serving", "it applies only when starting a drain")
         await self._as_caller(request).drain(
-            node_id, on=draining, force=body.force, reason=body.reason
+            node_id,
+            on=draining,
+            force=body.force,
+            reason=body.reason,
+            keep_serving=body.keep_serving,
         )
         return Json({"id": node_id, "draining": draining})
+
+    async def preview_drain(self, request: Request, body: PlannedDrain) -> Json[DrainPreview]:
+        """List the replicas that a drain finds no other place for. Nothing is changed.
+
+        Each will be down, or holds up the drain. After a drain, this lists what it has left down.
+        """
+        query: DrainQuery = {
+            "nodes": body.nodes,
+            "force": body.force,
+            "keep_serving": body.keep_serving,
+        }
+        return Json(await self._core.admin_request({"preview_drain": query}))
 
     async def cordon(self, request: Request, body: Cordoned) -> Json[NodeCordoned]:
         """Cordon or uncordon a node. A cordoned node keeps its replicas but gets no new ones."""

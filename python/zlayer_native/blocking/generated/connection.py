@@ -19,7 +19,7 @@ from zlayer_native.client.inside.ports import PortForward
 from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.health import ClusterHealth
-from zlayer_native.model.views.nodes import ExecResult, Node, Usage
+from zlayer_native.model.views.nodes import ExecResult, Node, StrandedReplica, Usage
 from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -114,6 +114,7 @@ class Connection(ProcessBound):
         detach: bool = False,
         timeout: float | None = None,
         move_volumes: bool = False,
+        keep_serving: bool = False,
     ) -> None:
         """Move a node's replicas to other nodes, and wait until none is left."""
         self._loop.run(
@@ -124,7 +125,16 @@ class Connection(ProcessBound):
                 detach=detach,
                 timeout=timeout,
                 move_volumes=move_volumes,
+                keep_serving=keep_serving,
             )
+        )
+
+    def preview_drain(
+        self, *nodes: int | str, force: bool = False, keep_serving: bool = False
+    ) -> Sequence[StrandedReplica]:
+        """Return the replicas that a drain finds no other place for, and change nothing."""
+        return self._loop.run(
+            self._inner.preview_drain(*nodes, force=force, keep_serving=keep_serving)
         )
 
     def undrain(self, node_id: int | str) -> None:

@@ -128,14 +128,25 @@ def _fetch(api: Api) -> dict[str, Any]:
         from zlayer_native.cli.verbs.compat import health_of_older
 
         health = health_of_older(api, found, servers)
-    alarms = [_FOR_PROGRAMS.get(each, each) for each in health["alarms"]]
+    further = []
+    if not health["alarms"] and _out_of_contact(found):
+        # A node has connected between the two reads, or a large cluster has reused its verdict.
+        found = api.get("/api/v1/status")
+        further += _out_of_contact(found)
     if not api.is_ready():
-        alarms.append("the server is not ready")
+        further.append("the server is not ready")
+    alarms = [_FOR_PROGRAMS.get(each, each) for each in health["alarms"]] + further
+    if further:
         word = health["verdict"]["health"] if health["alarms"] else "degraded"
-        reason = ", ".join([*health["alarms"], alarms[-1]])
+        reason = ", ".join([*health["alarms"], *further])
         health["verdict"] = {"health": word, "reason": reason, "alarm": True}
     verdict = health["verdict"]
     return {**found, "servers": servers, "verdict": verdict, "health": health, "degraded": alarms}
+
+
+def _out_of_contact(status: dict[str, Any]) -> list[str]:
+    counts = status["workers"]
+    return [f"{counts[state]} {state}" for state in ("Suspect", "Unreachable") if counts[state]]
 
 
 def _health(api: Api) -> dict[str, Any] | None:

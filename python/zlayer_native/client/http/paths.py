@@ -11,6 +11,7 @@ from zlayer_native.model.scalars.projects import typed
 
 APPLICATIONS = "/api/v1/applications"
 ARTIFACTS = "/api/v1/artifacts"
+DRAIN_PREVIEW = "/api/v1/cluster/drain-preview"
 NODES = "/api/v1/cluster/nodes"
 SERVICES = "/api/v1/services"
 JOBS = "/api/v1/jobs"

@@ -53,6 +53,9 @@ class ClusterBackend(ApplyBackend, Protocol):
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         """Set a node's `cordon`, `drain`, `labels` or `name`."""
 
+    async def preview_drain(self, **query: Any) -> Any:
+        """Return the replicas that a drain finds no other place for."""
+
     async def events(self, after: int, limit: int) -> Document:
         """Return a page of the events, with all that were acknowledged."""
 

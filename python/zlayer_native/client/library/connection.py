@@ -41,7 +41,7 @@ from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.jobs.queue import joined, page_windows
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.health import ClusterHealth
-from zlayer_native.model.views.nodes import ExecResult, Node, Usage
+from zlayer_native.model.views.nodes import ExecResult, Node, StrandedReplica, Usage
 from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
 from zlayer_native.model.views.replica import of_view
 from zlayer_native.system.log import get_logger
@@ -246,13 +246,14 @@ class Connection(ProcessBound):
         detach: bool = False,
         timeout: float | None = None,
         move_volumes: bool = False,
+        keep_serving: bool = False,
     ) -> None:
         """Move a node's replicas to other nodes, and wait until none is left.
 
-        Nothing new is placed there until `undrain`. Most replicas stop once their replacements are
-        healthy elsewhere. Singletons, and services that use `stop_first` or are pinned, stop even
-        if no other node can run them. Cancelling stops waiting; the drain continues. Also raises
-        the errors of `cordon`.
+        Nothing new is placed there until `undrain`. Without `keep_serving`, a singleton, a pinned
+        replica or a single `stop_first` one stops even if it has no other place. Each is logged as
+        a warning, first and again at the end. Cancelling stops waiting; the drain continues. Also
+        raises the errors of `cordon`.
 
         Args:
             node_id: id or name of the node.
@@ -262,12 +263,17 @@ class Connection(ProcessBound):
             timeout: longest wait in seconds; None waits indefinitely.
             move_volumes: first move its named volumes, of all projects, as `volumes.move` does.
                 The first error is raised once all have been tried.
+            keep_serving: wait for replicas that have no other place. Needs feature level 7.
 
         Raises:
             DrainTimeout: replicas were left after `timeout`; the drain continues.
         """
         node_id = await self._id_of(node_id)
-        await self._backend.change_node(node_id, "drain", draining=True, force=force, reason=reason)
+        await self._warn_of_outages("a replica will be down", node_id, force, keep_serving)
+        keeps = {"keep_serving": True} if keep_serving else {}  # Older servers refuse the field.
+        await self._backend.change_node(
+            node_id, "drain", draining=True, force=force, reason=reason, **keeps
+        )
         if move_volumes:
             moves = move_off(self._backend.volumes, node_id, lambda _: logged())
             for error in [done async for _, done in moves if isinstance(done, ZLayerError)]:
@@ -283,6 +289,38 @@ class Connection(ProcessBound):
                 why = f"{left} replicas are left; see `services.list()` and `jobs.list()`"
             told = f"node {name} was not drained within {timeout:g} s; the drain continues: {why}"
             raise DrainTimeout(told, replicas=left) from None
+        await self._warn_of_outages("a replica is down", node_id, force, keep_serving)
+
+    async def preview_drain(
+        self, *nodes: int | str, force: bool = False, keep_serving: bool = False
+    ) -> Sequence[StrandedReplica]:
+        """Return the replicas that a drain finds no other place for, and change nothing.
+
+        At most 1,000 are listed, beginning with those that will be down. After a drain, these are
+        the ones that it has left down. Needs servers of 0.4.0 or later, and raises as `cordon`.
+
+        Args:
+            *nodes: ids or names of the nodes that are drained together.
+            force: as in `drain`.
+            keep_serving: as in `drain`.
+        """
+        ids = [await self._id_of(node) for node in nodes]
+        preview = await self._backend.preview_drain(
+            nodes=ids, force=force, keep_serving=keep_serving
+        )
+        return [StrandedReplica(**of_view(StrandedReplica, item)) for item in preview["items"]]
+
+    async def _warn_of_outages(
+        self, message: str, node_id: int, force: bool, keep_serving: bool
+    ) -> None:
+        with contextlib.suppress(ZLayerError):  # Older servers drain without a preview.
+            for replica in await self.preview_drain(
+                node_id, force=force, keep_serving=keep_serving
+            ):
+                if replica.down:
+                    get_logger("zlayer_native.cluster.services").warning(
+                        message, service=replica.service, slot=replica.slot, why=replica.text
+                    )
 
     async def undrain(self, node_id: int | str) -> None:
         """Stop draining a node, and allow new replicas on it again. Raises as `cordon`."""

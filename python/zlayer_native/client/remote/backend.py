@@ -22,7 +22,13 @@ from zlayer_native.client.http.backend import HttpBackend, query_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import EVENTS
 from zlayer_native.client.http.node_lookup import Directory
-from zlayer_native.client.http.paths import NODES, SECRETS, secret_path, workload_path
+from zlayer_native.client.http.paths import (
+    DRAIN_PREVIEW,
+    NODES,
+    SECRETS,
+    secret_path,
+    workload_path,
+)
 from zlayer_native.client.http.volumes import HttpVolumes
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.model.scalars.projects import typed
@@ -267,6 +273,9 @@ class RemoteBackend(HttpBackend):
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         await self.call(self.api.put, f"{NODES}/{int(node_id)}/{what}", body)
+
+    async def preview_drain(self, **query: Any) -> Any:
+        return await self.call(self.api.everywhere().post, DRAIN_PREVIEW, query)
 
     async def events(self, after: int, limit: int) -> Document:
         return await self.get(EVENTS, after=after, limit=limit, **_FRESH)

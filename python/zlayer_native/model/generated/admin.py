@@ -348,6 +348,17 @@ class AdminRequestRenewLocksFields(TypedDict):
     """The locks."""
 
 
+class DrainQuery(TypedDict):
+    """A drain to preview. It may have begun or ended already."""
+
+    nodes: list[int]
+    """Ids of the nodes that are drained together."""
+    force: bool
+    """Whether the drain stops all replicas at once."""
+    keep_serving: bool
+    """Whether the drain waits for all replicas that have no other place."""
+
+
 class ServiceWatchQuery(TypedDict):
     """Which changes of services a watch waits for."""
 
@@ -416,6 +427,10 @@ class MemberSight(TypedDict):
 
 Subject: TypeAlias = Literal["server", "node", "service", "job"]
 """What a finding is about."""
+
+
+StrandedReason: TypeAlias = Literal["volume", "pinned", "no_place"]
+"""Why a replica can't move off a node."""
 
 
 class Announced(TypedDict):
@@ -540,6 +555,12 @@ class AdminRequestRenewLocks(TypedDict):
     renew_locks: AdminRequestRenewLocksFields
 
 
+class AdminRequestPreviewDrain(TypedDict):
+    """Tell which replicas a drain finds no other place for. Answered by a document."""
+
+    preview_drain: DrainQuery
+
+
 class AdminRequestServiceWatch(TypedDict):
     """
     The same from this server's copy, which all its watches share. Never sent to another
@@ -649,6 +670,25 @@ class Finding(TypedDict):
     """Health of the server, node, service or job."""
 
 
+class StrandedReplica(TypedDict):
+    """A replica that can't move off a node."""
+
+    service: str
+    """Qualified name of its service."""
+    slot: int
+    """Number of its slot."""
+    node_id: int
+    """Id of the node that it runs on, or ran on last."""
+    node_name: str
+    """Name of that node."""
+    down: bool
+    """Whether it is or will be down. If not, it keeps running and the drain waits."""
+    reason: StrandedReason
+    """Why it can't move."""
+    text: str
+    """The reason for people."""
+
+
 class VolumesQuery(TypedDict):
     """Which volumes to tell of."""
 
@@ -733,6 +773,15 @@ class ClusterHealth(TypedDict):
     """Number of nodes that are stalled. A leader of a release before 0.4.0 does not say."""
 
 
+class DrainPreview(TypedDict):
+    """The replicas of services that a drain finds no other place for."""
+
+    items: list[StrandedReplica]
+    """The first 1,000, beginning with those that will be down."""
+    omitted: int
+    """Number of further ones."""
+
+
 class AdminRequestVolumes(TypedDict):
     """Tell which volumes are on the workers' disks. Answered by a document."""
 
@@ -768,6 +817,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestQueue
     | AdminRequestUsage
     | AdminRequestVolumes
+    | AdminRequestPreviewDrain
     | AdminRequestJob
     | AdminRequestServiceNews
     | AdminRequestServiceWatch

@@ -29,6 +29,8 @@ class SetDraining(TypedDict):
     """Whether the node is to drain."""
     force: NotRequired[bool]
     """Stop its replicas at once, before their successors run elsewhere. Of feature level 2."""
+    keep_serving: NotRequired[bool]
+    """Wait for replicas that have no other place, instead of stopping them. Of feature level 7."""
     reason: NotRequired[str]
     """Why, for people; may be empty. Of feature level 2."""
 

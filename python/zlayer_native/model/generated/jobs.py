@@ -6,7 +6,7 @@ Generated from the Rust types by `make bridge`; never edited.
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
 from zlayer_native.model.generated.services import NodeReason, ReasonCount, ReplicaState, Verdict
-from zlayer_native.model.generated.session import TaskEnd, Usage
+from zlayer_native.model.generated.session import StopCause, TaskEnd, Usage
 from zlayer_native.model.generated.spec import Schedule, Spec, StoredOutput, VersionNote
 
 
@@ -94,6 +94,8 @@ class LaneView(TypedDict):
     task: int | None
     """Index of the task that the lane is running."""
     attempt: int | None
+    stop_cause: NotRequired[StopCause]
+    """Why it was stopped or given up; absent if it ran out of tasks, and below feature level 7."""
 
 
 class LeftView(TypedDict):

@@ -5,6 +5,7 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
+from zlayer_native.model.generated.session import StopCause
 from zlayer_native.model.generated.spec import ServiceKind, Spec, VersionNote
 
 
@@ -116,6 +117,8 @@ class FormerReplica(TypedDict):
     node_id: int
     node_name: str
     """Empty for a node that was removed."""
+    stop_cause: NotRequired[StopCause]
+    """Why it was stopped or given up; absent if that was below feature level 7."""
 
 
 class NodeReason(TypedDict):
@@ -307,6 +310,8 @@ class ReplicaItem(TypedDict):
     """IP address of its node; empty if it is not known."""
     is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
+    stop_cause: NotRequired[StopCause]
+    """Why the cluster is stopping it; absent if it is not, and below feature level 7."""
 
 
 class ServiceChanged(TypedDict):
@@ -421,6 +426,8 @@ class ReplicaView(TypedDict):
     is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
     since_ms_ago: int | None
+    stop_cause: NotRequired[StopCause]
+    """Why the cluster is stopping it; absent if it is not, and below feature level 7."""
 
 
 class Advice(TypedDict):
@@ -507,6 +514,10 @@ class ServiceDetails(TypedDict):
     intent: Intent
     wanted: int
     ready: int
+    """
+    Slots with a replica that was healthy at its last report. Tables and metrics show
+    `serving`.
+    """
     serving: NotRequired[int]
     """
     Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
@@ -563,6 +574,10 @@ class ServiceView(TypedDict):
     intent: Intent
     wanted: int
     ready: int
+    """
+    Slots with a replica that was healthy at its last report. Tables and metrics show
+    `serving`.
+    """
     serving: NotRequired[int]
     """
     Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
@@ -628,6 +643,10 @@ class ServiceSummary(TypedDict):
     intent: Intent
     wanted: int
     ready: int
+    """
+    Slots with a replica that was healthy at its last report. Tables and metrics show
+    `serving`.
+    """
     serving: NotRequired[int]
     """
     Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or

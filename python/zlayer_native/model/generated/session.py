@@ -244,6 +244,33 @@ class AssignedVolume(TypedDict):
     """A mark as superseded is void if its number is lower than this."""
 
 
+StopCause: TypeAlias = Literal[
+    "update",
+    "rollback",
+    "restart",
+    "secret",
+    "scale_down",
+    "service_stopped",
+    "removed",
+    "failed",
+    "drain",
+    "forced_drain",
+    "worker_shutdown",
+    "rebalance",
+    "node_unsuited",
+    "replaced",
+    "volume_copy",
+    "node_removed",
+    "restore",
+    "node_lost",
+    "cancelled",
+    "preempted",
+    "gang_broken",
+    "idle",
+]
+"""Why the cluster stops a replica."""
+
+
 class ReplicaCausePortTaken(TypedDict):
     """Another process listens on this port."""
 
@@ -386,6 +413,13 @@ class SessionState(TypedDict):
     revision: int
     events_dropped: int
     last_error: str | None
+
+
+class CausedStop(TypedDict):
+    """Why a replica is stopped."""
+
+    fence: int
+    cause: StopCause
 
 
 ReplicaCause: TypeAlias = ReplicaCausePortTaken | PlainReplicaCause
@@ -552,6 +586,8 @@ class Plan(TypedDict):
     """
     lanes: NotRequired[list[AssignedLane]]
     """The tasks of all assigned replicas of jobs."""
+    stop_causes: NotRequired[list[CausedStop]]
+    """Why they are stopped, as far as the cluster says."""
     stop_delays: NotRequired[list[StopDelay]]
     """
     Running replicas that have to be out of the endpoints for some time before their stop

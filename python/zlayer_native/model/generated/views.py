@@ -288,6 +288,8 @@ class Drain(TypedDict):
     since_ms: int
     force: bool
     """Whether replicas stop immediately, without waiting for their replacements."""
+    keep_serving: NotRequired[bool]
+    """Whether the drain waits for replicas that have no other place, instead of stopping them."""
 
 
 class DeviceUse(TypedDict):

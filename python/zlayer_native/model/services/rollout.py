@@ -102,7 +102,8 @@ def awaited(service: Mapping[str, Any]) -> str:
         return f"{service['running']} replicas still run"
     if service["paused"]:
         return "it is paused, `resume` continues it"
-    told = service["message"] or f"{service['ready']} of {service['wanted']} are ready"
+    serving = service.get("serving", service["ready"])
+    told = service["message"] or f"{serving} of {service['wanted']} are ready"
     if stopping := [one["name"] for one in service["replicas"] if one["state"] == "stopping"]:
         told = service["message"] or f"{stopping[0]} is still stopping"
     if troubled := in_trouble(service):

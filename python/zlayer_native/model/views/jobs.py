@@ -12,7 +12,7 @@ from zlayer_native.model.jobs.queue import amounts
 from zlayer_native.model.jobs.runs import exit_code
 from zlayer_native.model.jobs.spec import job_declaration_of
 from zlayer_native.model.views.health import NOT_JUDGED, Verdict
-from zlayer_native.model.views.replica import of_view
+from zlayer_native.model.views.replica import EndedReplica, of_view
 from zlayer_native.model.views.services import PlacementReason, reasons_of
 
 
@@ -196,6 +196,7 @@ class JobView(JobSummary):
         failures: the failed tasks of `run` by cause, the most frequent first.
         reasons: why the tasks of `run` can't be placed on nodes.
         avoided: the nodes that get no more tasks of `run`, by id, each with the reason.
+        ended: replicas that had tasks of `run`, and have ended; only some of a large run.
     """
 
     job: Job = field(hash=False)
@@ -203,6 +204,7 @@ class JobView(JobSummary):
     failures: tuple[TaskFailure, ...]
     reasons: tuple[PlacementReason, ...]
     avoided: Mapping[int, str] = field(default_factory=dict, hash=False)
+    ended: tuple[EndedReplica, ...] = field(default=(), compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobView:
@@ -214,6 +216,7 @@ class JobView(JobSummary):
             "runs": tuple(map(JobRun.of, view["runs"])),
             "failures": tuple(map(TaskFailure.of, view["failures"])),
             "reasons": reasons_of(view["reasons"]),
+            "ended": tuple(EndedReplica.of(lane) for lane in view["lanes"] if not lane["state"]),
             "avoided": {one["node_id"]: one["text"] for one in view.get("avoided", ())},
         }
         return cls(**of_view(cls, given))

@@ -131,3 +131,27 @@ class Usage:
     asked_memory_bytes: int
     gpus: float
     detail: str
+
+
+@public
+@dataclass(frozen=True)
+class StrandedReplica:
+    """A replica that a drain finds no other place for.
+
+    Attributes:
+        service: name of its service; `PROJECT..NAME` outside the project `default`.
+        slot: number of its slot.
+        node_id: id of the node that it runs on, or ran on last.
+        node_name: name of that node.
+        down: whether it is or will be down. If not, it keeps running and the drain waits.
+        reason: `no_place`, `pinned` or `volume`.
+        text: the reason for people.
+    """
+
+    service: str
+    slot: int
+    node_id: int
+    node_name: str
+    down: bool
+    reason: str
+    text: str

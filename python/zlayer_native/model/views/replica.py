@@ -29,6 +29,8 @@ class Replica:
         ports: number of each port, by name.
         address: IP address of its node; empty below feature level 4.
         is_endpoint: whether requests may be sent to it.
+        stop_cause: why the cluster is stopping it, such as `drain`; None if it is not, below
+            feature level 7, and on workers and clients.
     """
 
     name: str
@@ -43,18 +45,45 @@ class Replica:
     ports: Mapping[str, int] = field(hash=False)
     address: str = ""
     is_endpoint: bool = False
+    stop_cause: str | None = field(default=None, compare=False)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Replica:
         """Create an instance from the core's view of a replica."""
         ports = MappingProxyType(dict(view["ports"]))
-        defaults = {"address": "", "is_endpoint": False}  # An older leader has neither.
+        defaults = {"address": "", "is_endpoint": False, "stop_cause": None}  # Each may be absent.
         return cls(**of_view(cls, {**defaults, **view, "node": view["node_name"], "ports": ports}))
 
     def __reduce__(self) -> Any:
         """Support pickling: a read-only view of a dict can't be pickled directly."""
         values = {one.name: getattr(self, one.name) for one in fields(self)}
         return (Replica, (*{**values, "ports": dict(self.ports)}.values(),))
+
+
+@public
+@dataclass(frozen=True)
+class EndedReplica:
+    """A replica of a service or job that has ended.
+
+    Attributes:
+        slot: number of the slot that it filled.
+        fence: its fencing token.
+        node: name of its node; empty if that was removed.
+        node_id: id of its node.
+        stop_cause: why the cluster stopped it or gave it up, such as `drain`. None below feature
+            level 7, and for a job's replica that just ran out of tasks.
+    """
+
+    slot: int
+    fence: int
+    node: str
+    node_id: int
+    stop_cause: str | None
+
+    @classmethod
+    def of(cls, view: Mapping[str, Any]) -> EndedReplica:
+        """Create an instance from the core's view of a former replica or lane."""
+        return cls(**of_view(cls, {"stop_cause": None, **view, "node": view["node_name"]}))
 
 
 def of_view(cls: type[Any], view: Mapping[str, Any]) -> dict[str, Any]:

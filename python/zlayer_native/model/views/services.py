@@ -9,7 +9,7 @@ from typing import Any
 from zlayer_native._public import public
 from zlayer_native.model.services import Service, declaration_of, parse_service
 from zlayer_native.model.views.health import NOT_JUDGED, Verdict
-from zlayer_native.model.views.replica import Replica, of_view
+from zlayer_native.model.views.replica import EndedReplica, Replica, of_view
 
 
 @public
@@ -114,7 +114,7 @@ class ServiceSummary:
         kind: `service`, or `per_node` for one replica on each eligible node.
         intent: `run`, `stop` or `remove`.
         wanted: desired number of replicas.
-        ready: slots that have a healthy replica.
+        ready: slots with a replica that was healthy at its last report; see `serving`.
         running: replicas that have not ended.
         pending: replicas that can't be placed.
         version: target version.
@@ -173,6 +173,7 @@ class ServiceView(ServiceSummary):
         waits: everything that the service is waiting for, each with its deadline.
         changes_waiting: number of changes that are queued behind another change.
         reasons: why replicas can't be placed; empty if all are placed.
+        ended: the replica of each slot that ended last, the newest at the end; at most 100.
     """
 
     declared: Service = field(hash=False)
@@ -181,6 +182,7 @@ class ServiceView(ServiceSummary):
     waits: tuple[str, ...]
     changes_waiting: int
     reasons: tuple[PlacementReason, ...]
+    ended: tuple[EndedReplica, ...] = field(default=(), compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceView:
@@ -192,6 +194,7 @@ class ServiceView(ServiceSummary):
             declared=parse_service(spec),
             versions=tuple(map(_version_of, view["versions"])),
             replicas=tuple(map(Replica.of, view["replicas"])),
+            ended=tuple(map(EndedReplica.of, view.get("former", ()))),
             waits=tuple(view["waits"]),
             changes_waiting=view["changes_waiting"],
             reasons=reasons_of(view["reasons"]),

@@ -23,3 +23,8 @@ def verdict_of(document: Mapping[str, Any]) -> Verdict:
 def verdict_text(verdict: Mapping[str, Any]) -> str:
     """Format a verdict, such as `down: 0 of 1 ready`."""
     return ": ".join(filter(None, (verdict["health"], verdict["reason"])))
+
+
+def ready_of(service: Mapping[str, Any]) -> int:
+    """Return the number of a service's replicas that serve, as its verdict counts them."""
+    return int(service.get("serving", service["ready"]))  # Before 0.3.0, there is only the latter.

@@ -56,9 +56,11 @@ if TYPE_CHECKING:
     from zlayer_native.model.views.nodes import ExecResult as ExecResult
     from zlayer_native.model.views.nodes import LeaderInfo as LeaderInfo
     from zlayer_native.model.views.nodes import Node as Node
+    from zlayer_native.model.views.nodes import StrandedReplica as StrandedReplica
     from zlayer_native.model.views.nodes import Usage as Usage
     from zlayer_native.model.views.queue import OwnerUsage as OwnerUsage
     from zlayer_native.model.views.queue import QueueEntry as QueueEntry
+    from zlayer_native.model.views.replica import EndedReplica as EndedReplica
     from zlayer_native.model.views.replica import Replica as Replica
     from zlayer_native.model.views.services import PlacementReason as PlacementReason
     from zlayer_native.model.views.services import ServiceChange as ServiceChange

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::Lane;
 use crate::placement::{Allocation, ServiceId};
-use crate::service::{ReplicaRecord, ServiceRecord};
+use crate::service::{ReplicaRecord, ServiceRecord, StopCause};
 
 /// A replica that a node has to run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct Assignment {
     pub grant: Allocation,
     /// Whether it is to be stopped: it stays assigned until the worker reports its end.
     pub stopping: bool,
+    /// Why it is to be stopped, if that is recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_cause: Option<StopCause>,
     /// Version that will replace it, which its worker fetches and installs meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<u64>,
@@ -33,7 +36,7 @@ pub struct Assignment {
 impl Assignment {
     /// Make the assignment of a replica.
     pub fn of(service: &ServiceRecord, slot: u32, replica: &ReplicaRecord) -> Self {
-        let ReplicaRecord { fence, version, ref grant, stopping, .. } = *replica;
+        let ReplicaRecord { fence, version, ref grant, stopping, stop_cause, .. } = *replica;
         let successor = service.successor_of(replica);
         Self {
             fence,
@@ -43,6 +46,7 @@ impl Assignment {
             version,
             grant: grant.clone(),
             stopping,
+            stop_cause,
             lane: replica.lane.clone(),
         }
     }

@@ -19,6 +19,7 @@ fn item(fence: u64) -> Assignment {
         successor: None,
         lane: None,
         stopping: false,
+        stop_cause: None,
     }
 }
 

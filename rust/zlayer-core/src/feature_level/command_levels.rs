@@ -11,7 +11,7 @@ use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::needs::NeedsStep;
 use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
-use crate::service::{ServiceVerb, VOLUME_IDENTITY_LEVEL};
+use crate::service::{STOP_CAUSES_LEVEL, ServiceVerb, VOLUME_IDENTITY_LEVEL};
 
 /// Level of [`Transition::closed_by_peer`].
 const CLOSED_BY_PEER_LEVEL: FeatureLevel = 6;
@@ -142,6 +142,7 @@ impl Command {
                 let of_job = step.job.iter().map(JobStep::min_level);
                 let of_job = of_job.chain(step.needs.iter().map(NeedsStep::min_level));
                 let of_job = of_job.chain(step.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL));
+                let of_job = of_job.chain(step.causes.first().map(|_| STOP_CAUSES_LEVEL));
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
             Self::ChangeApplication { .. } => ("change_application", APPLICATIONS_LEVEL),

@@ -33,6 +33,7 @@ use crate::service::{
     Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL,
     Volume,
 };
+use crate::stop_cause::STOP_CAUSES_LEVEL;
 
 /// Level that brought services.
 pub(super) const FIRST: FeatureLevel = 2;
@@ -289,6 +290,8 @@ impl DesiredState {
         let of_source = record.filter(|record| !record.source.is_empty()).map(|_| 6);
         let kills = record.is_some_and(|record| record.lanes().any(|(_, _, lane)| lane.kill));
         let of_runs = of_runs.chain(of_source).chain(kills.then_some(KILL_LEVEL));
+        let of_runs =
+            of_runs.chain(record.filter(|record| record.has_causes()).map(|_| STOP_CAUSES_LEVEL));
         highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
     }
 }

@@ -14,6 +14,7 @@ use super::results::Results;
 use super::retry::RetryPolicy;
 use crate::needs::{Needs, NeedsState};
 use crate::record::NodeId;
+use crate::stop_cause::StopCause;
 use crate::time::UnixMs;
 
 /// Attempts in a row that could not start, after which a run gives up. Chosen: a million tasks with a misspelt program fail
@@ -155,6 +156,9 @@ pub struct LaneTrace {
     pub node: NodeId,
     /// The lowest and the highest index that it was handed.
     pub span: (u32, u32),
+    /// Why it was stopped or given up; none if it just ran out of tasks. Of feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_cause: Option<StopCause>,
 }
 
 impl fmt::Display for Halt {

@@ -136,7 +136,7 @@ impl Change {
             && rollout.is_same_record(&service.rollout)
     }
 
-    /// Return what the log takes of it.
+    /// Return what the log takes of it at every feature level.
     pub fn to_step(&self, service: &ServiceRecord) -> ServiceStep {
         let is_changed = !self.rollout.is_same_record(&service.rollout);
         ServiceStep {
@@ -144,6 +144,7 @@ impl Change {
             lost: self.lost.clone(),
             forget: self.give_up.clone(),
             stop: self.stop.clone(),
+            causes: Vec::new(),
             leave: self.leave.clone(),
             start: self.start.clone(),
             rollout: is_changed.then(|| self.rollout.to_record()),

@@ -104,6 +104,11 @@ impl Reachability {
         over
     }
 
+    /// Whether a node's worker has announced a restart, during which its replicas serve.
+    pub(crate) fn has_announced_restart(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(|node| node.is_restarting)
+    }
+
     /// Return the IP address of a node; empty if it is not known.
     pub fn address(&self, id: NodeId) -> &str {
         self.nodes.get(&id).map_or("", |node| &node.address)

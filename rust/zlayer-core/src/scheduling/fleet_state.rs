@@ -61,6 +61,8 @@ pub struct FleetState {
     pub disks: Disks,
     /// Every server reads the identities of volumes.
     pub identifies: bool,
+    /// Every server reads the causes of stops.
+    pub(super) holds_causes: bool,
     /// The holds on volumes, by service and slot, as of the last decision about the service.
     pub(super) holds: BTreeMap<String, BTreeMap<u32, SeenHold>>,
     /// The nodes that a new shared volume should go to, and until when, by its key.
@@ -185,6 +187,7 @@ impl FleetState {
                 self.disks.forget_given_up(*node, &before, state.volumes());
             }
         }
+        self.holds_causes = state.all_hold(crate::service::STOP_CAUSES_LEVEL);
         let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);

@@ -19,6 +19,7 @@ mod crashes;
 mod decision;
 mod dependants;
 mod disks;
+mod drain_preview;
 mod early_reports;
 mod endpoints;
 mod fleet_state;
@@ -49,6 +50,7 @@ pub use application_request::{
 pub use crashes::Crashes;
 pub use decision::{Decision, Draft, ServiceRequest, Undecided};
 pub use disks::Disks;
+pub use drain_preview::{DrainPreview, DrainQuery, StrandedReason, StrandedReplica};
 pub use endpoints::Reachability;
 pub use fleet_state::FleetState;
 pub use memory::ServiceMemory;

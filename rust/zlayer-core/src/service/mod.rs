@@ -23,13 +23,13 @@ mod shared_volumes;
 mod slots;
 mod spec;
 mod step;
-mod stop_cause;
 mod verb;
 mod versions;
 mod volume_identity;
 mod volumes;
 mod waiting;
 
+pub use crate::stop_cause::{STOP_CAUSES_LEVEL, StopCause};
 pub use artifact::{Artifact, is_sha256};
 pub use error::ServiceError;
 pub use fencing::Fencing;
@@ -51,7 +51,6 @@ pub(crate) use shared_volumes::may_hold;
 pub use shared_volumes::{shared_key, shared_name, volume_name};
 pub use spec::{Disconnect, Kind, Run, Spec};
 pub use step::{NewReplica, ServiceStep};
-pub use stop_cause::StopCause;
 pub use verb::ServiceVerb;
 pub use volume_identity::{
     DiskVolume, HOLD_MS, Hold, SlotCopies, VOLUME_IDENTITY_LEVEL, VolumeChange, VolumeIdentity,

@@ -10,6 +10,7 @@ use crate::needs::{Address, WaitingVersion};
 use crate::placement::{Allocation, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Phase, Rollout};
+use crate::stop_cause::StopCause;
 use crate::time::UnixMs;
 
 use super::error::ServiceError;
@@ -130,6 +131,9 @@ pub struct ReplicaRecord {
     pub grant: Allocation,
     /// It is to be stopped. What it was given is free only after its end.
     pub stopping: bool,
+    /// Why it is to be stopped. Of feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_cause: Option<StopCause>,
     /// It is replaced by one on another node, and stopped then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
@@ -150,6 +154,9 @@ pub struct FormerReplica {
     pub version: u64,
     /// Node that it ran on.
     pub node: NodeId,
+    /// Why it was stopped or given up. Of feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_cause: Option<StopCause>,
 }
 
 impl VersionRecord {

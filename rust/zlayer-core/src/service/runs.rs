@@ -257,7 +257,13 @@ impl ServiceRecord {
                 let Some(run) = job.run_mut(lane.run) else { continue };
                 let (fence, node) = (replica.fence, replica.grant.node);
                 for tasks in lane.tasks.iter().map(|range| range.tasks()) {
-                    run.trace(LaneTrace { fence, slot, node, span: (tasks.first, tasks.last()) });
+                    run.trace(LaneTrace {
+                        fence,
+                        slot,
+                        node,
+                        span: (tasks.first, tasks.last()),
+                        stop_cause: None,
+                    });
                 }
             }
         }
@@ -366,7 +372,13 @@ impl ServiceRecord {
             count -= tasks.count;
             lane.push(tasks);
             let (fence, node) = (replica.fence, replica.grant.node);
-            run.trace(LaneTrace { fence, slot, node, span: (tasks.first, tasks.last()) });
+            run.trace(LaneTrace {
+                fence,
+                slot,
+                node,
+                span: (tasks.first, tasks.last()),
+                stop_cause: None,
+            });
             if lane.gang.is_some() {
                 run.gang.get_or_insert(GangAttempt {
                     attempt: tasks.attempt,

@@ -1,9 +1,11 @@
 //! The changes of a service's slots: replicas start, stop, move and end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::placement::Allocation;
 use crate::record::NodeId;
+use crate::stop_cause::StopCause;
 
 use super::error::ServiceError;
 use super::record::{FORMER_KEPT, FormerReplica, REPLICAS_PER_SLOT, ReplicaRecord, ServiceRecord};
@@ -36,6 +38,9 @@ impl ServiceRecord {
             self.replicas_among([&step.forget, &step.stop, &step.leave].into_iter().flatten());
         let slots: BTreeMap<u64, u32> = named.map(|(slot, one)| (one.fence, slot)).collect();
         let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
+        for (fence, cause) in step.caused() {
+            self.note_cause(slot_of(fence)?, fence, cause);
+        }
         for &fence in &step.forget {
             self.remove(slot_of(fence)?, fence)?;
         }
@@ -90,8 +95,15 @@ impl ServiceRecord {
             return Err(ServiceError::SlotFull { slot });
         }
         self.highest_fence = fence;
-        let replica =
-            ReplicaRecord { fence, version, grant, stopping: false, leaving: false, lane: None };
+        let replica = ReplicaRecord {
+            fence,
+            version,
+            grant,
+            stopping: false,
+            stop_cause: None,
+            leaving: false,
+            lane: None,
+        };
         let replicas = &mut self.slots.entry(slot).or_default().replicas;
         // A vector would make room for four, and most slots have one.
         replicas.reserve_exact(1);
@@ -115,6 +127,45 @@ impl ServiceRecord {
         Ok(())
     }
 
+    /// Record why a replica is about to be stopped or forgotten. One that is stopping already keeps its cause.
+    pub(crate) fn note_cause(&mut self, slot: u32, fence: u64, cause: StopCause) {
+        let Some(replica) = self.replica_mut(slot, fence).ok().filter(|replica| !replica.stopping)
+        else {
+            return;
+        };
+        replica.stop_cause = Some(cause);
+        let number =
+            replica.lane.as_ref().map(|lane| lane.run).filter(|_| cause != StopCause::Idle);
+        if let Some(run) =
+            self.job.as_mut().zip(number).and_then(|(job, number)| job.run_mut(number))
+            && let Ok(at) = run.traces.binary_search_by_key(&fence, |trace| trace.fence)
+        {
+            run.traces[at].stop_cause = Some(cause);
+        }
+    }
+
+    /// Whether the record has the cause of any stop.
+    pub(crate) fn has_causes(&self) -> bool {
+        let runs = self.job.iter().flat_map(|job| job.runs.values());
+        self.former.iter().any(|former| former.stop_cause.is_some())
+            || self.replicas().any(|(_, replica)| replica.stop_cause.is_some())
+            || runs.flat_map(|run| &run.traces).any(|trace| trace.stop_cause.is_some())
+    }
+
+    /// Forget the causes of all stops, so that an older release can read the record.
+    pub(crate) fn forget_causes(&mut self) {
+        for former in &mut self.former {
+            former.stop_cause = None;
+        }
+        for replica in self.slots.values_mut().flat_map(|slot| &mut slot.replicas) {
+            replica.stop_cause = None;
+        }
+        let runs = self.job.iter_mut().flat_map(|job| job.runs.values_mut());
+        for trace in runs.flat_map(|run| &mut Arc::make_mut(run).traces) {
+            trace.stop_cause = None;
+        }
+    }
+
     /// Record that a replica is to be replaced by one on another node.
     ///
     /// # Errors
@@ -132,7 +183,8 @@ impl ServiceRecord {
             let is_of_gang = one.lane.as_ref().is_some_and(|lane| lane.gang.is_some());
             is_singleton || is_of_gang || !is_member(one.grant.node)
         });
-        for fence in gone.map(|(_, replica)| replica.fence).collect::<Vec<_>>() {
+        for (slot, fence) in gone.map(|(slot, replica)| (slot, replica.fence)).collect::<Vec<_>>() {
+            self.note_cause(slot, fence, StopCause::Restore);
             // It was just listed, so it is there.
             let _ = self.ended(fence);
         }
@@ -189,9 +241,9 @@ impl ServiceRecord {
     }
 
     fn remember(&mut self, slot: u32, replica: &ReplicaRecord) {
-        let ReplicaRecord { fence, version, ref grant, .. } = *replica;
+        let ReplicaRecord { fence, version, ref grant, stop_cause, .. } = *replica;
         self.former.retain(|former| former.slot != slot);
-        self.former.push(FormerReplica { slot, fence, version, node: grant.node });
+        self.former.push(FormerReplica { slot, fence, version, node: grant.node, stop_cause });
         let surplus = self.former.len().saturating_sub(FORMER_KEPT);
         self.former.drain(..surplus);
     }

@@ -11,6 +11,7 @@ use crate::needs::NeedsStep;
 use crate::placement::Allocation;
 use crate::record::NodeId;
 use crate::rollout::Rollout;
+use crate::stop_cause::StopCause;
 
 /// One step of a service's replicas. Decided by the leader; applying it decides nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,9 @@ pub struct ServiceStep {
     pub forget: Vec<u64>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
+    /// The causes for `stop` and then `forget`, run-length encoded: a large step usually has one. Of feature level 7.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<(Option<StopCause>, u32)>,
     /// Fences of replicas to replace by others on other nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub leave: Vec<u64>,
@@ -55,6 +59,25 @@ pub struct NewReplica {
 }
 
 impl ServiceStep {
+    /// Give the replicas that it stops and forgets their causes, by fence.
+    pub fn set_causes(&mut self, causes: &BTreeMap<u64, StopCause>) {
+        self.causes.clear();
+        for cause in self.stop.iter().chain(&self.forget).map(|fence| causes.get(fence).copied()) {
+            match self.causes.last_mut() {
+                Some((last, count)) if *last == cause => *count += 1,
+                _ => self.causes.push((cause, 1)),
+            }
+        }
+        self.causes.pop_if(|(cause, _)| cause.is_none());
+    }
+
+    /// Return the fences that it has a cause for, each with that cause.
+    pub fn caused(&self) -> impl Iterator<Item = (u64, StopCause)> {
+        let causes = self.causes.iter().flat_map(|&(cause, count)| (0..count).map(move |_| cause));
+        let fences = self.stop.iter().chain(&self.forget);
+        fences.zip(causes).filter_map(|(fence, cause)| Some((*fence, cause?)))
+    }
+
     /// Whether no replica is concerned.
     pub fn moves_nothing(&self) -> bool {
         [&self.forget, &self.stop, &self.leave].into_iter().all(Vec::is_empty)

@@ -19,6 +19,7 @@ pub(super) mod secrets;
 pub(super) mod servers;
 pub(super) mod services;
 pub(super) mod shared_volumes;
+mod stops;
 pub(super) mod tokens;
 pub(super) mod values;
 mod volume_changes;

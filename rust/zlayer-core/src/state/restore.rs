@@ -80,6 +80,7 @@ impl State {
     fn restore_services(&mut self, now: UnixMs) {
         // Earlier releases refuse the field, and a level is held so that they can come back.
         let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
+        let holds_causes = self.all_hold(crate::service::STOP_CAUSES_LEVEL);
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
         self.volumes.restore();
@@ -87,6 +88,9 @@ impl State {
             let service = Arc::make_mut(service);
             service.restore(&mut self.last_fence, |node| self.nodes.contains_key(&node));
             service.revision = self.applied_index;
+            if !holds_causes {
+                service.forget_causes();
+            }
             // The lost cluster may have started these runs, and a scheduled time gets one at most.
             if let Some(missed) = missed_until(service, now) {
                 service.fire(missed, false, now);

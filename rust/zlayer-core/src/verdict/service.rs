@@ -45,8 +45,10 @@ pub struct ServiceFacts {
     pub parallel: usize,
     /// Slots that it shall have.
     pub wanted: usize,
-    /// Slots with a replica that is known to be healthy, and does not keep crashing.
+    /// Wanted slots with a replica that is known to be healthy, and does not keep crashing.
     pub serving: usize,
+    /// Slots beyond the wanted ones that serve: after scaling down, they stay until a wanted one does.
+    pub surplus: usize,
     /// Other slots with a replica whose worker is out of contact.
     pub unsure: usize,
     /// Other slots whose very first replica is starting, and has neither failed nor run out of time.
@@ -97,6 +99,7 @@ impl ServiceFacts {
             parallel: spec.map_or(1, |spec| spec.update.parallel.max(1) as usize),
             wanted,
             serving: 0,
+            surplus: 0,
             unsure: 0,
             fresh: 0,
             broken: 0,
@@ -150,6 +153,13 @@ impl ServiceFacts {
         let is_used = |slot: u32| {
             service.former.len() >= FORMER_KEPT || service.former.iter().any(|one| one.slot == slot)
         };
+        if is_counted {
+            let serves = |replica: &ReplicaRecord| {
+                standing(fleet, replica, now, start_ms) == Standing::Serving
+            };
+            let beyond = service.slots.range(service.wanted..);
+            self.surplus = beyond.filter(|(_, slot)| slot.replicas.iter().any(serves)).count();
+        }
         let mut filled = 0;
         for (&slot, record) in service.slots.iter().filter(|(slot, _)| is_wanted(**slot)) {
             filled += 1;
@@ -199,15 +209,18 @@ impl ServiceFacts {
             return None;
         }
         let (mut ready, mut left_ms) = (0, 0);
-        for slot in service.slots.values() {
+        let is_counted =
+            service.spec(service.rollout.target()).is_ok_and(|spec| spec.kind == Kind::Service);
+        for (number, slot) in &service.slots {
+            let is_surplus = is_counted && *number >= service.wanted;
             let mut is_ready = false;
             for replica in slot.replicas.iter().filter(|one| !is_lost(fleet, one)) {
                 let stage = fleet.view.replicas.get(&replica.fence).map(|seen| seen.stage);
                 match stage.filter(|_| !has_ended(fleet, replica)) {
-                    _ if replica.stopping || replica.leaving => return None,
+                    _ if replica.stopping || replica.leaving || is_surplus => return None,
                     Some(Stage::Stopping { .. }) => return None,
                     _ if replica.version != service.rollout.target() => {}
-                    _ if fleet.is_in_doubt(replica.grant.node) => {}
+                    _ if is_unsure(fleet, replica) => {}
                     Some(Stage::Healthy { since }) => {
                         is_ready = true;
                         // Without a probe it is healthy until it crashes.
@@ -268,7 +281,7 @@ impl ServiceFacts {
             && self.broken == 0
             && missing <= self.fresh + self.parallel;
         if self.serving + self.unsure == 0 && (missing > 0 || lacks_room) && !is_starting {
-            (Down, true)
+            (if self.surplus > 0 { Degraded } else { Down }, true)
         } else if is_held {
             (Failed, true)
         } else if lacks_room || !is_starting && !is_in_turn {
@@ -285,12 +298,19 @@ impl ServiceFacts {
         }
     }
 
+    /// Return the number of slots that serve, wanted or not: what tables, reasons and metrics call ready.
+    pub fn all_serving(&self) -> usize {
+        self.serving + self.surplus
+    }
+
     fn figures(&self) -> String {
-        let Self { serving, wanted, unsure, .. } = self;
-        match unsure {
-            0 => format!("{serving} of {wanted} ready"),
-            _ => format!("{serving} of {wanted} ready, {unsure} unknown"),
-        }
+        let Self { wanted, unsure, surplus, .. } = *self;
+        let parts = [
+            Some(format!("{} of {wanted} ready", self.all_serving())),
+            (surplus > 0).then(|| format!("{surplus} of them kept after scaling down")),
+            (unsure > 0).then(|| format!("{unsure} unknown")),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
     /// Say in a few words, which follow its name, why it is an alarm.
@@ -298,6 +318,7 @@ impl ServiceFacts {
         match health {
             Down => format!("is down ({})", self.figures()),
             Failed => "has a failed update that is held".to_owned(),
+            Degraded if self.surplus > 0 => "relies on replicas kept after scaling down".to_owned(),
             Degraded if self.serving >= self.wanted => "has replicas without a node".to_owned(),
             Degraded => format!("has {} of {} replicas ready", self.serving, self.wanted),
             _ => "has replicas whose state is unknown".to_owned(),
@@ -315,7 +336,7 @@ fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: 
         _ if has_ended(fleet, replica) => Standing::Failing,
         Stage::Failed | Stage::Unhealthy { .. } => Standing::Failing,
         Stage::Stopping { .. } => Standing::Absent,
-        _ if fleet.is_in_doubt(replica.grant.node) => Standing::Unsure,
+        _ if is_unsure(fleet, replica) => Standing::Unsure,
         Stage::Healthy { .. } if fleet.crashes.is_looping(replica.fence, now) => Standing::Failing,
         Stage::Healthy { .. } => Standing::Serving,
         Stage::Starting
@@ -328,6 +349,13 @@ fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: 
         }
         Stage::Starting => Standing::Starting,
     }
+}
+
+/// Whether the last report on a replica may no longer be true. It holds through a restart that the worker has announced.
+fn is_unsure(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
+    let node = replica.grant.node;
+    fleet.is_in_doubt(node)
+        && (!fleet.reachability.has_announced_restart(node) || fleet.stalled().contains_key(&node))
 }
 
 fn is_lost(fleet: &FleetState, replica: &ReplicaRecord) -> bool {

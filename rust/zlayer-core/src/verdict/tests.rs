@@ -25,6 +25,7 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         parallel: 1,
         wanted: 3,
         serving,
+        surplus: 0,
         unsure: 0,
         fresh: 0,
         broken: 0,
@@ -74,6 +75,7 @@ fn the_health_of_a_service() {
         (ServiceFacts { wanted: 0, ..service(Done, 0) }, Ok, false),
         (service(Done, 2), Degraded, true),
         (service(Done, 0), Down, true),
+        (ServiceFacts { surplus: 3, ..service(Done, 0) }, Degraded, true),
         // A first rollout, and more replicas, while they start and once they fail.
         (ServiceFacts { fresh: 3, ..service(Rolling, 0) }, Updating, false),
         (ServiceFacts { fresh: 2, broken: 1, ..service(Rolling, 0) }, Down, true),

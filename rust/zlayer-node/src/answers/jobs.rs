@@ -8,7 +8,7 @@ use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
 use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
 use zlayer_core::schedule::Schedule;
-use zlayer_core::service::{Spec, VersionNote};
+use zlayer_core::service::{Spec, StopCause, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
 
@@ -189,6 +189,9 @@ pub(crate) struct LaneView {
     /// Null once the lane has ended.
     pub(crate) state: Option<ShownState>,
     pub(crate) detail: String,
+    /// Why it was stopped or given up; absent if it ran out of tasks, and below feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stop_cause: Option<StopCause>,
     /// Index of the task that the lane is running.
     pub(crate) task: Option<u32>,
     pub(crate) attempt: Option<u32>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::record::NodeId;
+use zlayer_core::service::StopCause;
 
 use crate::requests::TablePosition;
 
@@ -49,6 +50,9 @@ pub(crate) struct ReplicaSummary {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) is_endpoint: bool,
+    /// Why the cluster is stopping it; absent if it is not, and below feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stop_cause: Option<StopCause>,
 }
 
 /// A service, or one of its replicas.

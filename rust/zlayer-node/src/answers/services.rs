@@ -6,7 +6,7 @@ use serde::Serialize;
 use zlayer_core::desired::Superseded;
 use zlayer_core::placement::ReasonKind;
 use zlayer_core::record::NodeId;
-use zlayer_core::service::{Intent, Kind, Spec, VersionNote};
+use zlayer_core::service::{Intent, Kind, Spec, StopCause, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
 
@@ -137,6 +137,7 @@ pub(crate) struct ServiceOverview {
     pub(crate) kind: Kind,
     pub(crate) intent: Intent,
     pub(crate) wanted: usize,
+    /// Slots with a replica that was healthy at its last report. Tables and metrics show `serving`.
     pub(crate) ready: usize,
     /// Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or whose worker is out of contact.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
@@ -230,6 +231,9 @@ pub(crate) struct FormerView {
     pub(crate) node_id: NodeId,
     /// Empty for a node that was removed.
     pub(crate) node_name: String,
+    /// Why it was stopped or given up; absent if that was below feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stop_cause: Option<StopCause>,
 }
 
 /// Why a replica is not placed on a node.

@@ -90,6 +90,7 @@ pub(super) fn service_changes(news: v1::WatchServicesResponse) -> AdminResponse 
                 ports: replica.ports.into_iter().map(|(name, port)| (name, port as u16)).collect(),
                 address: replica.address,
                 is_endpoint: replica.is_endpoint,
+                stop_cause: None,
             }),
         });
         ItemChange { service: change.service.into(), fence: change.fence, item: item.map(Arc::new) }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zlayer_core::command::{HeldLock, Outcome};
-use zlayer_core::scheduling::ApplicationRequest;
+use zlayer_core::scheduling::{ApplicationRequest, DrainQuery};
 use zlayer_raft::{MembershipError, ProposeError};
 
 use super::applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
@@ -102,6 +102,8 @@ pub enum AdminRequest {
     Usage(AccountingQuery),
     /// Tell which volumes are on the workers' disks. Answered by a document.
     Volumes(VolumesQuery),
+    /// Tell which replicas a drain finds no other place for. Answered by a document.
+    PreviewDrain(DrainQuery),
     /// Look at one job, or wait for its next change. Answered by a document.
     Job(JobQuery),
     /// Wait for changes of services since a position; all 0 for all services. Answered by a document.

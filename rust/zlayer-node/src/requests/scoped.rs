@@ -107,6 +107,7 @@ impl AdminRequest {
             | Self::TakeCode { .. }
             | Self::Clock {}
             | Self::Volumes(_)
+            | Self::PreviewDrain(_)
             | Self::Snapshot { .. } => {
                 let why = format!("this request is about the whole cluster, not about {project}");
                 return Err(Refusal::Invalid { field: "project".into(), why });

@@ -93,6 +93,7 @@ impl ControlRequest {
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
                 | AdminRequest::Volumes(_)
+                | AdminRequest::PreviewDrain(_)
                 | AdminRequest::TakeCode { .. }
                 | AdminRequest::OpenStream(_)
                 | AdminRequest::ReadLogs(_),
@@ -138,6 +139,7 @@ impl ControlRequest {
                         | AdminRequest::Queue(_)
                         | AdminRequest::Usage(_)
                         | AdminRequest::Volumes(_)
+                        | AdminRequest::PreviewDrain(_)
                         | AdminRequest::Applications(_)
                         | AdminRequest::Application(_)
                         | AdminRequest::Job(_)

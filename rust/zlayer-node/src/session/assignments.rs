@@ -7,6 +7,7 @@ use serde_json::Value;
 use zlayer_core::assignment::{Assignment, Desired, Update, UpdateError};
 use zlayer_core::job::Lane;
 use zlayer_core::placement::DeviceGrant;
+use zlayer_core::service::StopCause;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{ServiceVersion, WatchAssignmentsResponse};
 
@@ -46,6 +47,9 @@ pub struct PlanView<'a> {
     revision: u64,
     /// Fences of replicas to stop.
     stop: Vec<u64>,
+    /// Why they are stopped, as far as the cluster says.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stop_causes: Vec<CausedStop>,
     /// Replicas to start, in order of their fences.
     start: Vec<StartView<'a>>,
     /// Versions to prepare, each with the fence and the slot of the running replica that it will replace.
@@ -79,6 +83,14 @@ struct AssignedVolume {
 struct AssignedLane<'a> {
     fence: u64,
     lane: &'a Lane,
+}
+
+/// Why a replica is stopped.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct CausedStop {
+    fence: u64,
+    cause: StopCause,
 }
 
 /// The time between a replica's removal from the endpoints and its stop signal.
@@ -241,9 +253,13 @@ impl Assignments {
         let lanes = desired.items().filter_map(|item| {
             Some(AssignedLane { fence: item.fence, lane: item.lane.as_deref()? })
         });
+        let stop_causes = desired
+            .items()
+            .filter_map(|item| Some(CausedStop { fence: item.fence, cause: item.stop_cause? }));
         Some(PlanView {
             revision: desired.revision(),
             stop: plan.stop,
+            stop_causes: stop_causes.collect(),
             start: plan.start.into_iter().filter_map(view).collect(),
             successors: successors.filter_map(view).collect(),
             assigned: desired.items().map(|item| item.fence).collect(),

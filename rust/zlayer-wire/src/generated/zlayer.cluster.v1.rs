@@ -532,6 +532,10 @@ pub struct Assignment {
     /// The replica is to be stopped. It stays assigned until the worker has reported its end.
     #[prost(bool, tag = "7")]
     pub stopping: bool,
+    /// Why the replica is to be stopped, such as `drain`, for the worker's log. Empty below feature level 7. Later releases
+    /// may add causes.
+    #[prost(string, tag = "8")]
+    pub stop_cause: ::prost::alloc::string::String,
     /// Version that will replace the replica, which the worker fetches and installs meanwhile; 0 for none.
     #[prost(uint64, tag = "20")]
     pub successor_version: u64,

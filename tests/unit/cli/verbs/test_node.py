@@ -428,6 +428,29 @@ def test_a_drain_waits_until_nothing_is_left(zlayerd: Zlayerd, cluster: FakeClus
     assert zlayerd("node", "drain", 1001).err == ""
 
 
+def test_a_drain_names_what_goes_down(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+    place = {"slot": 0, "node_id": 1000, "node_name": "w00", "reason": "no_place", "text": "full"}
+    cluster.state.stranded = [
+        {**place, "service": "lab..db", "down": True},
+        {**place, "service": "web", "down": False},
+    ]
+    assert zlayerd("node", "drain", 1000, 1001, "--dry-run").rows[1:] == [
+        ["lab/db.0", "w00", "will be down", "full"],
+        ["web.0", "w00", "holds up the drain", "full"],
+    ]
+    zlayerd("node", "drain", 1000, "--force", "--keep-serving", code=2)
+    assert not cluster.state.nodes[1000]["draining"]
+    zlayerd("node", "drain", 1000, "--detach")
+    lines = zlayerd("node", "drain", 1000).err.splitlines()
+    assert [line for line in lines if not line.startswith("hint")] == [
+        "warning: lab/db.0 on w00 will be down: full",
+        "warning: lab/db.0 on w00 is down: full",
+    ]
+    assert (
+        "the drain waits for web.0 on w00" in zlayerd("node", "drain", 1000, "--keep-serving").err
+    )
+
+
 def test_a_drain_has_a_reason(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     zlayerd("node", "drain", "w00", "--force", "--reason", "disk 2 fails")
     told = "drained by force by admin: disk 2 fails"

@@ -44,6 +44,29 @@ def test_the_leaders_verdict_alone_decides(zlayerd: Zlayerd, cluster: FakeCluste
     assert dict(done.rows)["alarm"] == "job nightly: failed: run 6: exit code 1"
 
 
+def test_ok_is_never_shown_beside_a_suspect_node(
+    zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.state.add_node(1000, "w00", "Suspect")
+    cluster.state.health = health_view()
+    assert zlayerd("status", "--check", code=3).err == "degraded: 1 Suspect\n"
+    read_status = cluster.state.status
+
+    def connect_after_the_read() -> object:
+        status = read_status()
+        cluster.state.add_node(1000, "w00")
+        return status
+
+    monkeypatch.setattr(cluster.state, "status", connect_after_the_read)
+    facts = dict(zlayerd("status", "--check").rows)
+    assert (facts["health"], facts["states"]) == ("ok", "1 Ready")
+
+
+def test_tables_count_the_replicas_that_serve(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+    cluster.state.services.add("web", wanted=1, ready=1, serving=0)
+    assert zlayerd("service", "ls").rows[1][2:4] == ["degraded", "0/1"]
+
+
 def test_an_older_leader_is_not_called_well(zlayerd: Zlayerd) -> None:
     assert dict(zlayerd("status", "--check").rows)["health"].startswith("unknown: a release before")
 

@@ -11,9 +11,11 @@ from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_ce
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.service.display import (
+    detail_cell,
     draw_node_reasons,
     draw_notes,
     draw_reasons,
+    note_ends,
     version_note,
 )
 from zlayer_native.model.jobs import runs
@@ -93,7 +95,8 @@ _LANES = Listing(
     row=lambda lane, wide: [
         *(Cell(lane[key]) for key in ("task", "attempt", "node_name")),
         Cell(_lane_state(lane)),
-        *(Cell(lane[key]) for key in ("detail", *("slot", "node_id", "fence") * wide)),
+        detail_cell(lane),
+        *(Cell(lane[key]) for key in ("slot", "node_id", "fence") * wide),
     ],
     name="task",
     empty="",
@@ -130,6 +133,7 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         _LANES.draw(live, wide)
         if len(live) == len(job["lanes"]) < job["lane_count"]:
             output.note(f"the first {len(live)} lanes are listed; -o wide lists all")
+    note_ends((lane for lane in job["lanes"] if not lane["state"]), lambda _: "an attempt", wide)
     if job["nodes"] or job["reasons"]:
         output.plain_line()
         (draw_node_reasons if job["nodes"] else draw_reasons)(job["nodes"] or job["reasons"])

@@ -70,6 +70,8 @@ def _state(node: dict[str, Any]) -> Cell:
 def _drain(drain: dict[str, Any]) -> str:
     """Say who drains a node, how, and why."""
     how = "drained by force" if drain["force"] else "drained"
+    if drain.get("keep_serving"):
+        how += " with --keep-serving"
     told = f"{how} by {drain['by']}" if drain["by"] else how
     return f"{told}: {drain['reason']}" if drain["reason"] else told
 

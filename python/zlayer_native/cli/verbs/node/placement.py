@@ -20,6 +20,7 @@ from zlayer_native.cli.verbs.node.choice import (
     named,
     split,
 )
+from zlayer_native.cli.verbs.node.drain_preview import Preview
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paths import NODES
@@ -58,12 +59,25 @@ def drain(
             " stopped while its volumes are copied.",
         ),
     ] = False,
+    keep_serving: Annotated[
+        bool,
+        typer.Option(
+            "--keep-serving",
+            help="Wait for replicas that have no other place, instead of stopping them.",
+        ),
+    ] = False,
+    dry_run: Annotated[
+        bool,
+        typer.Option(
+            "--dry-run", help="List the replicas that have no other place, and change nothing."
+        ),
+    ] = False,
 ) -> None:
     """Move all replicas off nodes, and place no new ones there. The nodes stay in the cluster.
 
-    Most replicas stop once their replacements are healthy on other nodes. Singletons, and services
-    that use `stop_first` or are pinned, stop even if no other node can run them. Check
-    `zlayerd service ls -A` before you switch the machine off.
+    A replica that has no other place keeps serving, and the drain waits for it. But without
+    --keep-serving, a singleton, a pinned replica or a single `stop_first` one is stopped: the
+    command warns of each, first and again at the end.
 
     The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
     code 3 means that replicas were left at the deadline. `node ls` shows the reason.
@@ -72,23 +86,60 @@ def drain(
     command itself moves the volumes, also with --detach, and exits with 3 if one could not move.
 
     Examples:
-        zlayerd node drain worker-1 --deadline 10m --reason 'new kernel'
-        zlayerd node drain --selector rack=7
+        zlayerd node drain worker-1 --keep-serving --deadline 10m --reason 'new kernel'
+        zlayerd node drain --selector rack=7 --dry-run
     """
     limit = None if deadline is None else options.seconds(deadline, "--deadline")
     choice = NodeChoice(nodes, selector, state)
+    if force and keep_serving:
+        raise typer.BadParameter("--keep-serving can't be combined with --force")
     # What is not asked for is left out: a server of an earlier version does not know it.
-    how = {key: value for key, value in (("force", force), ("reason", reason)) if value}
+    asked = {"force": force, "keep_serving": keep_serving, "reason": reason}
+    how = {key: value for key, value in asked.items() if value}
     with remote.connect() as api:
-        drained = _switch(api, choice, "drain", {"draining": True, **how}, form, moves=move_volumes)
+        found, preview = choice.find(api), Preview(api, force, keep_serving, move_volumes)
+        if dry_run:
+            preview.show(found.nodes, form)
+            found.check()
+            return
+        has_preview = preview.warn(found.nodes, "will be down")
+        drained = _switch(api, found, "drain", {"draining": True, **how}, form)
+        for node in drained.nodes:
+            if not move_volumes:
+                _note_volumes(api, node, force=force)
+            if not has_preview and not keep_serving:
+                _note_pinned(api, node)
         if move_volumes:
             from zlayer_native.cli.verbs.volume_transfers import move_all
 
             if not move_all(api, [int(node["id"]) for node in drained.nodes]):
                 raise typer.Exit(exits.DEGRADED)
-        if not detach and not _wait_until_empty(api, drained.nodes, limit):
-            raise typer.Exit(exits.DEGRADED)
+        if not detach:
+            is_empty = _wait_until_empty(api, drained.nodes, limit)
+            preview.warn(drained.nodes, "is down" if is_empty else "will be down")
+            if not is_empty:
+                raise typer.Exit(exits.DEGRADED)
         drained.check()
+
+
+def _note_volumes(api: Api, node: Node, *, force: bool) -> None:
+    if volumes := ", ".join(map(api.shown, node.get("volumes_in_use", ()))):
+        output.note(
+            f"warning: the replicas with the volumes {volumes} stop and do not move; they"
+            f" start again after `zlayerd node undrain {node['id']}`"
+            if force
+            else f"volumes hold up the drain of {named([node])}: {volumes}; their replicas"
+            " keep running until you stop their services, or use --move-volumes or --force"
+        )
+
+
+def _note_pinned(api: Api, node: Node) -> None:
+    """Warn of the outages that a server before 0.4.0 can tell."""
+    for service in map(api.shown, node.get("pinned_services", ())):
+        output.note(
+            f"warning: {service} is pinned to {named([node])}: its replicas there stop"
+            f" and do not move; they start again after `zlayerd node undrain {node['id']}`"
+        )
 
 
 def _wait_until_empty(api: Api, nodes: list[dict[str, Any]], limit: int | None) -> bool:
@@ -125,7 +176,7 @@ def undrain(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _switch(api, choice, "drain", {"draining": False}, form).check()
+        _switch(api, choice.find(api), "drain", {"draining": False}, form).check()
 
 
 def cordon(
@@ -142,7 +193,7 @@ def cordon(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _switch(api, choice, "cordon", {"cordoned": True}, form).check()
+        _switch(api, choice.find(api), "cordon", {"cordoned": True}, form).check()
 
 
 def uncordon(
@@ -159,7 +210,7 @@ def uncordon(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _switch(api, choice, "cordon", {"cordoned": False}, form).check()
+        _switch(api, choice.find(api), "cordon", {"cordoned": False}, form).check()
 
 
 def label(
@@ -226,37 +277,15 @@ def unlabel(
         _change_labels(api, choice, {"unset": found}, form)
 
 
-def _switch(
-    api: Api,
-    choice: NodeChoice,
-    path: str,
-    body: dict[str, Any],
-    form: Format,
-    *,
-    moves: bool = False,
-) -> Found:
+def _switch(api: Api, found: Found, path: str, body: dict[str, Any], form: Format) -> Found:
     """Switch the first field of `body` for nodes; return those for which it is done."""
     field = next(iter(body))
 
     def change(node: Node) -> tuple[Any, str]:
         answer = api.put(f"{NODES}/{int(node['id'])}/{path}", body)
-        if body.get("draining"):
-            if not moves and (volumes := ", ".join(map(api.shown, node.get("volumes_in_use", ())))):
-                output.note(
-                    f"warning: the replicas with the volumes {volumes} stop and do not move; they"
-                    f" start again after `zlayerd node undrain {node['id']}`"
-                    if body.get("force")
-                    else f"volumes hold up the drain of {named([node])}: {volumes}; their replicas"
-                    " keep running until you stop their services, or use --move-volumes or --force"
-                )
-            for service in map(api.shown, node.get("pinned_services", ())):
-                output.note(
-                    f"warning: {service} is pinned to {named([node])}: its replicas there stop"
-                    f" and do not move; they start again after `zlayerd node undrain {node['id']}`"
-                )
         return answer, f"{field if answer[field] else f'no longer {field}'} {named([node])}"
 
-    return change_each(choice.find(api), form, change)
+    return change_each(found, form, change)
 
 
 def _change_labels(api: Api, choice: NodeChoice, change: dict[str, Any], form: Format) -> None:

@@ -30,6 +30,7 @@ from zlayer_native.cli.verbs.service.lookup import Name, list_services, path_of
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.reporting.origins import dotted, leaves
 from zlayer_native.model.text import text
+from zlayer_native.model.views.verdicts import ready_of
 
 app = options.new_app("Deploy services and manage their replicas.", group=True)
 
@@ -99,7 +100,7 @@ def _print(found: dict[str, Any]) -> None:
         [
             ("health", verdict_cell(found)),
             ("state", service_output.state(found)),
-            ("ready", Cell(f"{found['ready']} of {found['wanted']}, {found['pending']} pending")),
+            ("ready", Cell(f"{ready_of(found)} of {found['wanted']}, {found['pending']} pending")),
             ("rollout", Cell(found["phase"])),
             ("waits for", Cell("; ".join(found["waits"]))),
             ("changes waiting", Cell(found["changes_waiting"] or None)),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from zlayer_native.cli import output
@@ -11,6 +11,10 @@ from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_ce
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.model.services.rollout import reason_text
 from zlayer_native.model.text import text
+from zlayer_native.model.views.verdicts import ready_of
+
+#: Ended replicas that a line names.
+_ENDS_NAMED = 3
 
 _STYLES = {
     "running": "green",
@@ -34,7 +38,7 @@ def state(service: Mapping[str, Any]) -> Cell:
         word = "stopping" if service["running"] else "stopped"
     elif service["paused"]:
         word = "paused"
-    elif service["phase"] in ("done", "rolled_back") and service["ready"] < service["wanted"]:
+    elif service["phase"] in ("done", "rolled_back") and ready_of(service) < service["wanted"]:
         word = "degraded"
     elif service["phase"] == "done":
         word = "running"
@@ -52,7 +56,7 @@ def _row(service: Mapping[str, Any], wide: bool) -> list[Cell]:
         Cell(service["name"]),
         Cell(service["kind"]),
         state(service),
-        Cell(f"{service['ready']}/{service['wanted']}"),
+        Cell(f"{ready_of(service)}/{service['wanted']}"),
         Cell(service["pending"]),
         Cell(service["version"]),
         health_cell(service),
@@ -72,6 +76,27 @@ SERVICES = Listing(
 )
 
 
+def detail_cell(replica: Mapping[str, Any]) -> Cell:
+    """Make the cell of why a replica is being stopped, and of what its node says."""
+    cause = replica.get("stop_cause")
+    return Cell("; ".join(filter(None, (cause and f"cause: {cause}", replica["detail"]))))
+
+
+def note_ends(
+    replicas: Iterable[Mapping[str, Any]], name: Callable[[Mapping[str, Any]], str], wide: bool
+) -> None:
+    """Say why replicas have ended, in a line for each cause. Unless `wide`, name the last few."""
+    by_cause: dict[str, list[str]] = {}
+    for replica in replicas:
+        if cause := replica.get("stop_cause"):
+            node = replica["node_name"] or f"node {replica['node_id']}"
+            by_cause.setdefault(cause, []).append(f"{name(replica)} on {node}")
+    for cause, names in by_cause.items():
+        shown = names if wide else names[-_ENDS_NAMED:]
+        more = f", and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
+        output.note(f"ended earlier ({cause}): {', '.join(shown)}{more}")
+
+
 def _replica_row(replica: Mapping[str, Any], wide: bool) -> list[Cell]:
     ports = ",".join(f"{name}={port}" for name, port in sorted(replica["ports"].items()))
     cells = [
@@ -83,7 +108,7 @@ def _replica_row(replica: Mapping[str, Any], wide: bool) -> list[Cell]:
         Cell(replica["version"]),
         Cell(ports),
         Cell(replica.get("address")),
-        Cell(replica["detail"]),
+        detail_cell(replica),
     ]
     return cells + [Cell(replica[key]) for key in ("node_id", "fence")] * wide
 
@@ -123,6 +148,7 @@ def replicas(form: Format, service: Mapping[str, Any]) -> None:
 
 def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
     _REPLICAS.draw(service["replicas"], wide)
+    note_ends(service.get("former", ()), lambda replica: replica["name"], wide)
     if "verdict" in service and service["verdict"]["health"] != "ok":
         output.note(f"{service['name']}: {verdict_cell(service).text}")
     for awaited in service["waits"]:

@@ -16,6 +16,7 @@ from zlayer_native.client.http.paths import SERVICES, workload_path
 from zlayer_native.errors import ApiError
 from zlayer_native.model.services import rollout
 from zlayer_native.model.text import text
+from zlayer_native.model.views.verdicts import ready_of
 from zlayer_native.system.processes import exits
 
 Name = Annotated[
@@ -71,7 +72,7 @@ def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str
                 raise typer.Exit(exits.DEGRADED)
             if rollout.is_done(found, version):
                 causes.show_remarks(found)
-                ready = f"{found['ready']} of {found['wanted']} ready"
+                ready = f"{ready_of(found)} of {found['wanted']} ready"
                 output.note(f"{name}: done, {'stopped' if verb == 'stop' else ready}")
                 return
             if failed := rollout.failure(found, version):
@@ -128,7 +129,7 @@ def _progress(service: dict[str, Any]) -> str:
     if (waiting := rollout.waiting(service)) and not waiting["failed"]:
         return f"{service['name']}: {waiting['text']}"
     phase = "waiting" if service["phase"] == "done" else service["phase"]
-    told = f"{service['name']}: {phase}, {service['ready']} of {service['wanted']} ready"
+    told = f"{service['name']}: {phase}, {ready_of(service)} of {service['wanted']} ready"
     # A node that has room explains nothing: the replica waits for its turn.
     if (
         service["pending"]

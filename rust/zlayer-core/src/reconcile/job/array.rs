@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::job::{Halt, JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Pasts, Tasks};
+use crate::job::{JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Pasts, Tasks};
 use crate::placement::Allocation;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::record::NodeId;
@@ -104,7 +104,7 @@ impl<'a> RunPlan<'a> {
         let service = self.service;
         for (slot, replica, lane) in service.lanes_of(self.number) {
             let (node, tasks) = (replica.grant.node, lane.task_count());
-            let must_stop = self.run.halt == Some(Halt::Cancelled) || self.is_forced(replica);
+            let interruption = self.interruption(replica);
             let is_unwanted = self.run.halt.is_some() || !self.is_usable(node);
             let yields = self.around.view.reservations.yielding.contains(&replica.fence)
                 && !self.around.view.planted.is(PlanBug::LanesNeverYield);
@@ -113,13 +113,13 @@ impl<'a> RunPlan<'a> {
             let can_recall = lane.can_recall() && !keeps_tasks;
             let movable = alternatives.movable(lane, pasts);
             let lane = OpenLane { slot, node, replica: Some(replica), tasks, movable, can_recall };
-            if !replica.stopping && !must_stop && !must_close {
+            if !replica.stopping && interruption.is_none() && !must_close {
                 open.push(lane);
                 continue;
             }
             closing += u32::from(tasks > 0);
-            if must_stop {
-                self.stop(replica);
+            if let Some(cause) = interruption {
+                self.stop(replica, cause);
             } else if !replica.stopping {
                 self.close(&lane);
             }
@@ -140,7 +140,7 @@ impl<'a> RunPlan<'a> {
     /// Stop a lane if it is idle, and else have it give back what it has not started.
     fn close(&mut self, lane: &OpenLane<'_>) {
         match lane.replica {
-            Some(replica) if lane.tasks == 0 => self.stop(replica),
+            Some(replica) if lane.tasks == 0 => self.stop_idle(replica),
             _ => self.step.recall.extend(lane.can_recall.then_some(lane.slot)),
         }
     }
@@ -283,7 +283,7 @@ impl<'a> RunPlan<'a> {
         let spare: u32 = ahead.clone().map(|lane| lane.movable).sum();
         self.step.recall.extend(ahead.filter(|lane| lane.can_recall).map(|lane| lane.slot));
         for replica in idle.rev().skip(spare as usize).filter_map(|lane| lane.replica) {
-            self.stop(replica);
+            self.stop_idle(replica);
         }
     }
 }

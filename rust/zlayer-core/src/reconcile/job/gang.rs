@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use crate::job::{GangMember, MASTER_PORT, Past};
 use crate::placement::Allocation;
 use crate::reconcile::planted_bug::PlanBug;
+use crate::service::StopCause;
 
 use super::lanes::RunPlan;
 
@@ -19,15 +20,17 @@ impl RunPlan<'_> {
                 gang.failure.is_none() && (!gang.is_lost || planted.is(PlanBug::GangOutlivesMember))
             })
             && lanes.iter().all(|(_, replica, lane)| {
-                lane.tasks.is_empty() || !replica.stopping && !self.is_forced(replica)
+                lane.tasks.is_empty() || !replica.stopping && self.interruption(replica).is_none()
             });
         let busy = lanes.iter().filter(|(_, _, lane)| !lane.tasks.is_empty());
         let busy: BTreeSet<_> = busy.map(|(_, replica, _)| replica.grant.node).collect();
         for (_, replica, lane) in &lanes {
             // The other members on its node see its devices, so nobody else gets them yet.
             let is_shared = !replica.grant.devices.is_empty() && busy.contains(&replica.grant.node);
-            if !is_intact || lane.tasks.is_empty() && !is_shared {
-                self.stop(replica);
+            if !is_intact && !lane.tasks.is_empty() {
+                self.stop(replica, self.interruption(replica).unwrap_or(StopCause::GangBroken));
+            } else if !is_intact || lane.tasks.is_empty() && !is_shared {
+                self.stop_idle(replica);
             }
         }
         if is_intact || run.halt.is_some() {

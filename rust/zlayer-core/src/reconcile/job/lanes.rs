@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::job::{GangMember, History, JobStep, NewLane, RunRecord};
+use crate::job::{GangMember, Halt, History, JobStep, NewLane, RunRecord};
 use crate::placement::{Allocation, Avoid, Demand, Fleet, ServiceId};
 use crate::reconcile::change::Change;
 use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::reservations::QueuePosition;
 use crate::record::NodeId;
-use crate::service::{NewReplica, ReplicaRecord, ServiceRecord};
+use crate::service::{Intent, NewReplica, ReplicaRecord, ServiceRecord, StopCause};
 use crate::sharing::Holder;
 use crate::time::{MonoMs, UnixMs};
 
@@ -120,16 +120,30 @@ impl<'a> RunPlan<'a> {
     }
 
     /// Stop a lane, unless it was told so already.
-    pub(super) fn stop(&mut self, replica: &ReplicaRecord) {
+    pub(super) fn stop(&mut self, replica: &ReplicaRecord, cause: StopCause) {
         if !replica.stopping {
-            self.change.stop.push(replica.fence);
+            self.change.add_stop(replica.fence, cause);
         }
     }
 
-    /// Whether a lane is preempted, its node is drained by force, or a shared volume of it is being copied.
-    pub(super) fn is_forced(&self, replica: &ReplicaRecord) -> bool {
-        self.around.view.forced.contains(&replica.grant.node)
-            || self.around.view.evicts(self.service, replica.version, replica.grant.node)
-            || self.around.view.reservations.preempted.contains(&replica.fence)
+    /// Stop a lane that has no tasks. A worker that shuts down may have interrupted the last one.
+    pub(super) fn stop_idle(&mut self, replica: &ReplicaRecord) {
+        let shuts_down = self.around.view.shutting_down.contains(&replica.grant.node);
+        self.stop(replica, if shuts_down { StopCause::WorkerShutdown } else { StopCause::Idle });
+    }
+
+    /// Return why a lane has to stop without finishing its task; none if it need not.
+    pub(super) fn interruption(&self, replica: &ReplicaRecord) -> Option<StopCause> {
+        let (view, node) = (self.around.view, replica.grant.node);
+        if self.run.halt == Some(Halt::Cancelled) {
+            let is_removed = self.service.intent == Intent::Remove;
+            Some(if is_removed { StopCause::Removed } else { StopCause::Cancelled })
+        } else if view.reservations.preempted.contains(&replica.fence) {
+            Some(StopCause::Preempted)
+        } else if view.forced.contains(&node) {
+            Some(StopCause::ForcedDrain)
+        } else {
+            view.evicts(self.service, replica.version, node).then_some(StopCause::VolumeCopy)
+        }
     }
 }

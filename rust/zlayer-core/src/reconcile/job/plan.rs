@@ -8,7 +8,7 @@ use crate::reconcile::change::{Change, JobChange};
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::slots::Plan;
 use crate::record::NodeId;
-use crate::service::{Intent, ReplicaRecord, ServiceRecord};
+use crate::service::{Intent, ReplicaRecord, ServiceRecord, StopCause};
 
 use super::avoided::avoided_nodes;
 use super::lanes::{RunPlan, Surroundings};
@@ -71,7 +71,7 @@ pub fn reconcile_job(
         times.push(pasts.map(end_of_wait).filter(|at| is_watched && *at > time).min());
     }
     let idle = after.lanes().filter(|(_, one, lane)| !one.stopping && !current.contains(&lane.run));
-    change.stop.extend(idle.map(|(_, replica, _)| replica.fence));
+    idle.for_each(|(_, replica, _)| change.add_stop(replica.fence, StopCause::Idle));
     // A run that this change ends is kept until the next one: its end has to be seen.
     if let (Some(before), true, None) = (&service.job, has_calendar, step.firing) {
         times.push(expiry::expire(service, before, job_spec, &mut step));
@@ -149,6 +149,14 @@ fn collect_outcomes(
         }
         if has_ended || given_up.contains(&replica.fence) {
             change.give_up.push(replica.fence);
+            let cause = if view.shutting_down.contains(&replica.grant.node) {
+                StopCause::WorkerShutdown
+            } else if has_ended {
+                StopCause::Failed
+            } else {
+                StopCause::NodeLost
+            };
+            change.causes.extend((!replica.stopping).then_some((replica.fence, cause)));
         }
     }
     for fence in &change.give_up {

@@ -55,6 +55,14 @@ pub(super) fn gpu_job(cores: u32, gpus: u32) -> Spec {
     spec
 }
 
+/// Declare a service whose replicas take this many cores each, and count as soon as they are healthy.
+pub(super) fn quick_service(cores: u32) -> Spec {
+    let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
+    spec.place.cpu_millicores = cores * 1_000;
+    spec.update.healthy_for_ms = 0;
+    spec
+}
+
 pub(super) fn array(count: u32) -> JobSpec {
     JobSpec { count, ..JobSpec::default() }
 }
@@ -243,6 +251,13 @@ impl Rig {
 
     pub(super) fn apply(&mut self, name: &str, spec: Spec) {
         self.ask(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap();
+    }
+
+    /// Apply a service, and give its replicas time to start.
+    pub(super) fn roll_out(&mut self, name: &str, replicas: u32, spec: Spec) {
+        self.ask(name, ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) })
+            .unwrap();
+        self.pass(400);
     }
 
     pub(super) fn tell(&mut self, name: &str, verb: JobVerb) -> Result<(), String> {

@@ -270,7 +270,10 @@ impl Planner {
         let (verb, actor) =
             request.map_or((None, String::new()), |asked| (Some(asked.verb), asked.actor));
         let name = service.name.clone();
-        let step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
+        let mut step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
+        if self.fleet.holds_causes {
+            step.set_causes(&change.causes);
+        }
         let command = Command::ChangeService { name, if_revision, verb, step };
         let command = match actor.as_str() {
             "" => command,

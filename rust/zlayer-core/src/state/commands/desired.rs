@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::stops::Stops;
 use crate::assignment::Assignment;
 use crate::command::{Command, Outcome};
 use crate::desired::{DesiredItem, DesiredState, ItemKey, Lineage, Superseded};
@@ -157,8 +158,13 @@ impl State {
             self.service_ids.remove(name);
             self.services.remove(&id);
         }
-        if !is_job {
-            self.record_service_event(EventKind::ReplicasChanged, name, "as the leader has it");
+        let summary = "as the leader has it";
+        if let Some((known, copy)) =
+            before.as_deref().zip(record).filter(|(known, _)| known.job.is_some() == is_job)
+        {
+            self.record_replica_changes(known, summary.to_owned(), Stops::between(known, copy));
+        } else if !is_job {
+            self.record_service_event(EventKind::ReplicasChanged, name, summary);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::stops::Stops;
 use crate::assignment::{Assignment, NodeAssignments};
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
@@ -13,10 +14,10 @@ use crate::placement::ServiceId;
 use crate::project::project_of;
 use crate::qualified_name::local_name;
 use crate::record::{Inventory, Liveness, NodeId};
-use crate::rollout::{Phase, Rollout};
+use crate::rollout::Phase;
 use crate::service::{
-    Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceStep, ServiceVerb, Spec,
-    VERSION_HISTORY_LEVEL, VersionRecord, no_earlier_run,
+    Intent, Kind, ReplicaRecord, STOP_CAUSES_LEVEL, ServiceError, ServiceRecord, ServiceStep,
+    ServiceVerb, Spec, StopCause, VERSION_HISTORY_LEVEL, VersionRecord, no_earlier_run,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -168,6 +169,9 @@ impl State {
         let released = self.pin_secrets(&mut service);
         let has_history = service.job.is_none() && self.all_hold(VERSION_HISTORY_LEVEL);
         service.history = if has_history { service.proven_versions() } else { Vec::new() };
+        if self.must_forget_causes(&service) {
+            service.forget_causes();
+        }
         self.last_fence = fence;
         self.note_volumes(&service, step);
         self.note_shared(&service, step);
@@ -178,12 +182,7 @@ impl State {
         if verb.is_some() || !step.start.is_empty() || !step.forget.is_empty() {
             self.ledger.replace(known.as_deref(), Some(&service), self.now);
         }
-        self.record_service_change(
-            known.as_ref().map(|known| &known.rollout),
-            &service,
-            verb.as_ref(),
-            step,
-        );
+        self.record_service_change(known.as_deref(), &service, verb.as_ref(), step);
         if let Some(job) = &service.job {
             let before = known.as_ref().and_then(|known| known.job.as_ref());
             self.record_run_events(name, before.unwrap_or(&JobRecord::default()), job);
@@ -229,7 +228,7 @@ impl State {
 
     fn record_service_change(
         &mut self,
-        before: Option<&Rollout>,
+        before: Option<&ServiceRecord>,
         service: &ServiceRecord,
         verb: Option<&ServiceVerb>,
         step: &ServiceStep,
@@ -239,16 +238,19 @@ impl State {
             let detail = format!("{verb}, version {}", service.version_after(verb));
             self.record_service_event(EventKind::ServiceChanged, name, &detail);
         }
+        if service.job.is_none() {
+            self.record_needs_events(service, &step.needs);
+        }
+        if !step.moves_nothing() {
+            let stops = Stops::of_step(step);
+            self.record_replica_changes(before.unwrap_or(service), step.to_string(), stops);
+        }
         // The runs of a job have events of their own.
         if service.job.is_some() {
             return;
         }
-        self.record_needs_events(service, &step.needs);
-        if !step.moves_nothing() {
-            self.record_service_event(EventKind::ReplicasChanged, name, &step.to_string());
-        }
         let phase = service.rollout.phase;
-        let is_new = before.is_none_or(|before| before.phase != phase);
+        let is_new = before.is_none_or(|before| before.rollout.phase != phase);
         if is_new && phase != Phase::Rolling {
             let detail = format!("version {}: {phase}", service.rollout.target());
             self.record_service_event(EventKind::RolloutChanged, name, &detail);
@@ -269,6 +271,7 @@ impl State {
     /// Forget the replicas of a node that is removed: whoever removes it answers for its end.
     pub(in crate::state) fn forget_replicas_of(&mut self, node: NodeId) {
         let Some(assigned) = self.assignments.of(node).cloned() else { return };
+        let holds_causes = self.all_hold(STOP_CAUSES_LEVEL);
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
             // Its last replica may take a version along, and with that a shared volume or a secret.
@@ -277,6 +280,9 @@ impl State {
             let before = has_references.then(|| Arc::clone(service));
             let service = Arc::make_mut(service);
             self.ledger.replace(Some(service), None, self.now);
+            if holds_causes {
+                service.note_cause(item.slot, item.fence, StopCause::NodeRemoved);
+            }
             // It was assigned, so it is there.
             let _ = service.ended(item.fence);
             self.ledger.replace(None, Some(service), self.now);

@@ -17,7 +17,8 @@ use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::services::{
-    application_queries, applications, job_queries, news, queue_queries, scheduler, volume_queries,
+    application_queries, applications, drains, job_queries, news, queue_queries, scheduler,
+    volume_queries,
 };
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
@@ -74,6 +75,7 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Volumes(query) => {
             return volume_queries::volumes(&admin.services, query).await;
         }
+        AdminRequest::PreviewDrain(query) => return drains::preview(&admin.services, query).await,
         AdminRequest::Jobs(query) => return job_queries::jobs(&admin.services, query).await,
         AdminRequest::Job(query) => return job_queries::job(&admin.services, query).await,
         AdminRequest::ServiceNews(after) => {

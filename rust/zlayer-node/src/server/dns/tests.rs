@@ -28,6 +28,7 @@ fn zone(service: &str, addresses: impl IntoIterator<Item = impl AsRef<str>>) -> 
             ports: [("http".to_owned(), 20_000 + fence as u16)].into(),
             address: address.as_ref().trim_start_matches('!').into(),
             is_endpoint: !address.as_ref().starts_with('!'),
+            stop_cause: None,
         };
         (fence, Item::Replica(replica))
     });

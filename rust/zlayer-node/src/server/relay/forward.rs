@@ -13,7 +13,7 @@ use zlayer_core::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::job::{JobVerb, KILL_LEVEL};
-use zlayer_core::record::NodeId;
+use zlayer_core::record::{KEEP_SERVING_LEVEL, NodeId};
 use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
@@ -103,6 +103,13 @@ impl Forwarder {
             && let Some(answer) = self.admin.artifacts.intercept(request).await?
         {
             return Ok(answer);
+        }
+        if matches!(request, ControlRequest::Admin(AdminRequest::PreviewDrain(_)))
+            && self.admin.sessions.mode.is_leader_below(&self.admin.common, KEEP_SERVING_LEVEL)
+        {
+            let why = "needs version 0.4.0 on the leader: upgrade the servers".into();
+            let refusal = Refusal::Invalid { field: "preview".into(), why };
+            return Ok(Outcome::Refused { refusal }.into());
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::ask(&self.admin, Box::pin(self.route(request))).await;
@@ -283,6 +290,7 @@ impl Forwarder {
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
                 | AdminRequest::Volumes(_)
+                | AdminRequest::PreviewDrain(_)
                 | AdminRequest::Applications(_)
                 | AdminRequest::Application(_)
                 | AdminRequest::ChangeApplication(_)
@@ -334,6 +342,7 @@ impl Forwarder {
                     | AdminRequest::Queue(_)
                     | AdminRequest::Usage(_)
                     | AdminRequest::Volumes(_)
+                    | AdminRequest::PreviewDrain(_)
                     | AdminRequest::Applications(_)
                     | AdminRequest::Application(_)
                     | AdminRequest::Job(_)

@@ -181,6 +181,7 @@ fn needs_leader(request: &ControlRequest) -> bool {
                 | AdminRequest::Queue(_)
                 | AdminRequest::Usage(_)
                 | AdminRequest::Volumes(_)
+                | AdminRequest::PreviewDrain(_)
                 | AdminRequest::Job(_)
                 | AdminRequest::ServiceNews(_)
         ),

@@ -147,7 +147,7 @@ pub(super) fn summary(
         intent: service.intent,
         wanted: wanted_now(service),
         ready,
-        serving: facts.serving,
+        serving: facts.all_serving(),
         running: facts.running,
         pending: memory.pending,
         moving,
@@ -307,6 +307,7 @@ pub(super) fn service(
         version: former.version,
         node_id: former.node,
         node_name: name_of(former.node).to_owned(),
+        stop_cause: former.stop_cause,
     });
     let waits = memory.waits.iter().map(|wait| wait.describe(&service.name, &fleet.names, now));
     let details = ServiceDetails {
@@ -350,6 +351,7 @@ fn replica(
         ports: ports(service, record),
         address: fleet.reachability.address(record.grant.node).to_owned(),
         is_endpoint,
+        stop_cause: record.stop_cause,
     }
 }
 

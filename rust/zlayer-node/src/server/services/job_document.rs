@@ -9,7 +9,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{
     Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
 };
-use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
+use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, StopCause};
 use zlayer_core::sharing::Account;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -394,7 +394,7 @@ impl<'a> JobDocument<'a> {
         task: Option<u32>,
         name_of: &dyn Fn(NodeId) -> String,
     ) -> Vec<LaneView> {
-        let ended = |slot, fence, node_id| {
+        let ended = |slot, fence, node_id, stop_cause| {
             let (node_name, detail) = (name_of(node_id), String::new());
             LaneView {
                 slot,
@@ -402,6 +402,7 @@ impl<'a> JobDocument<'a> {
                 node_id,
                 node_name,
                 state: None,
+                stop_cause,
                 detail,
                 task: None,
                 attempt: None,
@@ -410,8 +411,9 @@ impl<'a> JobDocument<'a> {
         let traces = run.traces.iter();
         let traces =
             traces.filter(|one| task.is_none_or(|at| (one.span.0..=one.span.1).contains(&at)));
-        let mut lanes: BTreeMap<u64, LaneView> =
-            traces.map(|one| (one.fence, ended(one.slot, one.fence, one.node))).collect();
+        let mut lanes: BTreeMap<u64, LaneView> = traces
+            .map(|one| (one.fence, ended(one.slot, one.fence, one.node, one.stop_cause)))
+            .collect();
         let fleet = self.planner.fleet();
         for (slot, replica, lane) in self.service.lanes_of(number) {
             let has_task = |at| lane.tasks.iter().any(|range| range.tasks().contains(at));
@@ -419,12 +421,13 @@ impl<'a> JobDocument<'a> {
                 continue;
             }
             let status = fleet.statuses.get(&replica.fence);
+            let stop_cause = replica.stop_cause.filter(|cause| *cause != StopCause::Idle);
             let view = LaneView {
                 state: Some(state_of(fleet, replica)),
                 detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
                 task: lane.tasks.first().map(|range| range.first),
                 attempt: lane.tasks.first().map(|range| range.attempt),
-                ..ended(slot, replica.fence, replica.grant.node)
+                ..ended(slot, replica.fence, replica.grant.node, stop_cause)
             };
             lanes.insert(replica.fence, view);
         }

@@ -11,6 +11,7 @@ pub(super) mod application_queries;
 pub(super) mod applications;
 pub(super) mod change_queue;
 mod document;
+pub(super) mod drains;
 pub(super) mod feed;
 mod heap;
 mod job_document;

@@ -1240,6 +1240,7 @@ class Assignment(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
     STOPPING_FIELD_NUMBER: _builtins.int
+    STOP_CAUSE_FIELD_NUMBER: _builtins.int
     SUCCESSOR_VERSION_FIELD_NUMBER: _builtins.int
     LANE_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
@@ -1253,6 +1254,10 @@ class Assignment(_message.Message):
     """Number of the slot that the replica fills, from 0."""
     stopping: _builtins.bool
     """The replica is to be stopped. It stays assigned until the worker has reported its end."""
+    stop_cause: _builtins.str
+    """Why the replica is to be stopped, such as `drain`, for the worker's log. Empty below feature level 7. Later releases
+    may add causes.
+    """
     successor_version: _builtins.int
     """Version that will replace the replica, which the worker fetches and installs meanwhile; 0 for none."""
     @_builtins.property
@@ -1281,13 +1286,14 @@ class Assignment(_message.Message):
         ports: _abc.Iterable[_builtins.int] | None = ...,
         devices: _abc.Iterable[Global___Device] | None = ...,
         stopping: _builtins.bool = ...,
+        stop_cause: _builtins.str = ...,
         successor_version: _builtins.int = ...,
         lane: Global___Lane | None = ...,
         volumes: _abc.Iterable[Global___AssignedVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["lane", b"lane"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "fence", b"fence", "lane", b"lane", "ports", b"ports", "service_id", b"service_id", "slot", b"slot", "stopping", b"stopping", "successor_version", b"successor_version", "version", b"version", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "fence", b"fence", "lane", b"lane", "ports", b"ports", "service_id", b"service_id", "slot", b"slot", "stop_cause", b"stop_cause", "stopping", b"stopping", "successor_version", b"successor_version", "version", b"version", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

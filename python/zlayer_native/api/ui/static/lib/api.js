@@ -27,7 +27,7 @@ export class Problem extends Error {
 }
 
 /** Nodes and servers belong to all projects, whichever one is chosen. */
-const OF_CLUSTER = /^(cluster\/nodes|dashboard\/nodes|raft)\b/;
+const OF_CLUSTER = /^(cluster\/nodes|cluster\/drain-preview|dashboard\/nodes|raft)\b/;
 
 /** Without an origin the URL is relative to the page, so that a proxy may put the whole server below a prefix. */
 export const apiUrl = (path, query, origin) =>

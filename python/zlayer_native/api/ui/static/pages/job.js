@@ -12,6 +12,7 @@ import { Cells } from "../parts/cells.js";
 import { Log } from "../parts/log.js";
 import { Needs } from "../parts/needs.js";
 import { PAGE_ROWS, Search, Table } from "../parts/table.js";
+import { EndedReplicas, replicaDetail } from "../parts/stops.js";
 import { Usage } from "../parts/usage.js";
 import { jobActions } from "./job_actions.js";
 import { LeftFiles, OutputsTab } from "./job_outputs.js";
@@ -73,7 +74,7 @@ function TasksTab({ job }) {
     { name: "State", cell: ({ state, task }) => html`<${State} state=${state !== "healthy" ? state : task == null ? "idle" : "running"} />` },
     { name: "Node", cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) },
     { name: "Attempt", kind: "number wide", cell: ({ attempt }) => number(attempt) },
-    { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
+    { name: "Detail", kind: "text wide", cell: replicaDetail },
   ];
   return html`
     <${Needs} awaited=${job.run.awaited} />
@@ -85,6 +86,7 @@ function TasksTab({ job }) {
     ${lanes.length > 0 && html`<${Card} title="Running now" aside=${lanes.length === PAGE_ROWS && html`<span class="muted">The first ${PAGE_ROWS}</span>`}>
       <${Table} label="Running now" columns=${columns} rows=${lanes} rowKey=${({ slot, fence }) => `${slot} ${fence}`} />
     <//>`}
+    <${EndedReplicas} replicas=${job.lanes.filter((lane) => !lane.state)} subject=${{ name: "Slot", isName: true, cell: ({ slot }) => slot }} />
     <${SameInCli} text=${command("job", "ps", job.name, "--run", job.run.run)} />`;
 }
 

@@ -37,7 +37,7 @@ function Note({ node }) {
     ${note}
     ${node.drain?.by && html` Started by ${node.drain.by}, <${When} ms=${node.drain.since_ms} />.`}
     ${node.state === "Suspect" && node.lease_remaining_ms != null && ` Its lease ends in ${duration(node.lease_remaining_ms)}.`}
-    ${pinned.length > 0 && ` Pinned replicas stop, and do not move: ${listed(pinned)}.`}
+    ${pinned.length > 0 && ` Pinned replicas ${node.drain?.keep_serving ? "hold up the drain" : "stop, and do not move"}: ${listed(pinned)}.`}
     ${volumes.length > 0 && ` Volumes hold up the drain: ${listed(volumes)}.`}
   <//>`;
 }

@@ -2,7 +2,13 @@
 
 import { path, request } from "../lib/api.js";
 import { command, counted } from "../lib/format.js";
+import { shownName } from "../lib/route.js";
+import { html, useEffect, useState } from "../lib/view.js";
 import { canOperateCluster } from "../parts/action.js";
+import { Notice } from "../parts/basics.js";
+
+/** Replicas that the preview of a drain names. */
+const NAMED_MAX = 8;
 
 /** Return an action that puts `body(values)` to `part` of each node; the first failure stops it. */
 function change(nodes, { verb, done, part, body, options = () => [], fields = [], ...rest }) {
@@ -26,19 +32,42 @@ function change(nodes, { verb, done, part, body, options = () => [], fields = []
   };
 }
 
+/** Return how to drain. `force` wins, and servers before 0.4.0 refuse the other field. */
+const drainMode = ({ force, keepServing }) => ({ force, ...(keepServing && !force && { keep_serving: true }) });
+
+/** The replicas that a drain finds no other place for. */
+function DrainPreview({ nodes, values }) {
+  const [{ items = [], omitted = 0, problem }, setPreview] = useState({});
+  useEffect(() => {
+    let isCurrent = true;
+    request("cluster/drain-preview", { method: "POST", body: { nodes: nodes.map(({ id }) => id), ...drainMode(values) } })
+      .catch((problem) => ({ problem }))
+      .then((preview) => isCurrent && setPreview(preview));
+    return () => void (isCurrent = false);
+  }, [values.force, values.keepServing]);
+  if (problem) return html`<${Notice} tone="warn">Can't tell which replicas will be down: ${problem.message}<//>`;
+  const more = items.length + omitted - NAMED_MAX;
+  return items.length > 0 && html`<${Notice} tone=${items[0].down ? "bad" : "warn"}>
+    ${items.slice(0, NAMED_MAX).map(({ service, slot, node_name, down, text }) =>
+      html`<div>${shownName(service)}.${slot} on ${node_name} ${down ? "will be down" : "holds up the drain"}: ${text}.</div>`)}
+    ${more > 0 && html`<div>And ${more} more.</div>`}
+  <//>`;
+}
+
 const drain = (nodes) => change(nodes, {
   verb: "Drain",
   done: "Draining",
-  text: "Most replicas stop once their replacements are healthy on other nodes. "
-    + "Singletons, and services that use stop_first or are pinned, stop even if no other node can run them. No new replicas are placed here.",
+  text: "Replicas move to other nodes, and no new ones are placed here. One that must stop first, such as a singleton, is down while it moves.",
   isHarmful: true,
   part: "drain",
   fields: [
     { name: "reason", label: "Reason (optional)", maxlength: 200 },
+    { name: "keepServing", label: "Keep serving: wait for replicas that have no other place", type: "checkbox", value: true },
     { name: "force", label: "Stop replicas at once, without waiting for replacements", type: "checkbox", value: false },
   ],
-  body: ({ reason, force }) => ({ draining: true, reason, force }),
-  options: ({ reason, force }) => [reason && ["--reason", reason], force && "--force"],
+  preview: (values) => html`<${DrainPreview} nodes=${nodes} values=${values} />`,
+  body: (values) => ({ draining: true, reason: values.reason, ...drainMode(values) }),
+  options: ({ reason, force, keepServing }) => [reason && ["--reason", reason], force ? "--force" : keepServing && "--keep-serving"],
 });
 
 const undrain = (nodes) => change(nodes, {

@@ -10,6 +10,7 @@ import { Advice, Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, Same
 import { EventTable, useEvents } from "../parts/events.js";
 import { Log } from "../parts/log.js";
 import { Choice, Filters, PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
+import { EndedReplicas, replicaDetail } from "../parts/stops.js";
 import { Usage } from "../parts/usage.js";
 import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
@@ -27,7 +28,7 @@ const NAME = { name: "Replica", isName: true, cell: ({ name }) => name };
 const NODE = { name: "Node", cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) };
 const VERSION = { name: "Version", kind: "number wide", cell: ({ version }) => version };
 
-function ReplicasTab({ service: { name, replicas, counts, total, next_offset, pending }, query }) {
+function ReplicasTab({ service: { name, replicas, former, counts, total, next_offset, pending }, query }) {
   const columns = [
     NAME,
     { name: "State", cell: ({ state }) => html`<${State} state=${state} />` },
@@ -35,7 +36,7 @@ function ReplicasTab({ service: { name, replicas, counts, total, next_offset, pe
     VERSION,
     { name: "For", kind: "number muted wide", cell: ({ since_ms_ago }) => duration(since_ms_ago) },
     { name: "Restarts", kind: "number wide", cell: ({ restarts }) => number(restarts) },
-    { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
+    { name: "Detail", kind: "text wide", cell: replicaDetail },
     { name: "Output", kind: "tight", cell: ({ slot }) => serviceLink(name, { tab: "logs", slot }, "Logs") },
   ];
   const states = Object.entries(counts).filter(([state, count]) => count || state === query.state);
@@ -48,6 +49,7 @@ function ReplicasTab({ service: { name, replicas, counts, total, next_offset, pe
       <//>
       <${Pager} total=${total} next=${next_offset} />
     <//>
+    <${EndedReplicas} replicas=${former} subject=${NAME} />
     <${SameInCli} text=${command("service", "ps", name)} />`;
 }
 

@@ -24,7 +24,7 @@ export const canOperateCluster = () => canOperate() && !caller.value.project;
  * A button that asks before it acts; nothing for a caller who may not operate.
  *
  * An action is `{verb, title, text, isHarmful, fields, command(values), run(values)}`. `run` returns a sentence
- * about the outcome. A field is `{name, label, value}` and attributes of its input.
+ * about the outcome. A field is `{name, label, value}` and attributes of its input. An optional `preview(values)` shows the effect.
  */
 export const ActionButton = ({ action }) =>
   action && canOperate() && html`<button type="button" data-action onClick=${() => asked.set(action)}>${action.verb}</button>`;
@@ -74,6 +74,7 @@ function Confirmation({ action }) {
       <p>${action.text}</p>
       ${fields.map((field) => html`<${Field} field=${field} value=${values[field.name]}
         onValue=${(value) => setValues((old) => ({ ...old, [field.name]: value }))} />`)}
+      ${action.preview?.(values)}
       <${Command} text=${action.command(values)} />
       ${problem && html`<${ProblemNotice} problem=${problem} />`}
       <div class="row">

@@ -42,6 +42,7 @@ fn replica(slot: u32, state: &str) -> Item {
         ports: BTreeMap::new(),
         address: String::new(),
         is_endpoint: false,
+        stop_cause: None,
     })
 }
 

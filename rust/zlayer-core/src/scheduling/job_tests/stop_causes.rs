@@ -1,0 +1,96 @@
+//! The cause of a stop reaches the worker, the events and the records that outlast the replica.
+
+use super::rig::{Rig, array, gang, job, quick_service};
+use crate::command::Command;
+use crate::event_record::EventKind;
+use crate::job::JobVerb;
+use crate::service::ServiceStep;
+use crate::service::StopCause::{
+    self, Cancelled, Drain, ForcedDrain, GangBroken, NodeLost, NodeRemoved,
+};
+
+fn details(rig: &Rig) -> Vec<String> {
+    let events = rig.state.events_after(0, usize::MAX).events.into_iter();
+    events
+        .filter(|event| event.kind == EventKind::ReplicasChanged)
+        .map(|event| event.detail)
+        .collect()
+}
+
+fn traced(rig: &Rig) -> Vec<Option<StopCause>> {
+    rig.run("train").traces.iter().map(|trace| trace.stop_cause).collect()
+}
+
+fn training(level: u32) -> Rig {
+    let mut rig = Rig::at_level(level, &[1, 1], 60_000);
+    rig.apply("train", job(1, gang(2)));
+    rig.pass(200);
+    rig
+}
+
+#[test]
+fn a_large_step_names_its_cause_once() {
+    let mut step = ServiceStep {
+        stop: (1..=1_000).collect(),
+        forget: vec![2_000, 2_001, 2_002],
+        ..ServiceStep::default()
+    };
+    let causes = (1..=1_000).map(|fence| (fence, Drain)).chain([(2_001, NodeLost)]).collect();
+    step.set_causes(&causes);
+    assert_eq!(step.causes, [(Some(Drain), 1_000), (None, 1), (Some(NodeLost), 1)]);
+    assert!(step.caused().eq(causes));
+}
+
+#[test]
+fn each_member_of_a_gang_has_its_own_cause() {
+    let mut rig = training(7);
+    rig.drain(1_000, true, true);
+    rig.tick();
+    rig.fail_over(true);
+    let assigned = rig.state.assignments(1_000).unwrap().items().next().unwrap();
+    assert_eq!(assigned.stop_cause, Some(ForcedDrain));
+    rig.pass(200);
+    assert_eq!(traced(&rig), [Some(ForcedDrain), Some(GangBroken)]);
+    assert_eq!(
+        details(&rig),
+        ["2 stopped; forced_drain: task 0 of run 1 on 1000; gang_broken: task 1 of run 1 on 1001"]
+    );
+}
+
+#[test]
+fn lost_and_cancelled_tasks_have_causes_from_level_7_on() {
+    for level in [6, 7] {
+        let expected = |causes: [StopCause; 2]| causes.map(|cause| (level == 7).then_some(cause));
+        let mut rig = training(level);
+        rig.lose(1_000);
+        rig.pass(600);
+        assert_eq!(traced(&rig), expected([NodeLost, GangBroken]));
+        let mut rig = training(level);
+        rig.tell("train", JobVerb::Cancel { run: None }).unwrap();
+        rig.finish("train", 600);
+        assert_eq!(traced(&rig), expected([Cancelled, Cancelled]));
+        assert_eq!(rig.state.service("train").unwrap().has_causes(), level == 7);
+    }
+}
+
+#[test]
+fn tasks_that_finish_have_no_cause_and_no_event() {
+    let mut rig = Rig::at_level(7, &[1], 20);
+    rig.apply("train", job(1, array(3)));
+    rig.finish("train", 1_000);
+    assert_eq!((traced(&rig), details(&rig)), (vec![None], vec![]));
+}
+
+#[test]
+fn in_mode_static_a_record_loses_its_causes_while_a_node_is_older() {
+    let mut rig = Rig::at_level(7, &[1], 0);
+    rig.roll_out("web", 1, quick_service(1));
+    rig.commit(Command::RemoveNode { node_id: 1_000, force: false });
+    assert_eq!(rig.state.service("web").unwrap().former[0].stop_cause, Some(NodeRemoved));
+    let node_id = rig.add_node(1, Some(6));
+    let command = Box::new(Command::SetCordoned { node_id, cordoned: false });
+    rig.commit(Command::ByLeader { leader: 1, is_backed: true, command });
+    rig.apply("train", job(0, array(1)));
+    rig.pass(200);
+    assert!(!rig.state.services_after("").any(|service| service.has_causes()));
+}

@@ -1,0 +1,99 @@
+//! Why the cluster stops a replica.
+
+use serde::de::value::{Error, StrDeserializer};
+use serde::{Deserialize, Serialize};
+
+use crate::level_range::FeatureLevel;
+
+/// Level from which the log and the records have the causes of stops.
+pub const STOP_CAUSES_LEVEL: FeatureLevel = 7;
+
+/// Why the cluster stops a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum StopCause {
+    /// A new version replaces it.
+    Update,
+    /// An earlier version replaces it.
+    Rollback,
+    /// The service is restarted.
+    Restart,
+    /// One of its secrets has a new value.
+    Secret,
+    /// The service has fewer slots now.
+    ScaleDown,
+    /// The service is stopped.
+    ServiceStopped,
+    /// The service or job is removed.
+    Removed,
+    /// It has failed, or has not become healthy in time.
+    Failed,
+    /// Its node is drained.
+    Drain,
+    /// Its node is drained with `--force`.
+    ForcedDrain,
+    /// Its worker is shutting down.
+    WorkerShutdown,
+    /// The service is rebalanced.
+    Rebalance,
+    /// Its node no longer suits a `per_node` service.
+    NodeUnsuited,
+    /// Its slot or its data went to another replica while its node was out of contact.
+    Replaced,
+    /// One of its volumes is exported, imported or moved.
+    VolumeCopy,
+    /// Its node is removed from the cluster.
+    NodeRemoved,
+    /// The cluster is restored from a backup.
+    Restore,
+    /// Its node was out of contact for too long, so its tasks run elsewhere.
+    NodeLost,
+    /// Its run is cancelled.
+    Cancelled,
+    /// A run with a higher priority needs its room.
+    Preempted,
+    /// Another member of its gang has failed, or was stopped or lost.
+    GangBroken,
+    /// It is a job's replica that has finished its tasks, and gets no more.
+    Idle,
+}
+
+impl StopCause {
+    /// Return the name that it has in JSON, in events and on the wire.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Update => "update",
+            Self::Rollback => "rollback",
+            Self::Restart => "restart",
+            Self::Secret => "secret",
+            Self::ScaleDown => "scale_down",
+            Self::ServiceStopped => "service_stopped",
+            Self::Removed => "removed",
+            Self::Failed => "failed",
+            Self::Drain => "drain",
+            Self::ForcedDrain => "forced_drain",
+            Self::WorkerShutdown => "worker_shutdown",
+            Self::Rebalance => "rebalance",
+            Self::NodeUnsuited => "node_unsuited",
+            Self::Replaced => "replaced",
+            Self::VolumeCopy => "volume_copy",
+            Self::NodeRemoved => "node_removed",
+            Self::Restore => "restore",
+            Self::NodeLost => "node_lost",
+            Self::Cancelled => "cancelled",
+            Self::Preempted => "preempted",
+            Self::GangBroken => "gang_broken",
+            Self::Idle => "idle",
+        }
+    }
+
+    /// Return the cause with this name; none if this release does not know it.
+    pub fn from_name(name: &str) -> Option<Self> {
+        // Most assignments have none, and an error allocates its message.
+        if name.is_empty() {
+            return None;
+        }
+        Self::deserialize(StrDeserializer::<Error>::new(name)).ok()
+    }
+}
