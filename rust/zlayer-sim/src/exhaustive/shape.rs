@@ -78,9 +78,8 @@ pub struct Shape {
     name: &'static str,
     settings: &'static [Setting],
     /// Number of replicas at the start.
-    pub replicas: u8,
-    /// Number of nodes.
-    pub nodes: u8,
+    pub(super) replicas: u8,
+    pub(super) nodes: u8,
 }
 
 impl fmt::Display for Shape {

@@ -16,7 +16,8 @@ fn no_two_steps_break_a_promise() {
 
 #[test]
 fn no_three_steps_break_a_promise_on_one_node() {
-    search(Shape::all().filter(|shape| shape.nodes == 1 && shape.replicas == 1), 3);
+    let names = ["start-first/1on1", "port/1on1", "singleton-volume/1on1"];
+    search(Shape::all().filter(|shape| names.contains(&shape.to_string().as_str())), 3);
 }
 
 #[test]
