@@ -227,6 +227,19 @@ def test_drain_by_click_and_its_command_works_in_a_shell(fleet, tab):
     expect(tab.main.locator(".heading")).to_contain_text("Ready")
 
 
+def test_a_drain_is_previewed(fleet, tab):
+    fleet.apply("bound", place={"affinity": "pin"})
+    fleet.wait_rolled_out("bound")
+    (node,) = (node for node in fleet.nodes().values() if node.get("pinned_services"))
+    tab.show(f"nodes/{node['id']}")
+    dialog = tab.ask("Drain")
+    expect(dialog).to_contain_text(f"bound.0 on {node['name']} holds up the drain")
+    dialog.get_by_label("Keep serving").uncheck()
+    expect(dialog).to_contain_text(f"bound.0 on {node['name']} will be down")
+    dialog.get_by_role("button", name="Close").click()
+    fleet.change("DELETE", "services/bound", None)
+
+
 def test_several_nodes_are_cordoned_after_their_number_is_typed(fleet, tab):
     tab.show("nodes?q=w")
     expect(tab.row("Nodes", "")).to_have_count(2)

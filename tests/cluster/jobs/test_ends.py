@@ -127,6 +127,8 @@ def test_a_task_that_is_stopped_starts_again_under_a_higher_fence(
     run = fleet.ended(name)["run"]
     assert (run["state"], run["retried"]) == ("succeeded", 0)
     assert len((tmp_path / "finished").read_text().split()) == count
+    if cause := {"drain": "forced_drain", "worker": "worker_shutdown"}.get(way):
+        assert f"ended earlier ({cause})" in fleet.cluster.cli_result("job", "ps", name).stderr
 
 
 def test_a_drain_lets_the_task_finish_also_after_its_deadline(fleet: Fleet, tmp_path: Path) -> None:
