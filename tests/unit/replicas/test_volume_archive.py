@@ -115,6 +115,66 @@ def test_extended_attributes_and_acls_are_kept(source: Path, tmp_path: Path) -> 
     assert attributes(unpacked(archive, tmp_path / "from tar")) == attributes(source)
 
 
+def test_acls_pass_to_and_from_tar_as_text(source: Path, tmp_path: Path) -> None:
+    # tar writes the names of user 0 and group 0, and a comment where the mask takes a right away.
+    entries = [
+        (1, 6, -1),
+        (2, 7, 0),
+        (2, 6, 54_321),
+        (4, 0, -1),
+        (8, 4, 0),
+        (16, 6, -1),
+        (32, 0, -1),
+    ]
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    os.mkfifo(source / "queue")
+    for name in ("rows", "queue"):
+        xattrs.setxattr(source / name, "system.posix_acl_access", acl)
+    (source / "inbox").mkdir()
+    xattrs.setxattr(source / "inbox", "system.posix_acl_default", acl)
+    for options in (["--acls"], ["--xattrs"], ["--acls", "--xattrs"]):
+        archive = subprocess.check_output(["tar", "-C", source, "-cS", *options, "."])
+        copy = unpacked(archive, tmp_path / "".join(options))
+        assert (attributes(copy), described(copy)) == (attributes(source), described(source))
+    (by_tar := tmp_path / "by tar").mkdir()
+    extract = ["tar", "-xp", "--acls", "--xattrs", "--warning=no-unknown-keyword"]
+    subprocess.run(extract, cwd=by_tar, input=packed(source), check=True)
+    assert attributes(by_tar) == attributes(source)
+
+
+@pytest.mark.parametrize(
+    ("key", "text", "why"),
+    [
+        ("access", "user::rw-,user:no\\040such:rw-,mask::rw-", "has no user 'no such'"),
+        ("access", "group:4294967296:rw-", "has no group '4294967296'"),
+        ("default", "mask:7:rw-", "is no entry of a POSIX ACL"),
+        ("access", "user:ada:rw-:70", "can't store the extended attribute"),
+        ("ace", "owner@:rw::allow", "NFSv4"),
+    ],
+)
+def test_an_acl_that_cannot_be_kept_is_refused(
+    key: str, text: str, why: str, tmp_path: Path
+) -> None:
+    member = tarfile.TarInfo("rows")
+    member.pax_headers = {f"SCHILY.acl.{key}": text}
+    with pytest.raises(Refused, match=why):
+        unpacked(member.tobuf(tarfile.PAX_FORMAT) + END, tmp_path / "copy")
+
+
+@pytest.mark.parametrize("form", ["gnu", "oldgnu", "posix"])
+def test_a_labelled_incremental_archive_is_taken_only_with_all_files(
+    form: str, source: Path, tmp_path: Path
+) -> None:
+    def archive(*options: str) -> bytes:
+        return subprocess.check_output(["tar", "-cS", "-H", form, *options, "."], cwd=source)
+
+    (source / "Notes").touch()
+    full = archive("-V", "/nightly", "-g", str(tmp_path / "levels"))
+    assert described(unpacked(full, tmp_path / "full")) == described(source)
+    with pytest.raises(Refused, match="is incremental, and lacks files"):
+        unpacked(archive("-g", str(tmp_path / "levels")), tmp_path / "changes")
+
+
 def test_no_capability_is_imported_and_no_attribute_is_lost_in_silence(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

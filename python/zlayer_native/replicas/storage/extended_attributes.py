@@ -1,4 +1,4 @@
-"""A file's extended attributes and ACLs in a tar archive, as `tar --xattrs` writes them.
+"""A file's extended attributes and ACLs in a tar archive, as `tar --xattrs --acls` writes them.
 
 Only those that the file's owner could set are read or written. Capabilities and the labels of
 security modules belong to the machine.
@@ -8,11 +8,15 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Mapping
+from pathlib import Path
 
+from zlayer_native.replicas.storage import acl_text
 from zlayer_native.system.files import xattrs
 
 _PREFIX = "SCHILY.xattr."
-_ACLS = ("system.posix_acl_access", "system.posix_acl_default")
+_ACCESS = "system.posix_acl_access"
+#: The attributes that are ACLs, and the headers that have them as text.
+_ACLS = {_ACCESS: "SCHILY.acl.access", "system.posix_acl_default": "SCHILY.acl.default"}
 
 
 def _is_owners(name: str) -> bool:
@@ -20,24 +24,26 @@ def _is_owners(name: str) -> bool:
     return (name.startswith("user.") and name.isprintable()) or name in _ACLS
 
 
-def as_headers(descriptor: int) -> dict[str, str]:
-    """Return the PAX headers with the attributes of an open file or folder."""
+def as_headers(file: int | Path) -> dict[str, str]:
+    """Return the PAX headers with the attributes of a file or folder."""
     headers = {}
     try:
-        names = xattrs.listxattr(descriptor)
+        names = xattrs.listxattr(file)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
         names = []
     for name in filter(_is_owners, names):
         try:
-            value = xattrs.getxattr(descriptor, name)
+            value = xattrs.getxattr(file, name)
         except OSError as error:
             if error.errno != errno.ENODATA:  # Its program has removed it meanwhile.
                 raise
         else:
             escaped = name.replace("%", "%25").replace("=", "%3D")  # A PAX keyword ends at "=".
             headers[_PREFIX + escaped] = value.decode(errors="surrogateescape")
+            if name in _ACLS:
+                headers[_ACLS[name]] = acl_text.to_text(value)
     return headers
 
 
@@ -45,11 +51,23 @@ def of_headers(headers: Mapping[str, str]) -> tuple[tuple[str, bytes], ...]:
     """Return the names and values in an entry's PAX headers.
 
     ACLs come last, because one may take away the right to set the others.
+
+    Raises:
+        ValueError: an ACL can't be read. Without it, the group would get the rights of its mask.
     """
     found = {
-        key.removeprefix(_PREFIX).replace("%3D", "=").replace("%25", "%"): value
+        key.removeprefix(_PREFIX).replace("%3D", "=").replace("%25", "%"): value.encode(
+            errors="surrogateescape"
+        )
         for key, value in headers.items()
         if key.startswith(_PREFIX)
     }
+    if headers.get("SCHILY.acl.ace"):
+        raise ValueError("it is an NFSv4 ACL")
+    for name, key in _ACLS.items():
+        if name not in found and headers.get(key):  # The attribute has ids, and the text names.
+            acl = acl_text.from_text(headers[key])
+            if name != _ACCESS or not acl_text.is_only_mode(acl):
+                found[name] = acl
     names = sorted(filter(_is_owners, found), key=_ACLS.__contains__)
-    return tuple((name, found[name].encode(errors="surrogateescape")) for name in names)
+    return tuple((name, found[name]) for name in names)

@@ -12,7 +12,7 @@ import errno
 import os
 import stat
 import tarfile
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any, NamedTuple, cast
 
@@ -30,6 +30,8 @@ _HEADER_BYTES_MAX = 1 << 20
 _RESERVE_BYTES = 32 << 20
 #: In the comment of a file with holes. Other readers ignore it.
 _SPARSE = "sparse"
+#: Kinds of GNU tar's entries: a folder with its listing (`-g`), and the archive's label (`-V`).
+_GNU_FOLDER, _GNU_LABEL = b"D", b"V"
 _TYPES = {
     stat.S_IFREG: tarfile.REGTYPE,
     stat.S_IFDIR: tarfile.DIRTYPE,
@@ -69,7 +71,7 @@ def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> 
     try:
         if member.issym():
             member.linkname = os.readlink(entry.base, dir_fd=entry.parent)
-        elif member.isdir():
+        elif member.isdir() or member.isfifo():
             _with_attributes(member, folder)
         elif first := linked.get((status.st_dev, status.st_ino)):
             member.type, member.linkname = tarfile.LNKTYPE, first
@@ -103,10 +105,10 @@ def _member(name: str, status: os.stat_result) -> tarfile.TarInfo:
 
 
 def _with_attributes(member: tarfile.TarInfo, folder: Folder) -> tarfile.TarInfo:
-    """Add the extended attributes of a member that is a folder."""
-    descriptor = folder.open(member.name, os.O_RDONLY | os.O_DIRECTORY)
+    """Add the extended attributes of a member that is a folder or a pipe."""
+    descriptor = folder.open(member.name, os.O_PATH)  # Opening a pipe would wake its writer.
     try:
-        member.pax_headers = extended_attributes.as_headers(descriptor)
+        member.pax_headers = extended_attributes.as_headers(Path(f"/proc/self/fd/{descriptor}"))
     finally:
         os.close(descriptor)
     return member
@@ -182,8 +184,10 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
                 count = 0
                 while (member := archive.next()) is not None:
                     cast("Any", archive).members.clear()  # It would keep them all.
-                    writer.add(member)
-                    count += 1
+                    if member.type != _GNU_LABEL:
+                        _read_incremental(member, source)
+                        writer.add(member)
+                        count += 1
         except (tarfile.TarError, RecursionError, ValueError, OverflowError):
             if source.tell() > tarfile.BLOCKSIZE:
                 raise _bad(f"the archive is damaged before byte {source.tell()}") from None
@@ -198,6 +202,31 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
         writer.finish()
 
 
+def _read_incremental(member: tarfile.TarInfo, source: _Source) -> None:
+    """Make an entry of `tar -g` a plain one. Refuse an archive that lacks the unchanged files."""
+    header = source.last
+    if header[257:265] == tarfile.GNU_MAGIC and header[345]:
+        # It has times where POSIX has the start of a long name, and `tarfile` takes them for that.
+        times, name = (
+            field.partition(b"\0")[0].decode(errors="surrogateescape")
+            for field in (header[345:500], header[:100])
+        )
+        if member.name.rstrip("/") == f"{times}/{name}".rstrip("/"):
+            member.name = name
+    listing: Iterable[bytes | memoryview] = [
+        member.pax_headers.get("GNU.dumpdir", "").encode(errors="surrogateescape")
+    ]
+    if member.type == _GNU_FOLDER:
+        member.type, listing = tarfile.DIRTYPE, source.pieces(member.size)
+    seen = b"\0"
+    for piece in listing:
+        if b"\0N" in (seen := seen[-1:] + piece):  # "N" marks a name that is not in the archive.
+            raise _bad(
+                f"the archive is incremental, and lacks files of {member.name[:200]!r}: extract"
+                " all its levels with tar, and import an archive of the result"
+            )
+
+
 class _Facts(NamedTuple):
     """What an entry gets once it has its content."""
 
@@ -210,7 +239,13 @@ class _Facts(NamedTuple):
     @classmethod
     def of(cls, member: tarfile.TarInfo) -> _Facts:
         mode = member.mode & (0o3777 if member.isdir() else 0o1777)
-        attributes = extended_attributes.of_headers(member.pax_headers)
+        try:
+            attributes = extended_attributes.of_headers(member.pax_headers)
+        except ValueError as error:
+            raise _bad(
+                f"the ACL of the archive's entry {member.name[:200]!r} can't be used ({error}):"
+                " make the archive with GNU `tar --xattrs`, which stores ACLs with numeric ids"
+            ) from None
         return cls(member.uid, member.gid, mode, member.mtime, attributes)
 
 
