@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 from typing import Any
 
@@ -141,3 +142,24 @@ def test_the_new_slot_of_a_machine_that_enrols_again_does_not_start_empty(
     with pytest.raises(CannotStart, match="when this machine was node 0"):
         volumes.prepare_volumes(replica, tmp_path, None)
     assert [one["slot"] for one in volume_store.scan(tmp_path)] == [0]
+
+
+@pytest.mark.parametrize("code", [errno.ENOSPC, errno.EDQUOT])
+def test_the_mark_of_a_move_is_set_and_lifted_on_a_full_disk(
+    code: int, tmp_path: Path, volume: StoredVolume, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def sizes() -> dict[Path, int]:
+        return {path: path.stat().st_size for path in volume.path.parent.iterdir()}
+
+    def no_room(*_: object) -> None:
+        raise OSError(code, "no room")
+
+    volume.mark(Identity(7, 0))
+    before = sizes()
+    monkeypatch.setattr("json.dump", no_room)
+    assert not start(tmp_path, 7, failed_moves=1)
+    assert (volume.identity(), sizes()) == (Identity(7), before)
+    volume.mark(Identity(7, 1))
+    assert (volume.identity(), sizes()) == (Identity(7, 1), before)
+    with pytest.raises(OSError, match="no room"):
+        StoredVolume(tmp_path, "db.0.other").mark(Identity(8))

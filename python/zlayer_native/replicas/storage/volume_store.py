@@ -13,6 +13,7 @@ Each change is a rename, in an order in which a crash leaves no id beside other 
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import os
 import re
@@ -135,17 +136,32 @@ class StoredVolume:
             return new
 
     def mark(self, identity: Identity) -> None:
-        """Write its identity, durably."""
+        """Write its identity, durably. A move's mark can also be set and lifted on a full disk."""
         with self.changing:
             new = self._id_file.with_suffix(".new")
             new.unlink(missing_ok=True)
-            with new.open("x") as file:
-                os.fchmod(file.fileno(), 0o600)
-                json.dump(identity._asdict(), file)
-                file.flush()
-                os.fsync(file.fileno())
-            new.replace(self._id_file)
+            try:
+                with new.open("x") as file:
+                    os.fchmod(file.fileno(), 0o600)
+                    json.dump(identity._asdict(), file)
+                    file.flush()
+                    os.fsync(file.fileno())
+                new.replace(self._id_file)
+            except OSError as error:
+                new.unlink(missing_ok=True)
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._id_file.exists():
+                    raise
+                self._overwrite(identity)
             sync_folder(self.path.parent)
+
+    def _overwrite(self, identity: Identity) -> None:
+        """Write into the block that the file has. One sector of the same size is written whole."""
+        # Without spaces, it is no longer than the text that it replaces.
+        text = json.dumps(identity._asdict(), separators=(",", ":")).encode()
+        with os.fdopen(os.open(self._id_file, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:
+            file.write(text.ljust(os.fstat(file.fileno()).st_size))
+            file.flush()
+            os.fsync(file.fileno())
 
     def make_parents(self) -> None:
         """Make the folders above it. The slot's is closed to other accounts at first."""
