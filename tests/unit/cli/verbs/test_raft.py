@@ -359,7 +359,7 @@ def test_the_same_cluster_goes_on_with_its_own_keys_alone(
         trust["servers"] = {"3": ["lost.example:3671", f"127.0.0.1:{port}"]}
         assert f"server 3 can be reached at 127.0.0.1:{port}" in restore(code=1)
         assert restore.resumed == []
-        restore("--even-if-reachable")
+        assert "all replicas of all services restart together" in restore("--even-if-reachable")
         trust["servers"] = {"3": ["lost.example:3671"]}
     told = restore("--node-id", 2)
     assert "30 seconds unless a program chose another, an hour at most" in told

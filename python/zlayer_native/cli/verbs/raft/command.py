@@ -14,6 +14,7 @@ from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.health import health_cell, reason_cell
 from zlayer_native.cli.verbs.raft.feature_level import app as feature_level
+from zlayer_native.cli.verbs.raft.restored_work import RESTART_WARNING
 from zlayer_native.cli.verbs.raft.snapshot import app as snapshot
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.client.http.connection import Remote
@@ -213,7 +214,7 @@ def recover(
         typer.Option(
             "--from-copy",
             help="The directory is an old copy. Treat it as a backup: no ID or fencing token is"
-            " issued twice, replicas restart once, and singletons wait until their old runs"
+            " issued twice, replicas restart together, and singletons wait until their old runs"
             " have ended.",
         ),
     ] = False,
@@ -240,6 +241,7 @@ def recover(
     output.plain_line("this server is the only one of its cluster now")
     output.note(f"the former control folder: {kept}")
     if from_copy:
+        output.note(RESTART_WARNING)
         output.note(
             "tasks that finished after the copy was made run again. Scheduled runs that have been"
             " due since then count as missed and are not started; `zlayerd job ls` shows the jobs"

@@ -13,6 +13,13 @@ from zlayer_native.model.text import text
 #: Services or jobs that a message names; the others are counted.
 _NAMED_MAX = 10
 
+#: What happens when the server of a cluster that was taken back to an earlier state starts.
+RESTART_WARNING = (
+    "warning: when this server starts, all replicas of all services restart together, whatever"
+    " their `update` settings, so each service is down until its replicas are ready again. They"
+    " keep running until then: choose the moment"
+)
+
 
 class RestoredWork:
     """The services and jobs of a backup, checked before the restore writes anything.

@@ -16,7 +16,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.verbs.raft import backup_artifacts, saved_backup
-from zlayer_native.cli.verbs.raft.restored_work import RestoredWork, volumes_of
+from zlayer_native.cli.verbs.raft.restored_work import RESTART_WARNING, RestoredWork, volumes_of
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.client.admin import backups
 from zlayer_native.client.http.connection import Remote
@@ -183,7 +183,7 @@ def restore(
         typer.Option(
             "--same-cluster",
             help="Restore as the same cluster after all its servers are lost. Workers reconnect"
-            " automatically.",
+            " automatically, and all replicas then restart together.",
         ),
     ] = False,
     even_if_reachable: Annotated[
@@ -276,6 +276,7 @@ def _resume(
     made = {"cluster_id": header["cluster_id"], "data_dir": str(data_dir), "restored": header}
     told = f"server {own} goes on alone with {_summary(header)}"
     output.outcome(form, made | work.document(), header["cluster_id"], told)
+    output.note(RESTART_WARNING)
     output.note(
         "singletons start again when each node has reconnected and stopped its old replicas. Stop"
         " the replicas on the lost servers, and on machines that joined after the backup, yourself"
@@ -333,8 +334,8 @@ def _restore(
     output.outcome(form, made | work.document(), authority.cluster_id, told)
     output.note(
         "the old workers may still run their replicas, so services treat them as lost nodes and"
-        " singletons wait. Once they and the old servers are stopped or have enrolled again, run"
-        " `zlayerd node remove --state Unreachable`"
+        " singletons wait, as do new volumes. Once they and the old servers are stopped or have"
+        " enrolled again, run `zlayerd node remove --state Unreachable`"
     )
     if secrets.lost:
         output.note(
