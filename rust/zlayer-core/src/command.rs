@@ -20,7 +20,7 @@ use crate::record::{
     Value,
 };
 use crate::secret::SealedSecret;
-use crate::service::{ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
+use crate::service::{DiskNote, ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
 use crate::time::UnixMs;
 
 pub use outcome::Outcome;
@@ -450,6 +450,11 @@ pub enum Command {
         token: u64,
         /// The step.
         change: VolumeChange,
+    },
+    /// Records the data on workers' disks that is no volume's own. Answers `Done`. Of feature level 7.
+    NoteDisks {
+        /// What each of these nodes has.
+        disks: Vec<DiskNote>,
     },
     /// Removes a secret that no service uses. Answers `Done`.
     RemoveSecret {

@@ -40,7 +40,7 @@ pub enum Overdue {
 }
 
 impl Retention {
-    /// Decide about a node; none if it is not past the retention, has named volumes, or if that is in doubt.
+    /// Decide about a node; none if it is not past the retention, may have data of volumes, or if that is in doubt.
     pub fn judge(&self, state: &State, id: NodeId, moment: Moment) -> Option<Overdue> {
         let led_ms = moment.now.since(self.began.0);
         // A server's node ends with the server.
@@ -58,7 +58,7 @@ impl Retention {
             Liveness::Ready | Liveness::Suspect => None,
             Liveness::Unreachable if has_replicas() => Some(Overdue::MayRunReplicas),
             // It could not come back to the slots that need its data.
-            _ if state.volumes().slots().any(|(_, _, own)| own.node == id) => None,
+            _ if state.may_have_data(id) => None,
             Liveness::Unreachable | Liveness::Left => Some(Overdue::Remove),
         }
     }

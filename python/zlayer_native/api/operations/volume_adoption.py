@@ -67,7 +67,7 @@ def check_reachable(slot: Slot, found: FoundCopy) -> None:
     if not slot.is_connected(node := found["node_id"]):
         raise Refused(
             f"that data of volume {slot.name} is on {slot.label(node)}, which is not connected:"
-            f" start it, or if it is gone for good, run `zlayerd node remove {node}`",
+            f" start it, or if it is gone for good, run `zlayerd node remove {node} --force`",
             code="refused",
         )
 

@@ -8,7 +8,7 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
 from zlayer_native.model.generated.coordination import Condition, HeldLock, Write
 from zlayer_native.model.generated.inventory import Inventory
 from zlayer_native.model.generated.services import Verb
-from zlayer_native.model.generated.session import GuardDeath
+from zlayer_native.model.generated.session import DiskVolume, GuardDeath
 
 
 class RevokeToken(TypedDict):
@@ -607,6 +607,17 @@ class SlotCopies(TypedDict):
     """Their ids, by the names of the volumes."""
 
 
+class DiskNote(TypedDict):
+    """The copies on a node's disk that are no volume's own."""
+
+    node_id: int
+    """Id of the node."""
+    found: list[DiskVolume]
+    """The copies; they replace those that were recorded."""
+    is_reported: bool
+    """Its worker has reported to the leader, so the disk is known again after a restore."""
+
+
 CaStage: TypeAlias = Literal["trust", "sign"]
 """Where a rotation of the CA is."""
 
@@ -872,6 +883,17 @@ class SwitchVolumes(TypedDict):
     """The copies of each slot."""
 
 
+class NoteDisks(TypedDict):
+    """
+    Records the data on workers' disks that is no volume's own. Answers `Done`. Of feature
+    level 7.
+    """
+
+    type: Literal["note_disks"]
+    disks: list[DiskNote]
+    """What each of these nodes has."""
+
+
 class AdvanceCaRotation(TypedDict):
     """
     Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Answers
@@ -1064,6 +1086,7 @@ Command: TypeAlias = Union[
     SwitchVolumes,
     RemoveVolume,
     ChangeVolumes,
+    NoteDisks,
     RemoveSecret,
     NoteAccess,
     NoteIncident,

@@ -233,6 +233,7 @@ AdviceVerb: TypeAlias = Literal[
     "job_trigger",
     "job_rm",
     "volume_ls",
+    "volume_export",
     "volume_discard",
     "volume_adopt",
     "volume_adopt_all",

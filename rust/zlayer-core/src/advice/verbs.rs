@@ -81,6 +81,8 @@ verbs! {
     JobRm => Job, Member, "job rm {subject}";
     /// List the volumes of the project.
     VolumeLs => Volume, Member, "volume ls";
+    /// Write the data of a volume to a file.
+    VolumeExport => Volume, Member, "volume export {subject} --stop --file ARCHIVE";
     /// Give up the data of a volume whose node is gone.
     VolumeDiscard => Volume, Member, "volume rm --force {subject}";
     /// Use the data that was found on a node, which is the argument.

@@ -11,7 +11,7 @@ use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::needs::NeedsStep;
 use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
-use crate::service::{STOP_CAUSES_LEVEL, ServiceVerb, VOLUME_IDENTITY_LEVEL};
+use crate::service::{DISK_RECORDS_LEVEL, STOP_CAUSES_LEVEL, ServiceVerb, VOLUME_IDENTITY_LEVEL};
 
 /// Level of [`Transition::closed_by_peer`].
 const CLOSED_BY_PEER_LEVEL: FeatureLevel = 6;
@@ -146,6 +146,7 @@ impl Command {
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
             Self::ChangeApplication { .. } => ("change_application", APPLICATIONS_LEVEL),
+            Self::NoteDisks { .. } => ("note_disks", DISK_RECORDS_LEVEL),
             Self::RemoveVolume { .. } => ("remove_volume", 5),
             Self::ChangeVolumes { .. } => ("change_volumes", VOLUME_IDENTITY_LEVEL),
             Self::SwitchVolumes { .. } => ("switch_volumes", VOLUME_IDENTITY_LEVEL),

@@ -1,11 +1,13 @@
 //! The volumes that workers have reported on their disks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::record::{NodeId, NodeRecord};
-use crate::service::{DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
+use crate::service::{DiskRecords, DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
+use crate::time::MonoMs;
 
-/// What each worker has reported last. It is kept while the node is away, until the node is removed.
+/// What each worker has reported last, or else what the log has of its disk. It is kept until the node is removed.
 #[derive(Debug, Clone, Default)]
 pub struct Disks {
     by_node: BTreeMap<NodeId, Vec<DiskVolume>>,
@@ -13,13 +15,21 @@ pub struct Disks {
     by_service: BTreeMap<String, BTreeSet<NodeId>>,
     /// Nodes whose workers know no identities, and report no volumes.
     older: BTreeSet<NodeId>,
+    /// The log's records, as they were last followed.
+    records: Arc<DiskRecords>,
+    /// Keys of the volumes whose copies have changed since their users were last looked at.
+    pub(super) changed: BTreeSet<String>,
+    /// Nothing has changed since the log was seen to have all found data.
+    pub(super) is_recorded: bool,
+    /// When that may be checked again.
+    pub(super) next_round: MonoMs,
 }
 
 impl Disks {
-    /// Take a worker's report; return the services for which it has changed.
-    pub(super) fn take(&mut self, node: NodeId, volumes: &[DiskVolume]) -> BTreeSet<String> {
+    /// Take a worker's report.
+    pub(super) fn take(&mut self, node: NodeId, volumes: &[DiskVolume]) {
         if self.by_node.get(&node).map_or(&[][..], Vec::as_slice) == volumes {
-            return BTreeSet::new();
+            return;
         }
         let before = self.by_node.remove(&node).unwrap_or_default();
         for one in &before {
@@ -36,7 +46,32 @@ impl Disks {
         if !volumes.is_empty() {
             self.by_node.insert(node, volumes.to_vec());
         }
-        before.iter().chain(volumes).map(|one| one.service.clone()).collect()
+        self.changed.extend(before.iter().chain(volumes).map(|copy| copy.service.clone()));
+        self.is_recorded = false;
+    }
+
+    /// Take the log's records; return the former ones if they have changed.
+    pub(super) fn replace_records(
+        &mut self,
+        records: &Arc<DiskRecords>,
+    ) -> Option<Arc<DiskRecords>> {
+        if Arc::ptr_eq(&self.records, records) {
+            return None;
+        }
+        self.is_recorded = false;
+        Some(std::mem::replace(&mut self.records, Arc::clone(records)))
+    }
+
+    /// Return the nodes that have not reported since a restore, according to the log.
+    pub(super) fn unreported(&self) -> impl Iterator<Item = NodeId> {
+        self.records.unreported.iter().copied()
+    }
+
+    /// Have the log checked again if it has a record of this node, which has reported or changed its state.
+    pub(super) fn check_again(&mut self, node: NodeId) {
+        if self.records.unreported.contains(&node) || self.records.found.contains_key(&node) {
+            self.is_recorded = false;
+        }
     }
 
     /// Forget the copies on a node out of contact that an operator has given up: they were a volume's own `before`.
@@ -56,6 +91,7 @@ impl Disks {
 
     /// Take a node over from the control state; none if it was removed.
     pub(super) fn follow(&mut self, id: NodeId, node: Option<&NodeRecord>) {
+        self.check_again(id);
         if node.is_some_and(is_older) {
             self.older.insert(id);
         } else {

@@ -182,7 +182,9 @@ impl FleetState {
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
         self.view.has_owners_level = state.feature_level() >= crate::job::OWNERS_LEVEL;
         let before = std::mem::replace(&mut self.view.volumes, state.volumes().clone());
+        self.follow_disk_records(state);
         if !before.is_shared_with(state.volumes()) {
+            self.disks.is_recorded = false;
             for node in self.view.not_ready.union(&self.suspect) {
                 self.disks.forget_given_up(*node, &before, state.volumes());
             }

@@ -23,6 +23,7 @@ mod drain_preview;
 mod early_reports;
 mod endpoints;
 mod fleet_state;
+mod found_data;
 mod incidents;
 mod memory;
 mod needs;

@@ -119,6 +119,7 @@ impl Planner {
             self.touch(state.services_after("").map(|service| service.name.clone()));
         }
         self.touch(touched.names);
+        self.touch_volume_users(state);
         for (node, report) in self.early.take_due(state, now) {
             self.take_report(state, node, &report, now);
         }
@@ -188,8 +189,9 @@ impl Planner {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
         self.touch_by_report(names);
         if state.node(node).is_some() {
-            let keys = self.fleet.disks.take(node, &report.volumes);
-            self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|one| one.name.clone()));
+            self.fleet.disks.take(node, &report.volumes);
+            self.fleet.disks.check_again(node);
+            self.touch_volume_users(state);
         }
         self.note_remarks(state, node, report);
         self.note_left(state, node, report);
@@ -198,6 +200,17 @@ impl Planner {
                 self.note_failure(service, &failure, now);
             }
         }
+    }
+
+    /// Look again at the users of the volumes whose copies have changed.
+    fn touch_volume_users(&mut self, state: &State) {
+        let keys = std::mem::take(&mut self.fleet.disks.changed);
+        self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|user| user.name.clone()));
+    }
+
+    /// Return the command that records found data, if the log lacks any. One that gets lost is returned again later.
+    pub fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
+        self.fleet.take_disk_notes(state, now)
     }
 
     /// Return the commands that record new stalls and deaths of guards as events. One that gets lost is returned again later.

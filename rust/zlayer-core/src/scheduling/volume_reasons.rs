@@ -6,7 +6,7 @@ use crate::project::local_name;
 use crate::record::NodeId;
 use crate::rollout::Stage;
 use crate::service::{
-    DiskVolume, ServiceRecord, SlotVolumes, Spec, shared_key, shared_name, volume_name,
+    DiskVolume, Kind, ServiceRecord, SlotVolumes, Spec, shared_key, shared_name, volume_name,
 };
 
 use super::fleet_state::FleetState;
@@ -17,7 +17,7 @@ use super::volumes::has_record;
 const EXPLAINED_MAX: usize = 100;
 
 impl FleetState {
-    /// Say why a replica that has a node does not run on its volumes.
+    /// Say why a replica that has a node does not run on its volumes, or may run on the wrong data.
     pub fn volume_trouble(&self, service: &ServiceRecord) -> Option<Explanation> {
         let mut slots = self.view.volumes.slots_of(&service.name);
         let of_slots = slots.find_map(|(slot, own)| {
@@ -28,7 +28,7 @@ impl FleetState {
             let spec = service.spec(replica.version).ok().filter(|_| !serves)?;
             self.trouble_of_slot(&service.name, spec, slot)
         });
-        of_slots.or_else(|| {
+        let trouble = of_slots.or_else(|| {
             let spec = service.spec(service.rollout.target()).ok();
             let spec = spec.filter(|spec| spec.has_shared_volumes())?;
             service.replicas().find(|(_, replica)| {
@@ -37,7 +37,42 @@ impl FleetState {
                     || self.view.not_ready.contains(&replica.grant.node)
             })?;
             self.trouble_of_shared(service, spec)
-        })
+        });
+        trouble.or_else(|| self.other_data(service))
+    }
+
+    fn other_data(&self, service: &ServiceRecord) -> Option<Explanation> {
+        let (node, copy) = self.found_beside(service)?;
+        let volume = volume_name(&copy.service, copy.slot, &copy.name);
+        let discard = Self::on_copy(AdviceVerb::VolumeDiscardFound, node, copy);
+        let adopt = Self::on_copy(AdviceVerb::VolumeAdopt, node, copy);
+        let text = format!(
+            "volume {} is in use, but other data for it was found on node {}: to use that instead, \
+             stop the volume's users, export and remove the volume, and run {adopt}; to delete \
+             the found data, run {discard}",
+            local_name(&volume),
+            self.names.of(node)
+        );
+        Some(Explanation::new(text).advising(adopt).advising(discard))
+    }
+
+    /// Name a node that keeps a slot from making the volume `shown` after a restore: a lost one first, which needs an operator.
+    fn unknown_disk(&self, spec: &Spec, slot: u32, shown: &str) -> Option<Explanation> {
+        let may_have = |node: &NodeId| spec.kind != Kind::PerNode || *node == NodeId::from(slot);
+        let nodes = || self.unreported().filter(may_have);
+        let node = nodes().min_by_key(|node| !self.view.lost.contains_key(node))?;
+        let others = match nodes().count() - 1 {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        let remove = Advice::new(AdviceVerb::NodeRemove, node);
+        let text = format!(
+            "volume {shown} would start empty, but node {}{others} has not reported since the \
+             restore, and may have its data: start that node; if it is gone for good or has \
+             enrolled again, run {remove}",
+            self.names.of(node)
+        );
+        Some(Explanation::new(text).advising(remove))
     }
 
     fn trouble_of_shared(&self, service: &ServiceRecord, spec: &Spec) -> Option<Explanation> {
@@ -101,6 +136,9 @@ impl FleetState {
                         || self.view.lost.contains_key(&own.node))
             };
             let Some(own) = own.filter(is_made) else {
+                if best.is_none() && self.identifies && !has_record(own, name) {
+                    return self.unknown_disk(spec, slot, shown);
+                }
                 let (node, copy) = best?;
                 let discard = Self::on_copy(AdviceVerb::VolumeDiscardFound, *node, copy);
                 let text = format!("to delete it, run {discard}");

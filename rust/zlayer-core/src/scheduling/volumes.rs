@@ -7,16 +7,16 @@ use crate::reconcile::PlanBug;
 use crate::record::NodeId;
 use crate::rollout::Stage;
 use crate::service::{
-    DiskVolume, HOLD_MS, Kind, NewReplica, ServiceRecord, SlotVolumes, Spec, VolumeIdentity,
-    VolumeNote,
+    DiskVolume, HOLD_MS, Kind, NewReplica, ReplicaRecord, ServiceRecord, SlotVolumes, Spec,
+    VolumeIdentity, VolumeNote,
 };
 use crate::time::MonoMs;
 
 use super::fleet_state::{FleetState, SeenHold};
 use super::obstacles::Wanted;
 
-/// Time for which a restored cluster makes no new volume while a node has yet to report its disk, milliseconds. Chosen: longer
-/// than workers take to reconnect.
+/// Time for which a new leader of a restored cluster makes no volume while a node with a lease has yet to report, milliseconds.
+/// That is all the protection while the feature level is held below 7. Chosen: longer than workers take to reconnect.
 const RESTORED_MS: u64 = 15_000;
 
 impl FleetState {
@@ -57,6 +57,25 @@ impl FleetState {
         found.iter().copied().filter(concerns).collect()
     }
 
+    /// Return found data of a volume that a healthy replica of the service runs on: the replica may have the wrong copy.
+    pub(crate) fn found_beside(&self, service: &ServiceRecord) -> Option<(NodeId, &DiskVolume)> {
+        let shared = service.shared_keys();
+        let mut found = shared.iter().chain([&service.name]).flat_map(|key| self.found_of(key));
+        found.find(|(_, copy)| {
+            let shares = |replica: &ReplicaRecord| {
+                self.is_seen_healthy(replica)
+                    && service.spec(replica.version).is_ok_and(|spec| spec.shares(&copy.name))
+            };
+            if copy.is_leftover() {
+                false
+            } else if copy.service == service.name {
+                self.runs_on(service, copy.slot, &copy.name)
+            } else {
+                service.replicas().any(|(_, replica)| shares(replica))
+            }
+        })
+    }
+
     /// Set [`crate::reconcile::View::held`] and `withheld` for a decision about this service.
     pub(super) fn look_at_volumes(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.view.held = self.held_slots(&service.name, now);
@@ -82,13 +101,14 @@ impl FleetState {
         held
     }
 
-    /// Whether the cluster was restored a moment ago, and a node has yet to report its disk.
+    /// Whether the cluster was restored, and a node has yet to report its disk.
     pub(super) fn is_early(&self, now: MonoMs) -> bool {
-        self.view.unconfirmed.iter().any(|(node, doubt)| {
-            !self.has_reported(*node)
-                && !self.view.not_ready.contains(node)
-                && now.since(doubt.since) < RESTORED_MS
-        })
+        self.unreported().next().is_some()
+            || self.view.unconfirmed.iter().any(|(node, doubt)| {
+                !self.has_reported(*node)
+                    && !self.view.not_ready.contains(node)
+                    && now.since(doubt.since) < RESTORED_MS
+            })
     }
 
     /// Return the slots that would make a new volume, although its data may be there already.
@@ -101,15 +121,23 @@ impl FleetState {
             return BTreeSet::new();
         }
         let found = self.found_of(&service.name);
-        let is_early = self.is_early(now);
+        let is_per_node = spec.kind == Kind::PerNode;
+        let unknown: BTreeSet<u32> = if is_per_node {
+            // Only its own node can have the data of such a slot.
+            self.unreported().filter_map(|node| u32::try_from(node).ok()).collect()
+        } else {
+            (0..if self.is_early(now) { service.wanted } else { 0 }).collect()
+        };
         let of_copies = found.iter().flat_map(|(node, copy)| {
-            [Some(copy.slot), u32::try_from(*node).ok().filter(|_| spec.kind == Kind::PerNode)]
+            [Some(copy.slot), u32::try_from(*node).ok().filter(|_| is_per_node)]
         });
-        let slots = of_copies.flatten().chain(0..if is_early { service.wanted } else { 0 });
+        let slots = of_copies.flatten().chain(unknown.iter().copied());
         let waits = |slot: &u32| {
             let own = self.view.volumes.of_slot(&service.name, *slot);
             let mut new = spec.named_volumes().filter(|name| !has_record(own, name));
-            new.any(|name| is_early || !Self::in_the_way(&found, spec, (*slot, name)).is_empty())
+            new.any(|name| {
+                unknown.contains(slot) || !Self::in_the_way(&found, spec, (*slot, name)).is_empty()
+            })
         };
         slots.filter(waits).collect()
     }
@@ -173,10 +201,13 @@ impl FleetState {
         let has_it = |spec: &Spec| spec.named_volumes().any(|one| one == name);
         let mut replicas = service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
         replicas.any(|replica| {
-            let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
-            matches!(stage, Some(Stage::Healthy { .. }))
-                && service.spec(replica.version).is_ok_and(has_it)
+            self.is_seen_healthy(replica) && service.spec(replica.version).is_ok_and(has_it)
         })
+    }
+
+    fn is_seen_healthy(&self, replica: &ReplicaRecord) -> bool {
+        let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        matches!(stage, Some(Stage::Healthy { .. }))
     }
 
     /// Find a node on which a slot could run after a move: `to`, or else the one with the fewest volumes.

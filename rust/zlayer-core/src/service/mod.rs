@@ -5,6 +5,7 @@
 
 mod artifact;
 mod container;
+mod disk_records;
 mod error;
 mod fencing;
 mod files;
@@ -26,11 +27,14 @@ mod step;
 mod verb;
 mod versions;
 mod volume_identity;
+mod volume_warning;
 mod volumes;
 mod waiting;
 
 pub use crate::stop_cause::{STOP_CAUSES_LEVEL, StopCause};
 pub use artifact::{Artifact, is_sha256};
+pub(crate) use disk_records::DiskRecords;
+pub use disk_records::{DISK_RECORDS_LEVEL, DiskNote};
 pub use error::ServiceError;
 pub use fencing::Fencing;
 pub use files::{ReplicaFile, SecretUse};

@@ -121,6 +121,11 @@ impl SlotVolumes {
 }
 
 impl DiskVolume {
+    /// Whether a move or an import has left it: it is superseded, or was never put to use.
+    pub fn is_leftover(&self) -> bool {
+        self.is_staged || self.superseded_at.is_some()
+    }
+
     /// Whether its names are valid ones, and so are safe to show.
     pub fn is_valid(&self) -> bool {
         may_hold(&self.service, self.slot, &self.name) && is_volume_name(&self.name) && self.id != 0

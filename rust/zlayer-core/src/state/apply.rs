@@ -178,6 +178,7 @@ impl State {
             Command::ChangeVolumes { service, slot, token, change } => {
                 self.change_volumes((service, *slot), *token, change)
             }
+            Command::NoteDisks { disks } => self.note_disks(disks),
             Command::RemoveSecret { name } => self.remove_secret(name),
             Command::NoteIncident { node_id, incident } => {
                 Ok(self.note_incident(*node_id, *incident))

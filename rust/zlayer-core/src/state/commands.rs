@@ -6,6 +6,7 @@ pub(super) mod ca;
 pub(super) mod clients;
 pub(super) mod clock;
 pub(super) mod desired;
+mod disks;
 pub(super) mod feature_level;
 pub(super) mod identity;
 mod job_secrets;

@@ -108,6 +108,10 @@ impl State {
                 return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
             }
         }
+        if let Some(copy) = self.disks.found.values().flatten().find(|copy| !copy.is_valid()) {
+            let record = quoted("found data of", &copy.service);
+            return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
+        }
         for value in self.values("", "") {
             check_value(&value.key, &value.value).map_err(of(|| quoted("value", &value.key)))?;
         }

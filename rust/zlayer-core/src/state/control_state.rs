@@ -21,7 +21,7 @@ use crate::placement::ServiceId;
 use crate::project::StoredProject;
 use crate::record::{FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord};
 use crate::secret::SecretRecord;
-use crate::service::{ServiceRecord, Volumes};
+use crate::service::{DiskRecords, ServiceRecord, Volumes};
 use crate::shared_map::SharedMap;
 use crate::sharing::Ledger;
 use crate::time::UnixMs;
@@ -81,6 +81,7 @@ pub struct State {
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
     pub(super) volumes: Volumes,
+    pub(super) disks: Arc<DiskRecords>,
     /// Names of the services and jobs that keep a version with a shared volume, by its key. Derived from the services.
     pub(super) sharers: BTreeMap<String, BTreeSet<String>>,
     pub(super) ledger: Ledger,
@@ -128,6 +129,7 @@ impl State {
             last_fence: 0,
             assignments: AssignmentIndex::default(),
             volumes: Volumes::default(),
+            disks: Arc::default(),
             sharers: BTreeMap::new(),
             ledger: Ledger::default(),
             lineages: BTreeMap::new(),

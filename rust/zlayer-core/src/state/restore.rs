@@ -84,6 +84,7 @@ impl State {
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
         self.volumes.restore();
+        self.restore_disks();
         for service in self.services.values_mut() {
             let service = Arc::make_mut(service);
             service.restore(&mut self.last_fence, |node| self.nodes.contains_key(&node));

@@ -26,7 +26,7 @@ use crate::record::{
     FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord, ValueRecord,
 };
 use crate::secret::SecretRecord;
-use crate::service::{ServiceRecord, Volumes};
+use crate::service::{DiskRecords, ServiceRecord, Volumes};
 use crate::shared_map::SharedMap;
 use crate::sharing::{Account, AccountRecord, LEDGER_LEVEL, Ledger};
 use crate::time::UnixMs;
@@ -85,6 +85,8 @@ struct StateSnapshot {
     projects: Vec<StoredProject>,
     #[serde(default)]
     volumes: Volumes,
+    #[serde(default)]
+    disks: Arc<DiskRecords>,
     #[serde(default)]
     api_tokens: Vec<ApiTokenRecord>,
     #[serde(default)]
@@ -155,6 +157,8 @@ struct StateSnapshotRef<'a> {
     clients: Vec<&'a NodeRecord>,
     #[serde(skip_serializing_if = "Volumes::is_empty")]
     volumes: Volumes,
+    #[serde(skip_serializing_if = "DiskRecords::is_empty")]
+    disks: &'a DiskRecords,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     projects: Vec<&'a StoredProject>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -265,6 +269,7 @@ impl Serialize for State {
             clients: self.clients().collect(),
             projects: self.projects.values().map(AsRef::as_ref).collect(),
             volumes: self.volumes.clone(),
+            disks: &self.disks,
             api_tokens: self.api_tokens().collect(),
             ca_rotation: self.ca_rotation(),
             ca_certificate: &self.ca_certificate,
@@ -373,6 +378,7 @@ impl TryFrom<StateSnapshot> for State {
             last_fence: snapshot.last_fence,
             assignments,
             volumes: snapshot.volumes,
+            disks: snapshot.disks,
             lineages: snapshot.lineages.into_iter().collect(),
             superseded: snapshot.superseded,
             events,

@@ -59,6 +59,8 @@ pub struct ServiceFacts {
     pub pending: usize,
     /// The nodes would have no room for all slots even if they were empty; see [`ServiceFacts::check_fit`].
     pub never_fits: bool,
+    /// A node with found data of a volume that a replica runs on.
+    pub other_data_on: Option<NodeId>,
     /// Replicas that have not ended.
     pub running: usize,
     /// A replica that has failed, or keeps crashing.
@@ -105,6 +107,7 @@ impl ServiceFacts {
             broken: 0,
             pending,
             never_fits: false,
+            other_data_on: fleet.found_beside(service).map(|(node, _)| node),
             running: service.replicas().filter(|(_, one)| !has_ended(fleet, one)).count(),
             failing: None,
             unheard: None,
@@ -284,7 +287,7 @@ impl ServiceFacts {
             (if self.surplus > 0 { Degraded } else { Down }, true)
         } else if is_held {
             (Failed, true)
-        } else if lacks_room || !is_starting && !is_in_turn {
+        } else if lacks_room || self.other_data_on.is_some() || !is_starting && !is_in_turn {
             (Degraded, true)
         } else if self.unsure > 0 {
             (Unknown, true)
@@ -319,6 +322,9 @@ impl ServiceFacts {
             Down => format!("is down ({})", self.figures()),
             Failed => "has a failed update that is held".to_owned(),
             Degraded if self.surplus > 0 => "relies on replicas kept after scaling down".to_owned(),
+            Degraded if self.serving >= self.wanted && self.other_data_on.is_some() => {
+                "runs beside found data of its volume".to_owned()
+            }
             Degraded if self.serving >= self.wanted => "has replicas without a node".to_owned(),
             Degraded => format!("has {} of {} replicas ready", self.serving, self.wanted),
             _ => "has replicas whose state is unknown".to_owned(),

@@ -31,6 +31,7 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         broken: 0,
         pending: 0,
         never_fits: false,
+        other_data_on: None,
         running: 3,
         failing: None,
         unheard: None,

@@ -177,6 +177,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::SetName { .. }
         | Command::SetGrants { .. }
         | Command::NoteUpload { .. }
+        | Command::NoteDisks { .. }
         | Command::NoteIncident { .. }
         | Command::CreateApiToken { .. }
         | Command::StartCaRotation { .. }

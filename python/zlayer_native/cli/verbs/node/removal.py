@@ -74,7 +74,8 @@ def remove(
         for node, volumes in pruning.with_volumes(api, found.nodes):
             output.note(
                 f"warning: {named([node])} has the volumes {volumes}; without it, their slots"
-                " wait until the volumes are adopted, imported or removed"
+                " wait until the volumes are adopted, imported or removed. Data that is only"
+                " `found` is forgotten, and its slots may start empty"
             )
         _remove(api, choice, found, yes, dry_run, form, force=force)
 

@@ -6,6 +6,7 @@ mod arrays;
 mod broken_nodes;
 mod costs;
 mod drains;
+mod found_data;
 mod gangs;
 mod gpu_week;
 mod gpus;

@@ -272,6 +272,9 @@ impl Rig {
         for incident in self.planner.take_incidents(&self.state, MonoMs(self.now)) {
             self.commit(incident);
         }
+        if let Some(notes) = self.planner.take_disk_notes(&self.state, MonoMs(self.now)) {
+            self.commit(notes);
+        }
         self.now += TICK;
         self.tick_workers();
         let now = MonoMs(self.now);

@@ -6,6 +6,7 @@ use crate::assignment::Assignment;
 use crate::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome};
 use crate::record::NodeId;
 use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
+use crate::service::DiskVolume;
 use crate::state::State;
 
 /// One start of a task.
@@ -45,6 +46,8 @@ pub(super) struct Worker {
     pub(super) takes_stop_for_success: bool,
     /// It reports the outputs and the checkpoint of each attempt. Their hash is the lane's fence, and their size the task's index.
     pub(super) stores: bool,
+    /// What it reports of its disk.
+    pub(super) volumes: Vec<DiskVolume>,
 }
 
 impl Worker {
@@ -55,8 +58,9 @@ impl Worker {
         program: &Program,
         starts: &mut Vec<Start>,
     ) -> NodeReport {
-        let Some(assigned) = state.assignments(node) else { return NodeReport::default() };
-        let mut report = NodeReport { revision: assigned.revision(), ..NodeReport::default() };
+        let mut report = NodeReport { volumes: self.volumes.clone(), ..NodeReport::default() };
+        let Some(assigned) = state.assignments(node) else { return report };
+        report.revision = assigned.revision();
         let fences: BTreeSet<u64> = assigned.items().map(|item| item.fence).collect();
         self.lanes.retain(|fence, _| fences.contains(fence));
         for item in assigned.items() {

@@ -223,6 +223,7 @@ impl State {
             self.peers_removed.insert(node_id);
         }
         self.forget_replicas_of(node_id);
+        self.forget_disk(node_id);
         self.delete_bound(&Binding::Node(node_id));
         if let Some(node) = self.nodes.remove(&node_id) {
             self.release_keys(&node);
@@ -270,6 +271,7 @@ impl State {
             self.record_event(EventKind::Removed, Some(id), Some(Reason::Removed), "");
             self.forget_replicas_of(id);
             self.delete_bound(&Binding::Node(id));
+            self.forget_disk(id);
             self.nodes.remove(&id);
             self.lineages.remove(&ItemKey::Node(id));
         }

@@ -144,33 +144,33 @@ impl State {
         store.admit(self.feature_level, new, held.map(|(_, count)| count))
     }
 
-    /// Refuse to remove a node that has volumes, of any project. `flag` is the option that insists.
+    /// Refuse to remove a node that has volumes or found data, of any project. `flag` is the option that insists.
     ///
     /// # Errors
     /// [`Refusal::Invalid`], with the volumes and the ways out.
     pub fn check_no_volumes_on(&self, node: NodeId, flag: &str) -> Result<(), Refusal> {
+        let Some(record) = self.node(node) else { return Ok(()) };
         let slots = self.volumes.slots().filter(|(.., own)| own.node == node);
-        let mut names = slots.flat_map(|(service, slot, own)| {
-            let QualifiedName { project, name: service } = QualifiedName::of(service);
-            let project = if project == DEFAULT { String::new() } else { format!("{project}/") };
-            own.names
-                .keys()
-                .map(move |name| format!("{project}{}", volume_name(service, slot, name)))
-        });
-        let listed = names.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
-        let Some(record) = self.node(node).filter(|_| !listed.is_empty()) else { return Ok(()) };
-        let more = match names.count() {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
+        let volumes = listed(slots.flat_map(|(service, slot, own)| {
+            own.names.keys().map(move |name| (service, slot, name.as_str()))
+        }));
+        let found =
+            listed(self.found_guarding(node).map(|copy| (&*copy.service, copy.slot, &*copy.name)));
         let drain = Advice::new(AdviceVerb::NodeMoveVolumes, node);
         let adopt = Advice::new(AdviceVerb::VolumeAdoptAll, "");
-        let why = format!(
-            "node {node} ({}) has the volumes {listed}{more}: move them with {drain}; if the machine \
-             has enrolled again, run {adopt}; or remove it with {flag}, and their slots wait for \
-             their data",
-            record.name
-        );
+        let what = match (volumes, found) {
+            (None, None) => return Ok(()),
+            (Some(volumes), found) => format!(
+                "the volumes {volumes}{}: move them with {drain}; if the machine has enrolled \
+                 again, run {adopt}; or remove it with {flag}, and their slots wait for their data",
+                found.map(|found| format!(", and found data of {found}")).unwrap_or_default()
+            ),
+            (None, Some(found)) => format!(
+                "found data of the volumes {found}: use it with {adopt}, or delete it; or remove \
+                 the node with {flag}, and their slots may start empty"
+            ),
+        };
+        let why = format!("node {node} ({}) has {what}", record.name);
         Err(rules::invalid("node_id", why))
     }
 
@@ -288,5 +288,19 @@ impl State {
         for name in names {
             self.record_service_event(EventKind::ServiceChanged, &name, detail);
         }
+    }
+}
+
+/// Name the first volumes with their projects, and count the others; none if there are none.
+fn listed<'a>(volumes: impl Iterator<Item = (&'a str, u32, &'a str)>) -> Option<String> {
+    let mut names = volumes.map(|(service, slot, name)| {
+        let QualifiedName { project, name: service } = QualifiedName::of(service);
+        let project = if project == DEFAULT { String::new() } else { format!("{project}/") };
+        format!("{project}{}", volume_name(service, slot, name))
+    });
+    let first = names.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => (!first.is_empty()).then_some(first),
+        count => Some(format!("{first} and {count} more")),
     }
 }

@@ -209,7 +209,7 @@ impl SharedPlanner {
     }
 
     /// Decide about services for which something has changed, as many as one turn takes. Also return the commands that record
-    /// incidents, and when the next pass is due.
+    /// incidents and found data, and when the next pass is due.
     pub(crate) fn pass(
         &self,
         state: &StateView,
@@ -217,11 +217,12 @@ impl SharedPlanner {
         now: MonoMs,
     ) -> (Vec<Decision>, Vec<Command>, Option<MonoMs>) {
         self.with(state, leader, now, |planner| {
-            let incidents = state.with_state(|state| planner.take_incidents(state, now));
+            let mut notes = state.with_state(|state| planner.take_incidents(state, now));
+            notes.extend(state.with_state(|state| planner.take_disk_notes(state, now)));
             let drafts = state.with_state(|state| planner.take_some_due(state, now, TURN_WEIGHT));
             // The log goes on meanwhile.
             let decisions = drafts.into_iter().filter_map(|draft| planner.decide(draft, now));
-            (decisions.collect(), incidents, planner.next_look())
+            (decisions.collect(), notes, planner.next_look())
         })
     }
 

@@ -11,7 +11,9 @@ use super::rollback_remarks;
 /// Return the remarks on a change that `state` does not have yet.
 pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) -> Vec<String> {
     let after = &decision.service;
-    let Some(before) = state.service(&after.name) else { return Vec::new() };
+    let before = state.service(&after.name);
+    let left_behind = state.volumes().left_behind(before.map(AsRef::as_ref), after);
+    let Some(before) = before else { return left_behind.into_iter().collect() };
     let remarks = match verb {
         _ if after.intent == Intent::Remove => [dependents(state, after), kept_volumes(after)],
         ServiceVerb::Apply { .. } => [moved_tag(before, after), replacements(decision)],
@@ -21,8 +23,7 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         ServiceVerb::Restart => [None, replacements(decision)],
         _ => [None, None],
     };
-    let mut remarks: Vec<String> =
-        remarks.into_iter().flatten().chain(other_folder(before, after)).collect();
+    let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(left_behind).collect();
     // A release has these remarks for all of its services together.
     if verb.application().is_none() {
         remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));
@@ -38,18 +39,6 @@ pub(super) fn declared_scale(before: &ServiceRecord, after: &ServiceRecord) -> S
         "`replicas` scales it from {} to {}; without that key, a service keeps its number",
         before.wanted, after.wanted
     )
-}
-
-/// The warning for a volume that keeps its name, and is another folder from now on.
-fn other_folder(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
-    let (old, new) = (before.spec(before.declared()).ok()?, after.spec(after.declared()).ok()?);
-    let now_shared = old.named_volumes().find(|name| new.shares(name));
-    let name = now_shared.or_else(|| new.named_volumes().find(|name| old.shares(name)))?;
-    Some(format!(
-        "with or without `shared`, {name} is another volume, which does not have the former one's \
-         data: export and import it; {} lists both",
-        Advice::new(AdviceVerb::VolumeLs, &after.name)
-    ))
 }
 
 /// The warning for the removal of something that others need.

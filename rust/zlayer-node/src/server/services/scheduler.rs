@@ -72,12 +72,12 @@ impl Scheduler {
             let passed = plan(services, move |services| {
                 services.planner.pass(&services.common.state, leader, services.common.clock.now())
             });
-            let (decisions, incidents, next_look) = passed.await.unwrap_or_default();
+            let (decisions, notes, next_look) = passed.await.unwrap_or_default();
             due = next_look;
-            for incident in incidents {
+            for note in notes {
                 let log = Arc::clone(&services.common.log);
                 // The planner repeats one that is lost.
-                tokio::spawn(async move { log.propose_if_leader(leader, incident).await });
+                tokio::spawn(async move { log.propose_if_leader(leader, note).await });
             }
             for decision in decisions {
                 let services = Arc::clone(services);

@@ -1,12 +1,14 @@
 //! A leader, its log, and machines with disks.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Inventory, Liveness, NodeId};
 use zlayer_core::scheduling::{Decision, Planner, ServiceRequest};
 use zlayer_core::service::{
-    Run, ServiceVerb, SlotVolumes, Spec, VOLUME_IDENTITY_LEVEL, Volume, VolumeChange,
+    DISK_RECORDS_LEVEL, Run, ServiceVerb, SlotVolumes, Spec, VOLUME_IDENTITY_LEVEL, Volume,
+    VolumeChange,
 };
 use zlayer_core::time::{MonoMs, UnixMs};
 
@@ -59,6 +61,8 @@ pub(super) struct Cluster {
     pub(super) bug: Option<VolumeBug>,
     pub(super) facts: Vec<(Ms, String)>,
     pub(super) summary: VolumeSummary,
+    /// The nodes of the backup that was restored last, until they report.
+    pub(super) unreported: BTreeSet<NodeId>,
     enrolled: u64,
 }
 
@@ -78,9 +82,10 @@ impl Cluster {
             bug,
             facts: Vec::new(),
             summary: VolumeSummary::default(),
+            unreported: BTreeSet::new(),
             enrolled: 0,
         };
-        cluster.journal.apply(0, Command::RaiseFeatureLevel { to: VOLUME_IDENTITY_LEVEL });
+        cluster.journal.apply(0, Command::RaiseFeatureLevel { to: DISK_RECORDS_LEVEL });
         (0..MACHINES).for_each(|at| cluster.enrol(at));
         cluster
     }
@@ -180,10 +185,13 @@ impl Cluster {
         let start: Vec<_> =
             change.start.iter().map(|new| (slot(new.slot), new.grant.node)).collect();
         for (slot, _) in &start {
-            // No leader can know of data that the log has forgotten, and that no worker has reported to it.
+            // No leader can know of data that the log has forgotten, unless a worker has reported it or has to be waited for.
             let last = self.truth.last(*slot);
             let tells = |machine: &Machine| {
-                machine.heard.is_some() && machine.copies(*slot).any(|(_, one)| Some(one) == last)
+                let is_awaited = self.unreported.contains(&machine.node)
+                    && self.journal.state().node(machine.node).is_some();
+                (is_awaited || machine.heard.is_some())
+                    && machine.copies(*slot).any(|(_, one)| Some(one) == last)
             };
             if self.record(*slot).is_none() && !self.machines.iter().any(tells) {
                 self.truth.offer(*slot, EMPTY);
@@ -231,6 +239,7 @@ impl Cluster {
             } else if machine.is_up {
                 let report = machine.step(state, &mut self.truth, self.bug)?;
                 if machine.heard.as_ref() != Some(&report) {
+                    self.unreported.remove(&machine.node);
                     reports.push((machine.node, machine.heard.insert(report).clone()));
                 }
             }
@@ -241,6 +250,9 @@ impl Cluster {
             if let Some(decision) = self.planner.decide(draft, now) {
                 self.commit(&decision)?;
             }
+        }
+        if let Some(notes) = self.planner.take_disk_notes(self.journal.state(), now) {
+            self.journal.apply(self.now, notes);
         }
         Ok(())
     }

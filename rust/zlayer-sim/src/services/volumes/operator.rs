@@ -113,6 +113,7 @@ fn restore(cluster: &mut Cluster, backup: State) {
         backup.resumed(1, stamp)
     };
     let Ok(restored) = restored else { return };
+    cluster.unreported = restored.nodes().map(|node| node.id).collect();
     cluster.journal.begin_with(restored);
     cluster.summary.restores += 1;
     cluster.note(format!("a backup is restored; as a new cluster: {is_new}"));
@@ -172,8 +173,14 @@ fn recover(cluster: &mut Cluster) -> Checked {
             None => Operation::new(cluster, slot, false).give_up()?,
         }
     }
-    // What was found on a node that never returns counts until that is removed.
     prune(cluster)?;
+    // What was found on a node that never returns counts until that is removed by force.
+    let nodes: Vec<NodeId> = cluster.journal.state().nodes().map(|node| node.id).collect();
+    for node_id in nodes {
+        if cluster.reach(node_id).is_none() {
+            cluster.journal.apply(cluster.now, Command::RemoveNode { node_id, force: true });
+        }
+    }
     rest(cluster)?;
     match waiting(cluster)[..] {
         [] => Ok(()),
@@ -210,7 +217,9 @@ fn check_told(cluster: &Cluster) -> Checked {
     let reason = planner.fleet().volume_trouble(service).map(|why| why.to_string());
     let reason = reason.or_else(|| Some(planner.fleet().shortage(&wanted)?.to_string()));
     let health = ServiceFacts::of(planner, service, now).verdict().health;
-    let is_told = reason.as_ref().is_some_and(|reason| reason.contains("`zlayerd volume"));
+    let is_told = reason.as_ref().is_some_and(|reason| {
+        reason.contains("`zlayerd volume") || reason.contains("`zlayerd node remove")
+    });
     if cluster.bug.is_none() && (health == HealthState::Ok || !is_told) {
         let slots = waiting(cluster);
         return Err(("told", format!("the slots {slots:?} wait; it is {health:?}: {reason:?}")));

@@ -1,0 +1,86 @@
+//! Keeps the log's records of found data in step with the workers' reports. A worker's report counts; until it comes, the log does.
+
+use std::collections::BTreeSet;
+
+use crate::command::Command;
+use crate::record::NodeId;
+use crate::service::{DISK_RECORDS_LEVEL, DiskNote, DiskVolume};
+use crate::state::State;
+use crate::time::MonoMs;
+
+use super::fleet_state::FleetState;
+
+/// Least time between two comparisons of the reports with the log, milliseconds. Chosen: each is a pass over all copies.
+const ROUND_MS: u64 = 200;
+
+/// Nodes and copies after which a command takes no further node. Chosen.
+const NOTED_MAX: usize = 250;
+
+impl FleetState {
+    /// Return the command that records what the log lacks. One that gets lost is returned again later.
+    pub(super) fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
+        if self.disks.is_recorded
+            || now < self.disks.next_round
+            || state.feature_level() < DISK_RECORDS_LEVEL
+        {
+            return None;
+        }
+        self.disks.next_round = now.plus(ROUND_MS);
+        self.follow_disk_records(state);
+        let records = state.disk_records();
+        let mut nodes: BTreeSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
+        nodes.extend(records.found.keys().chain(&records.unreported));
+        let (mut disks, mut noted) = (Vec::new(), 0);
+        for node_id in nodes.into_iter().filter(|node| state.node(*node).is_some()) {
+            self.forget_enrolled_again(state, node_id);
+            let copies = self.disks.on(node_id).iter();
+            let mut found: Vec<DiskVolume> =
+                copies.filter(|copy| !state.volumes().names(node_id, copy)).cloned().collect();
+            found.sort_by(|a, b| (a.is_leftover(), a).cmp(&(b.is_leftover(), b)));
+            let mut note = DiskNote { node_id, found, is_reported: self.has_reported(node_id) };
+            if records.lacks(&note) {
+                let kept = records.within_limits(&note).len();
+                note.found.truncate(kept);
+                noted += 1 + kept;
+                disks.push(note);
+            }
+            if noted >= NOTED_MAX {
+                break;
+            }
+        }
+        self.disks.is_recorded = disks.is_empty();
+        (!disks.is_empty()).then_some(Command::NoteDisks { disks })
+    }
+
+    /// Take the log's word for the nodes that have not reported to this leader.
+    pub(super) fn follow_disk_records(&mut self, state: &State) {
+        let records = state.disk_records();
+        let Some(before) = self.disks.replace_records(records) else { return };
+        for node in before.found.keys().chain(records.found.keys()) {
+            if !self.has_reported(*node) {
+                self.disks.take(*node, records.on(*node));
+            }
+        }
+        self.is_room_new |= records.unreported.is_empty() && !before.unreported.is_empty();
+    }
+
+    /// Forget the found copies of an absent node that a connected one has: the machine has enrolled again.
+    fn forget_enrolled_again(&mut self, state: &State, node: NodeId) {
+        let is_away = |node: NodeId| self.is_silent(node) || self.view.not_ready.contains(&node);
+        if !is_away(node) {
+            return;
+        }
+        let stays = |copy: &&DiskVolume| {
+            state.volumes().names(node, copy)
+                || !(self.disks.of_service(&copy.service).into_iter())
+                    .any(|(other, same)| same == *copy && !is_away(other))
+        };
+        let kept: Vec<DiskVolume> = self.disks.on(node).iter().filter(stays).cloned().collect();
+        self.disks.take(node, &kept);
+    }
+
+    /// Return the nodes of a restored backup that may have volumes of which nothing is known.
+    pub(super) fn unreported(&self) -> impl Iterator<Item = NodeId> {
+        self.disks.unreported().filter(|node| !self.has_reported(*node))
+    }
+}

@@ -1,0 +1,69 @@
+//! Rules of found data: the leader records it, and it stays until its worker no longer has it or its node is removed.
+
+use std::sync::Arc;
+
+use crate::command::Outcome;
+use crate::record::NodeId;
+use crate::service::{DISK_RECORDS_LEVEL, DiskNote, DiskRecords, DiskVolume};
+use crate::state::control_state::{Applied, State};
+use crate::state::rules;
+
+impl State {
+    /// Return what is recorded of the workers' disks.
+    pub(crate) fn disk_records(&self) -> &Arc<DiskRecords> {
+        &self.disks
+    }
+
+    /// Return the found copies that keep a node from being removed. What a move has left does so only if the volume has no node.
+    pub(super) fn found_guarding(&self, node: NodeId) -> impl Iterator<Item = &DiskVolume> {
+        self.disks.on(node).iter().filter(move |copy| {
+            let own = self.volumes.of_slot(&copy.service, copy.slot);
+            let is_spare = copy.is_leftover()
+                && own.is_some_and(|own| {
+                    own.names.contains_key(&copy.name) && self.node(own.node).is_some()
+                });
+            !is_spare && !self.volumes.names(node, copy)
+        })
+    }
+
+    /// Whether a node has volumes or found data, or has not said so since a restore.
+    pub(crate) fn may_have_data(&self, node: NodeId) -> bool {
+        self.disks.unreported.contains(&node)
+            || self.found_guarding(node).next().is_some()
+            || self.volumes.slots().any(|(.., own)| own.node == node)
+    }
+
+    pub(in crate::state) fn note_disks(&mut self, disks: &[DiskNote]) -> Applied {
+        if !disks.iter().flat_map(|note| &note.found).all(DiskVolume::is_valid) {
+            return Err(rules::invalid("found", "names of volumes, each with an id above 0"));
+        }
+        for note in disks {
+            if self.nodes.contains_key(&note.node_id) && self.disks.lacks(note) {
+                self.digest.fold(note);
+                Arc::make_mut(&mut self.disks).take(note);
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Forget the disk of a node that is removed.
+    pub(super) fn forget_disk(&mut self, node_id: NodeId) {
+        let empty = DiskNote { node_id, found: Vec::new(), is_reported: true };
+        if self.disks.lacks(&empty) {
+            Arc::make_mut(&mut self.disks).take(&empty);
+        }
+    }
+
+    /// Go on from a backup: any node that runs replicas may have made volumes since.
+    pub(in crate::state) fn restore_disks(&mut self) {
+        // Earlier releases refuse the field, and a level is held so that they can come back.
+        if self.feature_level() < DISK_RECORDS_LEVEL && self.is_feature_level_held() {
+            return;
+        }
+        let workers = self.nodes().filter(|node| node.inventory.is_some());
+        let unreported = workers.map(|node| node.id).collect();
+        let mut found = self.disks.found.clone();
+        found.retain(|node, _| self.nodes.contains_key(node));
+        self.disks = Arc::new(DiskRecords { found, unreported });
+    }
+}
