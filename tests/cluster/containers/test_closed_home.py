@@ -117,3 +117,21 @@ def test_no_link_in_a_container_leads_its_program_or_a_command_there(lab: Lab) -
     current.symlink_to("link")
     code, said = lab.lee.cli("exec", "web", "--", "cat", "notes")
     assert (code, "Permission denied" in said, PRIVATE in said) == (127, True, False)
+
+
+def test_missing_mount_points_and_workdirs_are_made_with_the_accounts_rights(lab: Lab) -> None:
+    def mounted_in(folder: str) -> dict[str, Any]:
+        keys = lab.within_home("lee")
+        keys["volumes"]["own"] = {"host": f"{lab.home}/lee/work", "at": f"/homes/{folder}/point"}
+        return keys
+
+    (lab.home / "lee/absolute").symlink_to("/homes/kim")
+    for name, folder in (("relative", "lee/link"), ("absolute", "lee/absolute"), ("top", "new")):
+        lab.submit(f"{name}-workdir", **lab.within_home(f"{folder}/start"))
+        lab.submit(f"{name}-point", **mounted_in(folder))
+        lab.wait_for(f"{name}-workdir", f"directory /homes/{folder}/start: Permission denied")
+        lab.wait_for(f"{name}-point", f"mount point /homes/{folder}/point: Permission denied")
+    keys = mounted_in("lee") | {"workdir": "/homes/lee/start"}
+    assert lab.lee.run("made", "cat ../point/notes", **keys) == ["own"]
+    made = {path: path.owner() for name in ("start", "point") for path in lab.home.rglob(name)}
+    assert made == {lab.home / "lee/start": "bin", lab.home / "lee/point": "bin"}

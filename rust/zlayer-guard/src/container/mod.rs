@@ -11,6 +11,7 @@
 mod account;
 mod init;
 mod kernel;
+mod mount_points;
 mod root;
 mod runtime;
 mod terminal;

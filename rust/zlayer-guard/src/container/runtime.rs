@@ -8,12 +8,14 @@ use std::{fs, process};
 use rustix::fs::{FileType, fstat};
 use serde_json::{Value, json};
 
+use super::mount_points::MountPoints;
 use super::terminal::{self, Terminal};
 use super::{account, kernel, root};
 use crate::policy::container::{Launch, Role};
 use crate::policy::spec::User;
 use crate::sys::paths::{Anchored, NotOpened};
 use crate::sys::process::signal;
+use crate::sys::start_report::NotStarted;
 
 /// Words of crun's errors that would be the same on any machine.
 const OF_THE_PROGRAM: [&str; 5] =
@@ -41,7 +43,11 @@ pub(super) struct Program {
 pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Program, Failure> {
     let mut config = config(launch)?;
     let confined = account::confined_user(&config, is_rootless)?;
+    let anchored: Vec<bool> = mounts(&config).map(|mount| mount["pinned"].is_string()).collect();
     pin_mounts(&mut config, confined.as_ref())?;
+    if let Some(user) = &confined {
+        make_mount_points(&config, &anchored, user)?;
+    }
     let of_init = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
     let pids = if launch.container.init { of_init("pid") } else { json!({"type": "pid"}) };
     let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), pids];
@@ -68,6 +74,30 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
         .and_then(|()| complete(launch, ".", crun(launch, ".", &["start"])?))
         .inspect_err(|_| signal(program.pid, libc::SIGKILL, false))?;
     Ok(program)
+}
+
+fn mounts(config: &Value) -> impl Iterator<Item = &Value> {
+    config["mounts"].as_array().into_iter().flatten()
+}
+
+/// Leave crun nothing to make in the host's volumes. `anchored` says of each mount whether it is one.
+fn make_mount_points(config: &Value, anchored: &[bool], user: &User) -> Result<(), Failure> {
+    let failure = |what: String, error: io::Error| match NotStarted::of(&what, &error) {
+        NotStarted { detail, is_passing: true } => Failure::Machine(detail),
+        NotStarted { detail, .. } => refusal(detail),
+    };
+    let mut points = MountPoints::new(user);
+    for (mount, &has_anchor) in mounts(config).zip(anchored) {
+        let at = mount["destination"].as_str().unwrap_or_default();
+        points
+            .add(mount, has_anchor)
+            .map_err(|error| failure(format!("mount point {at}"), error))?;
+    }
+    let workdir = workdir(config);
+    points
+        .make(workdir, true)
+        .map(drop)
+        .map_err(|error| failure(format!("working directory {workdir}"), error))
 }
 
 fn workdir(config: &Value) -> &str {

@@ -40,8 +40,11 @@ pub(crate) struct Anchored<'a> {
 
 impl<'a> Anchored<'a> {
     /// Open the anchor of a path. One that an administrator's link has led out of its anchor is walked from `/`.
-    pub(crate) fn new(path: &'a str, anchor: &'a str) -> Result<Self, NotOpened> {
-        let (path, anchor) = (Path::new(path), Path::new(anchor));
+    pub(crate) fn new<P: AsRef<Path> + ?Sized>(
+        path: &'a P,
+        anchor: &'a P,
+    ) -> Result<Self, NotOpened> {
+        let (path, anchor) = (path.as_ref(), anchor.as_ref());
         let anchor = if path.starts_with(anchor) { anchor } else { Path::new("/") };
         let rest = path.strip_prefix(anchor).unwrap_or(path);
         Ok(Self { folder: open(anchor)?, anchor, rest })
