@@ -13,6 +13,7 @@ import pytest
 
 from zlayer_native.replicas.kept.lanes import KeptFiles
 from zlayer_native.replicas.kept.record import Record
+from zlayer_native.replicas.kept.store import FOLDER_BYTES_MIN
 
 #: A hundredth of the disk.
 PART = 1 << 16
@@ -77,6 +78,16 @@ async def test_what_is_left(
     assert on_disk(tmp_path).keys() == left
     reported = {report["job"] for report in kept.reports() if report["deleted"]}
     assert reported == {"old", "new"} - left
+
+
+async def test_the_files_of_one_project_do_not_displace_the_few_of_another(tmp_path: Path) -> None:
+    kept = KeptFiles(tmp_path, 8 * FOLDER_BYTES_MIN, lambda _: True, lambda: None)
+    names = ["lab..quiet", *(f"loud{number}" for number in range(10))]
+    for fence, name in enumerate(names, 1):
+        await leave(kept, tmp_path / "work" / name, fence, 1, ["succeeded"])
+    assert on_disk(tmp_path).keys() == {"lab..quiet", *names[-7:]}
+    await leave(kept, tmp_path / "work/huge", 20, 9 * FOLDER_BYTES_MIN // PART, ["succeeded"])
+    assert on_disk(tmp_path).keys() == {"lab..quiet", "huge"}
 
 
 def test_a_record_of_an_earlier_release_is_read_and_counts_as_no_failure(tmp_path: Path) -> None:

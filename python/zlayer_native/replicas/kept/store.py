@@ -16,10 +16,12 @@ import contextlib
 import math
 import os
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.kept import scans
@@ -32,6 +34,8 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Bytes that a folder counts for at least, so that their number has a bound too.
 FOLDER_BYTES_MIN = 1 << 20
+#: Share of the bound that is reserved, in equal parts, for the projects that keep files.
+_RESERVE_SHARE = 0.25
 #: Free bytes below which a disk needs room, unless they are more than this share of it.
 _FREE_BYTES_MIN, _FREE_SHARE = 1 << 30, 0.05
 #: Seconds that emptying the caches may take, and until it is repeated on a disk that stays full.
@@ -90,6 +94,8 @@ class Store:
         #: nothing worth mentioning, such as outputs that the servers have too; and the others.
         self._queues: tuple[dict[str, tuple[int, Record]], ...] = ({}, {})
         self._total = self._deleting = 0
+        #: The bytes of each project in the second queue.
+        self._by_project: Counter[str] = Counter()
         self._settling: dict[Record, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self.empty_caches: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
@@ -243,8 +249,13 @@ class Store:
         is_wanted = record.kind == "slot" or record.figures.files > 0
         self._queues[is_wanted][record.path] = (size, record)
         self._total += size
+        if is_wanted:
+            self._by_project[project_of(record.lane)] += size
 
     def _uncount(self, path: str) -> None:
+        if path in self._queues[True]:
+            size, record = self._queues[True][path]
+            self._by_project -= Counter({project_of(record.lane): size})
         for queue in self._queues:
             self._total -= queue.pop(path, (0,))[0]
 
@@ -257,7 +268,9 @@ class Store:
 
     def make_room(self) -> None:
         """Delete the oldest folders while there are too many bytes, and relieve a full disk."""
-        self._evict(self._oldest(self._total - self._bytes_max))
+        projects = len(self._by_project)
+        reserved = int(self._bytes_max * _RESERVE_SHARE / projects) if projects > 1 else 0
+        self._evict(self._oldest(self._total - self._bytes_max, reserved))
         if (self._relieving is None or self._relieving.done()) and self._disk().lacking:
             self._relieving = self._in_background(self._relieve_disk())
 
@@ -294,9 +307,14 @@ class Store:
         written = sum(min(record.disk, record.figures.size) for record in failed)
         return failed if written > used / 2 else []
 
-    def _oldest(self, excess: int) -> list[Record]:
-        going = []
+    def _oldest(self, excess: int, reserved: int = 0) -> list[Record]:
+        """Return the folders to delete. A project with at most `reserved` bytes loses no files."""
+        going, held = [], self._by_project.copy()
         for size, record in self._deletable() if excess > 0 else ():
+            if record.path in self._queues[True]:
+                if held[project := project_of(record.lane)] <= reserved:
+                    continue
+                held[project] -= size
             going.append(record)
             if (excess := excess - size) <= 0:
                 break

@@ -22,6 +22,9 @@ const DELETED_MAX: usize = 100;
 /// A time to keep a log that stands for "until it is released": a century.
 pub(crate) const UNTIL_RELEASED_MS: u64 = 36_500 * 86_400_000;
 
+/// One part in this many of the cap is reserved, in equal shares, for the ended logs of each project.
+const RESERVE_SHARE: u64 = 4;
+
 /// Fence and name of a replica.
 type Key = (u64, Rc<str>);
 
@@ -32,20 +35,27 @@ struct Ended {
     bytes: u64,
 }
 
+/// The ended logs of one project.
+#[derive(Default)]
+struct ProjectLogs {
+    by_end: BTreeSet<(Option<u64>, Key)>,
+    bytes: u64,
+}
+
 /// The logs of ended replicas.
 pub(crate) struct Kept {
     dir: PathBuf,
     logs: BTreeMap<Key, Ended>,
     by_deadline: BTreeSet<(u64, Key)>,
-    by_end: BTreeSet<(Option<u64>, Key)>,
+    projects: BTreeMap<String, ProjectLogs>,
     bytes: u64,
 }
 
 impl Kept {
     /// Take over what is in the folder of logs. A replica whose end no guard has seen ends now.
     pub(crate) fn found(dir: PathBuf, now: Now) -> Self {
-        let (by_deadline, by_end) = (BTreeSet::new(), BTreeSet::new());
-        let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, by_end, bytes: 0 };
+        let (by_deadline, projects) = (BTreeSet::new(), BTreeMap::new());
+        let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, projects, bytes: 0 };
         for replica in names(&kept.dir) {
             for fence in fences(&kept.dir, &replica) {
                 let mut log = LogWriter::open(directory(&kept.dir, &replica, fence));
@@ -117,15 +127,20 @@ impl Kept {
     /// Delete what exceeds `cap` bytes: first of the logs that ended longest ago, then of those that grow in `live`.
     /// Returns false if it has to be called again.
     pub(crate) fn fit(&mut self, cap: u64, live: impl Iterator<Item = PathBuf>) -> bool {
-        let live: Vec<_> = live.map(|dir| files(&dir)).collect();
+        let live: Vec<PathBuf> = live.collect();
+        let reserved = self.reserved_for_each(cap, &live);
+        let live: Vec<_> = live.iter().map(|dir| files(dir)).collect();
         let lengths: Vec<Vec<u64>> =
             live.iter().map(|files| files.iter().map(|file| file.length).collect()).collect();
         let room = cap.saturating_sub(lengths.iter().flatten().sum());
         for _ in 0..DELETED_MAX {
-            match self.by_end.first() {
+            let large = self.projects.values().filter(|project| project.bytes > reserved);
+            match large.filter_map(|project| project.by_end.first()).min() {
                 Some((_, key)) if self.bytes > room => self.shorten(&key.clone()),
                 _ => {
-                    for (files, count) in live.iter().zip(over_cap(&lengths, cap)) {
+                    for (files, count) in
+                        live.iter().zip(over_cap(&lengths, cap.saturating_sub(self.bytes)))
+                    {
                         for file in &files[..count] {
                             // What can't be deleted is tried again next time.
                             let _ = fs::remove_file(&file.path);
@@ -136,6 +151,14 @@ impl Kept {
             }
         }
         false
+    }
+
+    /// Return the bytes of ended logs that a project keeps, whatever the others write.
+    fn reserved_for_each(&self, cap: u64, live: &[PathBuf]) -> u64 {
+        let replicas = live.iter().filter_map(|dir| dir.parent()?.file_name()?.to_str());
+        let projects: BTreeSet<&str> =
+            replicas.map(project_of).chain(self.projects.keys().map(String::as_str)).collect();
+        if projects.len() > 1 { cap / RESERVE_SHARE / projects.len() as u64 } else { 0 }
     }
 
     /// Delete the oldest file of a log, or the log if that is its last.
@@ -162,7 +185,9 @@ impl Kept {
         self.take(&key);
         self.bytes += log.bytes;
         self.by_deadline.insert((log.until, key.clone()));
-        self.by_end.insert((log.label.ended_unix_ms, key.clone()));
+        let project = self.projects.entry(project_of(&key.1).to_owned()).or_default();
+        project.bytes += log.bytes;
+        project.by_end.insert((log.label.ended_unix_ms, key.clone()));
         self.logs.insert(key, log);
     }
 
@@ -170,9 +195,19 @@ impl Kept {
         let log = self.logs.remove(key)?;
         self.bytes -= log.bytes;
         self.by_deadline.remove(&(log.until, key.clone()));
-        self.by_end.remove(&(log.label.ended_unix_ms, key.clone()));
+        let project = self.projects.get_mut(project_of(&key.1))?;
+        project.bytes -= log.bytes;
+        project.by_end.remove(&(log.label.ended_unix_ms, key.clone()));
+        if project.by_end.is_empty() {
+            self.projects.remove(project_of(&key.1));
+        }
         Some(log)
     }
+}
+
+/// Return the project of a replica such as `vision..train.3.17`; empty for the default one.
+fn project_of(replica: &str) -> &str {
+    replica.split_once("..").map_or("", |(project, _)| project)
 }
 
 /// Return the space that a log takes with its two folders, so that the cap also bounds the number of small logs.

@@ -197,6 +197,18 @@ fn the_cap_takes_the_longest_ended_logs_first_and_live_ones_last() {
     assert_eq!(left(logs), ["live"]);
 }
 
+#[test]
+fn the_logs_of_one_project_do_not_displace_the_few_of_another() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let logs = dir.path();
+    write_log(logs, "lab..quiet", DAY, Some(1));
+    for slot in 10..30 {
+        write_log(logs, &format!("loud.{slot}"), DAY, Some(2));
+    }
+    assert!(Kept::found(logs.to_owned(), on_day(2)).fit(10 * 20_480, std::iter::empty()));
+    assert_eq!(left(logs)[..2], ["lab..quiet", "loud.21"]);
+}
+
 proptest! {
     /// Read in parts of any size, a log gives each record once and in order.
     #[test]
