@@ -21,19 +21,27 @@ _OBSERVE_LEVEL = 3
 async def observe(core: Server, nodes: Sequence[Node]) -> bool:
     """Fill in what only the leader observes; return whether anything was.
 
-    It stays unknown while no leader answers.
+    It stays unknown while no leader answers. In mode `static` each server observes the others
+    itself, and takes only the leader's verdicts on those that both reach.
     """
     unknown = [node["id"] for node in nodes if node["connected"] is None]
-    if not unknown:
+    if not unknown and not (nodes and all(node["role"] == "server" for node in nodes)):
         return False
     status = parse(core.status())
+    if not unknown and status.get("leader") == status["node_id"]:
+        return False
+    ids = unknown or [node["id"] for node in nodes]
     if status.get("leader") is None or status["feature_level"]["level"] < _OBSERVE_LEVEL:
         return False
     with contextlib.suppress(ZLayerError, TimeoutError):
         async with time_limit(_OBSERVE_SECS):
-            observed = await core.admin_request({"observed": {"ids": unknown}})
+            observed = await core.admin_request({"observed": {"ids": ids}})
         for node in nodes:
-            if (seen := observed.get(str(node["id"]))) is not None:
+            if (seen := observed.get(str(node["id"]))) is None:
+                continue
+            if unknown:
                 node.update(seen)  # type: ignore[typeddict-item]
+            elif node["connected"] and seen["connected"] and "verdict" in seen:
+                node["verdict"] = seen["verdict"]
         return True
     return False

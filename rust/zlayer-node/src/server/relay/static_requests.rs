@@ -11,6 +11,7 @@ use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::desired::ItemKey;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::grant::Grant;
+use zlayer_core::incident::INCIDENTS_LEVEL;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::desired_key_of;
@@ -34,6 +35,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time limit for the leader's answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 
+/// The same for what it observes of nodes. Chosen: a list of nodes waits for it, also while the leader is cut off.
+const OBSERVED_LIMIT: Duration = Duration::from_millis(500);
+
 /// Feature level from which nodes copy API tokens and secrets to each other.
 const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
 
@@ -53,6 +57,13 @@ pub(crate) async fn submit(
         && server != cluster.node_id
     {
         return cluster.ask(server, &request, ANSWER_LIMIT).await;
+    }
+    if matches!(request, ControlRequest::Admin(AdminRequest::Observed { .. })) {
+        // Only the leader knows of stalls. One of an earlier release refuses the question.
+        let leader = cluster.leader(&admin.common.state);
+        if leader != cluster.node_id && cluster.heard_level(leader) >= Some(INCIDENTS_LEVEL) {
+            return cluster.ask(leader, &request, OBSERVED_LIMIT).await;
+        }
     }
     if let ControlRequest::Command(command) = &request {
         if let Command::NoteServerSecret { hash, .. } = command {
@@ -152,7 +163,10 @@ pub(super) async fn answer(
             Ok(AdminResponse::Document(serde_json::to_value(answer).unwrap_or_default()))
         }
         ControlRequest::Admin(
-            AdminRequest::ReadLogs(_) | AdminRequest::OpenStream(_) | AdminRequest::TakeCode { .. },
+            AdminRequest::ReadLogs(_)
+            | AdminRequest::OpenStream(_)
+            | AdminRequest::TakeCode { .. }
+            | AdminRequest::Observed { .. },
         ) => handle_request(Arc::clone(admin), None, request).await,
         _ if needs_leader(&request) && leader == cluster.node_id => {
             let is_awaited = is_awaited(&request);
