@@ -67,6 +67,11 @@ class HangingMount:
         """Answers again, also the calls that have waited."""
         self._tell("answer")
 
+    def held(self) -> int:
+        """Returns the number of calls that wait, and that no kill ends."""
+        print("count", file=self._server.stdin, flush=True)
+        return int(self._answer())
+
     def _tell(self, mode: str) -> None:
         print(mode, file=self._server.stdin, flush=True)
         assert self._answer() == "ok"
@@ -170,8 +175,10 @@ def _serve(device: int, files: _Files) -> None:
                 if answer := files.answer(held.pop(0)):
                     os.write(device, answer)
             if 0 in select.select([0] if mode == b"ignore" else [0, device], [], [])[0]:
-                mode = os.read(0, 64).strip()
-                os.write(1, b"ok\n")
+                told = os.read(0, 64).strip()
+                mode = mode if told == b"count" else told
+                calls = sum(_REQUEST.unpack_from(call)[1] not in _WITHOUT_ANSWER for call in held)
+                os.write(1, b"%d\n" % calls if told == b"count" else b"ok\n")
             else:
                 held.append(os.read(device, 1 << 17))
         except (FileNotFoundError, BlockingIOError):  # The caller was killed meanwhile.

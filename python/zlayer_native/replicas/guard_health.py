@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import json
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -11,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.guard import GuardClient, GuardRefused
+from zlayer_native.system.files.state_files import read_state
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.time_limits import time_limit
 
@@ -32,33 +35,51 @@ class GuardHealth:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self.deaths = 0
+        #: How often replicas have vanished without an end: with a guard, or after outliving one.
+        self.losses = 0
         self._misses = 0
         self._death: GuardDeath | None = None
         self._died_at = 0.0
         #: Starts under guards that have died, by fence. A new guard counts from 0.
         self._earlier_starts: Counter[int] = Counter()
+        self._file = folder / "restarts.json"
+        with contextlib.suppress(OSError):
+            stored = dict(read_state(self._file, list[tuple[int, int]]) or ())
+            self._earlier_starts += Counter(stored)
 
     def note_death(self, pid: int, states: Mapping[int, Mapping[str, Any]]) -> None:
         """Count the death of a guard, whose replicas had these states, by fence."""
-        killed = {fence: state for fence, state in states.items() if state["phase"] != "ended"}
+        killed = {
+            fence: state
+            for fence, state in states.items()
+            if state["phase"] != "ended" and "is_survivor" not in state
+        }
         for fence, state in killed.items():
             self._earlier_starts[fence] += state["restarts"] + 1
-        self.deaths += 1
-        self._death = {"count": self.deaths, "pid": pid, "replicas": len(killed)}
+        self._save()
+        self.losses += 1
+        count = self._death["count"] + 1 if self._death else 1
+        self._death = {"count": count, "pid": pid, "replicas": len(killed)}
         self._died_at = time.monotonic()
+
+    def _save(self) -> None:
+        with contextlib.suppress(OSError):  # Then only this process knows.
+            new = self._file.with_suffix(".new")
+            new.write_text(json.dumps([*self._earlier_starts.items()]))
+            new.replace(self._file)
 
     def add_to(self, report: NodeReport, plan: Plan) -> None:
         """Complete the report on a plan."""
         if self._misses >= _MISSES_MAX:
             report["guard_silent"] = True
-        if self._death is None:
-            return
-        if time.monotonic() - self._died_at < _DEATH_SECS:
+        if self._death and time.monotonic() - self._died_at < _DEATH_SECS:
             report["guard_death"] = self._death
-        starts = self._earlier_starts
-        for fence in starts.keys() - plan["assigned"]:
-            del starts[fence]
+        if not (starts := self._earlier_starts):
+            return
+        if gone := starts.keys() - plan["assigned"]:
+            for fence in gone:
+                del starts[fence]
+            self._save()
         report["replicas"] = [
             {**status, "restarts": status["restarts"] + starts[status["fence"]]}
             for status in report["replicas"]

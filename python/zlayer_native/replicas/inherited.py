@@ -25,7 +25,7 @@ def worker_variables() -> dict[str, str]:
         if name in _NAMES or name.startswith("LC_")
     }
     # Output goes to a pipe, where Python would hold it back, and lose it at a stop.
-    return {**_sendable(found), "PYTHONUNBUFFERED": "1"}
+    return {**found, "PYTHONUNBUFFERED": "1"}
 
 
 def interpreter_variables() -> dict[str, str]:
@@ -40,11 +40,11 @@ def interpreter_variables() -> dict[str, str]:
         found["PYTHONPATH"] = os.pathsep.join(absolute)
     if site.USER_BASE and site.USER_SITE in sys.path:  # The replica may have another home.
         found["PYTHONUSERBASE"] = site.USER_BASE
-    return _sendable(found)
+    return found
 
 
-def _sendable(variables: dict[str, str]) -> dict[str, str]:
-    """Leave out what is not UTF-8, which the guard can't be given; of a list, only that entry."""
+def only_utf8(variables: dict[str, str]) -> dict[str, str]:
+    """Leave out what is not UTF-8, which crun can't be given; of a list, only that entry."""
     return {
         name: os.pathsep.join(entries)
         for name, value in variables.items()
@@ -55,7 +55,7 @@ def _sendable(variables: dict[str, str]) -> dict[str, str]:
 
 def module_folders() -> list[str]:
     """Return the folders outside the interpreter's own in which those variables find modules."""
-    paths = interpreter_variables().get("PYTHONPATH", "").split(os.pathsep)
+    paths = only_utf8(interpreter_variables()).get("PYTHONPATH", "").split(os.pathsep)
     return [one for one in (*paths, *{site.USER_SITE} & {*sys.path}) if one and one != "/"]
 
 

@@ -264,7 +264,7 @@ class ServiceRunner:
         busy = {*self._operations.fences}
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
-        deaths = self._guard_deaths
+        losses = self._guard_losses
         if plan is None:
             return False  # Nothing is stopped on a guess.
         assigned = set(plan["assigned"])
@@ -286,7 +286,7 @@ class ServiceRunner:
         knows_disk = await self._read_disk(plan)
         is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
         # The next step restarts what has died since the plan. This report would say it has ended.
-        if knows_disk and deaths == self._guard_deaths:
+        if knows_disk and losses == self._guard_losses:
             self._report(plan)
         return (
             is_fenced
@@ -295,8 +295,8 @@ class ServiceRunner:
         )
 
     @property
-    def _guard_deaths(self) -> int:
-        return 0 if self._guard_health is None else self._guard_health.deaths
+    def _guard_losses(self) -> int:
+        return 0 if self._guard_health is None else self._guard_health.losses
 
     async def _read_disk(self, plan: Plan) -> bool:
         """Return whether the volumes are known. A report without them would say there are none."""

@@ -17,16 +17,19 @@ NODE_FAULT = "node fault: "
 
 #: The guard's names of limits, as the service file has them.
 _LIMITS = {"memory_bytes": "memory", "cpu_millis": "cpu"}
+#: Milliseconds after a kill from which on a task that the kernel holds is a fault of the node.
+_HELD_MS = 5000
 #: What a probe finds until a program has opened its port.
 _REFUSED = re.compile(r"(\S+): .*Connection refused")
 
 
 def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
     """Return what the cluster is told of a replica while it wants it, from the guard's state."""
-    if fault := state.get("start_fault"):
+    if fault := state.get("start_fault") or _survivors(state):
         # To the cluster, it is like the pause after a start that the machine has failed.
         failure = {"reason": "machine", "detail": fault}
         state = {**state, "phase": "backoff", "cause": None, "exit": failure}
+    held = detail_of(state) if "outcomes" in state and _is_held(state) else ""
     if "outcomes" in state:
         state = _as_replica(state)
     status: ReplicaStatus = {
@@ -35,10 +38,24 @@ def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
         "restarts": state["restarts"],
         "detail": detail_of(state),
     }
-    if status["detail"]:
+    if held:
+        status.update({"detail": f"{NODE_FAULT}{held}", "cause": "node"})
+    elif status["detail"]:
         end = _end_that_counts(state)
         status["cause"] = "version" if end is None else cause_of(end)
     return status
+
+
+def _is_held(state: Mapping[str, Any]) -> bool:
+    is_waiting = state["phase"] == "killing" and any(letter == "D" for _, letter in state["left"])
+    return bool(is_waiting and state["again_at"] - state["since"] >= _HELD_MS)
+
+
+def _survivors(state: Mapping[str, Any]) -> str:
+    if not state.get("is_survivor"):
+        return ""
+    pids = ", ".join(str(pid) for pid, _ in state["left"])
+    return f"its guard has died; waiting for its killed processes to end: {pids}".rstrip(": ")
 
 
 def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -132,7 +132,7 @@ fn guard_ended(guard: i32) -> Option<u8> {
 /// Kills every process below this one until none is left.
 fn clean(dir: &Path) {
     let own = std::process::id() as i32;
-    let until = now().boot + CLEAN_MS;
+    let began = now().boot;
     let cgroup = watched_cgroup(dir);
     loop {
         // Without a child there is no descendant at all: each orphan becomes a child of this process.
@@ -153,12 +153,13 @@ fn clean(dir: &Path) {
         if gone && childless {
             return;
         }
-        if now().boot > until {
+        if now().boot > began + CLEAN_MS {
             let pids: Vec<String> = left.iter().map(|process| process.pid.to_string()).collect();
             return eprintln_line(&format!("these processes do not end: {}", pids.join(" ")));
         }
         left.into_iter().for_each(process_table::kill);
-        std::thread::sleep(Duration::from_millis(5));
+        // What has not ended at once waits in the kernel.
+        std::thread::sleep(Duration::from_millis(((now().boot - began) / 10).clamp(5, 200)));
     }
 }
 

@@ -184,6 +184,7 @@ def test_paths_and_variables_are_the_same_bytes_under_latin_1(machine: Machine) 
     machine.start_service()
     (home := root / "café 日本").mkdir()
     keys = {"env": {"WORD": "é日"}, "volumes": {"home": {"host": str(home)}}, "outputs": ["é日"]}
-    machine.submit('echo "$WORD" | cat >"$WORD"', workdir=str(home), **keys)
+    machine.submit('echo "$WORD" | cat >"$WORD"; env >variables', workdir=str(home), **keys)
     machine.check()
     assert (home / "é日").read_bytes() == "é日\n".encode()
+    assert {*(home / "variables").read_bytes().splitlines()} >= {*map(os.fsencode, odd)}

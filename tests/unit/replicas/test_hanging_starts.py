@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
@@ -16,7 +17,7 @@ import pytest
 
 from tests.hanging_mount import HangingMount
 from tests.patience import PATIENCE
-from zlayer_native.replicas.guard import GuardClient
+from zlayer_native.replicas.guard import GuardClient, GuardRefused
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.status import status_of
 from zlayer_native.replicas.streams.commands import _ask_guard
@@ -140,25 +141,83 @@ async def test_starts_end_at_their_deadline_and_a_job_leaves_only_so_many(
             refused = await start(guard, "lab..job.8.1", "true", fence=refused["fence"] + 1)
 
 
+@contextlib.asynccontextmanager
+async def guard_that_dies(folder: Path, cgroup: str = "auto") -> AsyncIterator[GuardClient]:
+    client = await GuardClient.open(folder / "guard", cgroup=cgroup)
+    process = psutil.Process(client.hello["pid"])
+    try:
+        yield client
+    finally:
+        await client.close()
+        process.kill()
+        process.wait(PATIENCE)
+
+
+@pytest.mark.parametrize("cgroup", ["auto", "none"])
+async def test_a_program_that_no_kill_ends_is_listed_by_later_guards_and_does_not_run_twice(
+    mount: HangingMount, tmp_path: Path, cgroup: str
+) -> None:
+    mount.hang(is_killable=False)
+    async with guard_that_dies(tmp_path, cgroup) as first:
+        pid = (await start(first, "db.0.1", "cat", mount.path / "data"))["pid"]
+        await until(first, "db.0.1", lambda _: mount.held())
+    async with guard_that_dies(tmp_path, cgroup) as second:
+        await start(second, "web", "sleep", 1000)
+        await until(second, "web", lambda state: state["health"] == "healthy")
+    async with guard_that_dies(tmp_path, cgroup) as third, time_limit(PATIENCE):
+        await third.upgrade(find_guard())
+        await until(third, "db.0.1", says(f"waiting for its killed processes to end: {pid}"))
+        with pytest.raises(GuardRefused, match="have not ended yet"):
+            await start(third, "db.0.1", "true")
+        mount.resume()
+        while await third.list():  # noqa: ASYNC110 - it asks another process
+            await asyncio.sleep(0.05)
+        assert "pid" in await start(third, "db.0.1", "true")
+
+
+@pytest.mark.parametrize("program", [[], ["cat"]], ids=["unstarted", "running"])
+async def test_a_probe_that_no_kill_ends_delays_neither_a_restart_nor_a_stop(
+    guard: GuardClient, mount: HangingMount, program: list[str]
+) -> None:
+    mount.hang(is_killable=False)
+    probe = {"kind": "exec", "argv": [*program, f"{mount.path}/home/tool"]}
+    keys = {"health": {"probe": probe, "every_ms": 100, "timeout_ms": 3_600_000}}
+    keys |= {"stop": {"timeout_ms": 3_600_000}, "restart": {"on": "always", "delay_ms": 1}}
+    web = await start(guard, "web", "sleep", 1000, **keys)
+    await until(guard, "web", lambda _: mount.held())
+    os.kill(web["pid"], signal.SIGKILL)
+    await until(guard, "web", lambda state: state["restarts"] == 1 and mount.held() == 2)
+    await guard.stop("web", 1)
+    assert (await until(guard, "web", has_ended))["exit"]["reason"] == "stopped"
+
+
+async def test_a_mount_that_a_task_leaves_on_its_tmpdir_is_not_entered(
+    guard: GuardClient, mount: HangingMount, tmp_path: Path
+) -> None:
+    script = f'[ -e go ] || mount --bind {mount.path} "$TMPDIR"; : >ready'
+    script += "; until [ -e go ]; do sleep 0.02; done"
+    tasks = {"run": 1, "tmp_prefix": f"{tmp_path}/tmp-"}
+    await start(guard, "lane", "sh", "-c", script, tasks=tasks, workdir=str(tmp_path))
+    both = {"ranges": [{"seq": 0, "first": 0, "count": 2, "attempt": 1}], "next_seq": 2}
+    await guard.hand_tasks("lane", 1, both)
+    try:
+        await until(guard, "lane", lambda _: (tmp_path / "ready").exists())
+        mount.hang()
+        (tmp_path / "go").touch()
+        await until(guard, "lane", lambda now: sum(end["count"] for end in now["outcomes"]) == 2)
+    finally:
+        mount.resume()
+        await asyncio.to_thread(subprocess.check_call, ["umount", "--lazy", tmp_path / "tmp-0"])
+
+
 async def test_a_start_that_no_kill_ends_does_not_keep_the_next_guard_away(
     mount: HangingMount, tmp_path: Path
 ) -> None:
-    @contextlib.asynccontextmanager
-    async def guard_that_dies() -> AsyncIterator[GuardClient]:
-        client = await GuardClient.open(tmp_path / "guard", cgroup="auto")
-        process = psutil.Process(client.hello["pid"])
-        try:
-            yield client
-        finally:
-            await client.close()
-            process.kill()
-            process.wait(PATIENCE)
-
     mount.hang(is_killable=False)
-    async with guard_that_dies() as first:
+    async with guard_that_dies(tmp_path) as first:
         await start(first, "job", mount.path / "home/tool")
         hanging = psutil.Process((await until(first, "job", says(NO_ANSWER)))["pid"])
-    async with guard_that_dies() as second:
+    async with guard_that_dies(tmp_path) as second:
         await start(second, "web", "sleep", 1000)
         await until(second, "web", lambda state: state["health"] == "healthy")
     assert hanging.is_running()

@@ -295,9 +295,8 @@ class GuardDriver:
         for fence in self.attended.damaged & self._states.keys():
             if fence in self.live_names():
                 await self.faults.wait(fence, "stopping it", functools.partial(self.stop, fence))
-        await self._lanes.hand(
-            self._guard, self._states, self.attended.startable(lanes, self._states)
-        )
+        own = {fence: state for fence, state in self._states.items() if "is_survivor" not in state}
+        await self._lanes.hand(self._guard, own, self.attended.startable(lanes, own))
 
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
         completed = self.attended.completed(self._lanes.outcomes(self._states))
@@ -430,7 +429,8 @@ class GuardDriver:
             async for name, state in guard.watch():
                 if state is None:
                     fence = int(name.rpartition(".")[2])
-                    self._states.pop(fence, None)
+                    if "is_survivor" in self._states.pop(fence, ()):
+                        self.health.losses += 1
                 else:
                     self._states[state["fence"]] = state
                     if state["phase"] == "ended":

@@ -66,6 +66,8 @@ def guard_spec(
     # An image has its own variables, and its `workdir` is not the host's.
     is_image = bool(spec.get("image"))
     base = of_command | ({} if is_image else inherited.worker_variables()) | account.variables
+    takes_bytes = version >= 5 and not is_contained(replica)
+    base = base if takes_bytes else inherited.only_utf8(base)
     workdir = None if is_image else spec["workdir"]
     own_folder = workdir or str(make_workdir(folder, folder_of(replica), account.ids))
     if account.root and not is_image:
@@ -116,10 +118,19 @@ def guard_spec(
         "replica": name_of(replica),
         "fence": replica["fence"],
         "argv": filled_command(words, env),
-        "env": env,
+        **(_split_by_encoding(env) if takes_bytes else {"env": env}),
         "workdir": start,
         "user": None if account.ids is None else dataclasses.asdict(account.ids),
     }
+
+
+def _split_by_encoding(env: dict[str, str]) -> dict[str, Any]:
+    """Return the guard's `env`, and `env_bytes` for the values that JSON can't carry as text."""
+    text = {name: value for name, value in env.items() if name == printable(name)}
+    # The guard replaces the marks of a task, which have NUL bytes, only in text.
+    odd = [name for name, value in text.items() if value != printable(value) and "\0" not in value]
+    raw = [[name, [*text.pop(name).encode(errors="surrogateescape")]] for name in odd]
+    return {"env": text, "env_bytes": raw} if raw else {"env": text}
 
 
 def check_sendable(value: object, place: str = "") -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from zlayer_native.model.workload.variables import fill, named_in
 from zlayer_native.replicas.account import Account
-from zlayer_native.replicas.inherited import worker_variables
+from zlayer_native.replicas.inherited import only_utf8, worker_variables
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.environments import Packages
 from zlayer_native.replicas.preparing.failure import Failure
@@ -74,7 +74,7 @@ class Build:
         base = {name: one for name, one in os.environ.items() if _OF_NETWORK.fullmatch(name)}
         if self._account.root and self._account.root.layers:  # It lacks the worker's files.
             base = {name: one for name, one in base.items() if not one.startswith("/")}
-        base |= worker_variables() | self._account.variables | secrets
+        base |= only_utf8(worker_variables()) | self._account.variables | secrets
         variables = base | {name: fill(one, base) for name, one in self._declared.items()}
         await progress.note("running the build")
         with (

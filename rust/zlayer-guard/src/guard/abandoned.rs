@@ -19,6 +19,10 @@ pub(super) enum StartKind {
     Main,
     Probe,
     Command,
+    /// A probe that has run its program. It has a result, so it holds up no other probe.
+    CancelledProbe,
+    /// A service's run of which only such processes are left. It counts as `Main`, but the next run has another cgroup.
+    Run,
 }
 
 /// One abandoned start.
@@ -44,17 +48,30 @@ impl Abandoned {
     /// Kill the processes of a start, and count it until they have ended.
     pub(super) fn add(&mut self, now: Now, start: AbandonedStart) {
         start.processes.iter().copied().for_each(process_table::kill);
+        self.follow(now, start);
+    }
+
+    /// Count a start until its processes have ended, which the caller sees to.
+    pub(super) fn follow(&mut self, now: Now, start: AbandonedStart) {
         self.starts.push(start);
         self.due.get_or_insert(now.boot + LOOK_MS);
+    }
+
+    /// Return the abandoned processes of a replica, each with what it waits for.
+    pub(super) fn of(&self, replica: &str) -> Vec<(Process, &str)> {
+        let own = self.starts.iter().filter(|start| start.replica == replica);
+        own.flat_map(|start| start.processes.iter().map(|process| (*process, &*start.detail)))
+            .collect()
     }
 
     /// Refuse a start while too many of its job hang, or while the last one of this replica still has its cgroup.
     pub(super) fn admit(&self, replica: &str, kind: StartKind) -> Result<(), NotStarted> {
         let is_alike = |start: &&AbandonedStart| {
-            start.kind == kind && job_of(&start.replica) == job_of(replica)
+            (start.kind == kind || (start.kind, kind) == (StartKind::Run, StartKind::Main))
+                && job_of(&start.replica) == job_of(replica)
         };
         let alike = || self.starts.iter().filter(is_alike);
-        let own = alike().find(|start| kind == StartKind::Main && start.replica == replica);
+        let own = alike().find(|start| start.kind == StartKind::Main && start.replica == replica);
         own.or_else(|| alike().nth(PER_JOB_MAX - 1)).map_or(Ok(()), |start| {
             Err(NotStarted {
                 detail: format!("an earlier start still hangs: {}", start.detail),
@@ -68,10 +85,7 @@ impl Abandoned {
         if self.due.is_none_or(|due| now.boot < due) {
             return;
         }
-        let is_alive = |process: &Process| {
-            process_table::read(process.pid)
-                .is_some_and(|found| found.started == process.started && found.state != 'Z')
-        };
+        let is_alive = |process: &Process| process_table::is_alive(process.pid, process.started);
         for ended in self.starts.extract_if(.., |start| !start.processes.iter().any(is_alive)) {
             // A cgroup that stays goes with the guard's own.
             let _ = ended.tree.as_ref().map(Tree::remove);

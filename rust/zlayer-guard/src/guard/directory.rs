@@ -1,4 +1,4 @@
-//! The guard's directory: one guard at a time, and nothing left of the one before.
+//! The guard's directory: one guard at a time.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read, Write};
@@ -6,25 +6,17 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
-use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, getppid, pidfd_open};
 
+use super::survivors::{EarlierGuard, sweep};
 use super::{CgroupChoice, Guard, Parts, Settings};
 use crate::sys::cgroup::Subtree;
-use crate::sys::clock::now;
 use crate::sys::process::OpenFiles;
-use crate::sys::process_table;
 use crate::sys::signals::Signals;
 use crate::wire::message::Isolation;
-
-/// How long a start waits for what an earlier guard left.
-const SWEEP_MS: u64 = 10_000;
-
-/// How long it waits for starts that were killed. After that their cgroup is left behind.
-const KILLED_STARTS_MS: u64 = 1_000;
 
 const SOCKET: &str = "guard.sock";
 
@@ -45,7 +37,12 @@ impl Guard {
         DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(failed(&dir))?;
         let socket = dir.join(SOCKET);
         let lock = lock(&dir.join("guard.lock"))?;
-        sweep(&dir)?;
+        let last = EarlierGuard {
+            instance: read(&dir.join("instance")),
+            cgroup: read(&dir.join("cgroup")).into(),
+        };
+        let survivors = sweep(&dir, last);
+        let _ = fs::remove_file(dir.join("cgroup"));
         super::journal::sweep(&dir);
         let parent = std::os::unix::process::parent_id().to_string();
         write_private(&dir.join(WATCHER), parent.as_bytes()).map_err(failed(&dir))?;
@@ -77,7 +74,9 @@ impl Guard {
             signals,
             watcher,
         };
-        Self::new(parts).map_err(|error| error.to_string())
+        let mut guard = Self::new(parts).map_err(|error| error.to_string())?;
+        guard.list_survivors(survivors).map_err(|error| error.to_string())?;
+        Ok(guard)
     }
 }
 
@@ -123,51 +122,6 @@ fn lock(path: &Path) -> Result<OwnedFd, String> {
         )),
         Err(error) => Err(format!("{}: {}", path.display(), io::Error::from(error))),
     }
-}
-
-/// Ends what an earlier guard left, and refuses to start beside it: nothing may run twice.
-fn sweep(dir: &Path) -> Result<(), String> {
-    let instance = read(&dir.join("instance"));
-    let cgroup = read(&dir.join("cgroup"));
-    if instance.is_empty() {
-        return Ok(());
-    }
-    let mark = [format!("ZLAYER_GUARD={instance}")];
-    let began = now().boot;
-    loop {
-        let gone = cgroup.is_empty()
-            || Subtree::destroy(Path::new(&cgroup))
-            || (now().boot > began + KILLED_STARTS_MS && has_only_starts(Path::new(&cgroup)));
-        let own = std::process::id() as i32;
-        let marked: Vec<_> = process_table::all()
-            .into_values()
-            .filter(|process| process.pid != own && process.state != 'Z')
-            .filter(|process| process_table::is_marked(process.pid, &mark))
-            .collect();
-        if gone && marked.is_empty() {
-            let _ = fs::remove_file(dir.join("cgroup"));
-            return Ok(());
-        }
-        for &process in &marked {
-            process_table::kill(process);
-        }
-        if now().boot > began + SWEEP_MS {
-            let pids: Vec<String> = marked.iter().map(|process| process.pid.to_string()).collect();
-            return Err(format!(
-                "processes of an earlier guard have not exited: {} {cgroup}; kill them manually, \
-                 or restart the machine",
-                pids.join(" ")
-            ));
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
-/// Whether no process of a subtree has started its program. A mount that hangs can hold such a process for ever, but once it is
-/// killed it runs nothing.
-fn has_only_starts(subtree: &Path) -> bool {
-    let pids = Subtree::pids(subtree);
-    !pids.is_empty() && pids.into_iter().all(process_table::is_fork_of_guard)
 }
 
 fn isolate(settings: &Settings, instance: &str) -> (Option<Subtree>, Isolation) {

@@ -132,6 +132,7 @@ impl Entry {
             phase: replica.phase.clone(),
             health: replica.verdict(),
             is_unprobed: replica.health.as_ref().is_some_and(|health| health.is_unprobed),
+            is_survivor: replica.is_survivor,
             start_fault: replica.start_fault().cloned(),
             health_detail: replica.health.as_ref().and_then(|health| health.detail.clone()),
             on_loopback: replica.listening.on_loopback.clone(),

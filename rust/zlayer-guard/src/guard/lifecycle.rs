@@ -44,8 +44,11 @@ impl Guard {
                     Action::AbandonStart => events.extend(self.abandon_start(now, name)),
                     Action::Signal => self.signal(name),
                     Action::SignalRest => events.extend(self.signal_rest(now, name)),
-                    Action::SignalOrphans => events.extend(self.signal_orphans(name)),
-                    Action::Kill => events.extend(self.kill(name)),
+                    Action::SignalOrphans => events
+                        .extend(self.signal_orphans(name).or_else(|| self.abandon_rest(now, name))),
+                    Action::Kill => {
+                        events.extend(self.kill(name).or_else(|| self.abandon_rest(now, name)))
+                    }
                     Action::Probe => events.extend(self.start_probe(now, name)),
                     Action::CancelProbe => self.cancel_probe(name),
                     Action::FindListeners { since } => {
@@ -60,6 +63,13 @@ impl Guard {
             }
         }
         self.refresh(name);
+        if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
+            && replica.is_survivor
+        {
+            // Refused until it has ended. The daemon then misses it, and starts it again.
+            let fence = replica.spec.fence;
+            let _ = self.forget(name, fence);
+        }
     }
 
     /// Puts the replica's next deadline into the list.

@@ -21,6 +21,7 @@ mod requests;
 mod spare_folder;
 mod starts;
 mod stopping;
+mod survivors;
 pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};

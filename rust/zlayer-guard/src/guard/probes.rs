@@ -20,7 +20,7 @@ use crate::policy::health::{HealthSpec, Probe, Verdict};
 use crate::policy::phase::ReplicaEvent;
 use crate::sys::poller::READ;
 use crate::sys::process::{Start, signal};
-use crate::sys::process_table;
+use crate::sys::process_table::{self, Process};
 use crate::sys::tree::Tree;
 
 impl Guard {
@@ -148,9 +148,7 @@ impl Guard {
             _ => "the file system of the worker's Python".into(),
         };
         let detail = format!("no answer within {timeout_ms} ms from {source}");
-        let table = process_table::all();
-        let pids = process_table::descendants(&table, *pid).into_iter().chain([*pid]);
-        let processes = pids.filter_map(|pid| table.get(&pid).copied()).collect();
+        let processes = with_descendants(*pid);
         let (replica, kind) = (name.to_owned(), StartKind::Probe);
         self.abandoned.add(
             now,
@@ -172,6 +170,14 @@ impl Guard {
             }
             ProbeRun::Exec { pid, output, .. } => {
                 self.children.remove(&pid);
+                let cancelled = AbandonedStart {
+                    replica: name.to_owned(),
+                    kind: StartKind::CancelledProbe,
+                    detail: "its health check does not end when it is killed".into(),
+                    processes: with_descendants(pid),
+                    tree: None,
+                };
+                self.abandoned.follow(crate::sys::clock::now(), cancelled);
                 if output.is_none() && self.replicas[name].replica.spec.container.is_some() {
                     signal(pid, CANCEL_SIGNAL, false);
                 } else {
@@ -235,6 +241,12 @@ impl Guard {
             self.drive(now, name, ReplicaEvent::Probed(result));
         }
     }
+}
+
+fn with_descendants(pid: i32) -> Vec<Process> {
+    let table = process_table::all();
+    let pids = process_table::descendants(&table, pid).into_iter().chain([pid]);
+    pids.filter_map(|pid| table.get(&pid).copied()).collect()
 }
 
 fn request(target: SocketAddr, path: &str, headers: &BTreeMap<String, String>) -> String {

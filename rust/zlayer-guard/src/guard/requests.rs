@@ -223,6 +223,11 @@ impl Guard {
                     format!("{name}: fence {} is older than {known}, which is here", spec.fence);
                 return Err(Refusal::new("stale_fence", text));
             }
+            if entry.replica.is_survivor {
+                let text =
+                    format!("{name}: its processes under an earlier guard have not ended yet");
+                return Err(Refusal::new("busy", text));
+            }
             if spec.fence == known {
                 return self.start_again(now, &name, spec);
             }
@@ -295,7 +300,7 @@ impl Guard {
         }
     }
 
-    fn forget(&mut self, name: &str, fence: u64) -> Result<(), Refusal> {
+    pub(super) fn forget(&mut self, name: &str, fence: u64) -> Result<(), Refusal> {
         if !self.find(name, fence)?.replica.is_ended() {
             return Err(Refusal::new(
                 "still_running",

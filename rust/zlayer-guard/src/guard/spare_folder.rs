@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{CWD, Mode, OFlags, RenameFlags, ResolveFlags, openat2, renameat_with};
 
 /// An empty folder, which is removed unless it is used again.
 pub(super) struct SpareFolder(String);
@@ -11,6 +12,11 @@ pub(super) struct SpareFolder(String);
 impl SpareFolder {
     /// Keep a folder, if it is still empty and only for this user.
     pub(super) fn keep(path: &str, uid: u32) -> Option<Self> {
+        // The task may have left a mount there, which must not be entered: it may hang.
+        let (parent, name) =
+            (fs::File::open(Path::new(path).parent()?).ok()?, Path::new(path).file_name()?);
+        let within = ResolveFlags::NO_XDEV | ResolveFlags::NO_SYMLINKS;
+        openat2(parent, name, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), within).ok()?;
         let found = fs::symlink_metadata(path).ok()?;
         let is_private = (found.mode(), found.uid()) == (libc::S_IFDIR | 0o700, uid);
         (is_private && fs::read_dir(path).ok()?.next().is_none()).then(|| Self(path.to_owned()))

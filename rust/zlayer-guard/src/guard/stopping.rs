@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Guard;
+use super::abandoned::{AbandonedStart, StartKind};
 use super::entry::Entry;
 use crate::policy::Now;
 use crate::policy::phase::ReplicaEvent;
@@ -64,6 +65,30 @@ impl Guard {
         let leader = entry.replica.pid();
         entry.tree.as_mut()?.kill(leader);
         entry.emptied()
+    }
+
+    /// Ends a run of which only abandoned probes and commands are left, which the kernel holds.
+    pub(super) fn abandon_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
+        let entry =
+            self.replicas.get_mut(name).filter(|entry| entry.replica.awaits_empty_tree())?;
+        let abandoned = self.abandoned.of(name);
+        let detail = abandoned.first()?.1.to_owned();
+        let is_abandoned = |process: &Process| {
+            let id = (process.pid, process.started);
+            process.state == 'D'
+                && abandoned.iter().any(|(known, _)| (known.pid, known.started) == id)
+        };
+        let rest = entry.processes();
+        if rest.is_empty() || !rest.iter().all(is_abandoned) {
+            return None;
+        }
+        let kind = if entry.replica.lane.is_some() { StartKind::Main } else { StartKind::Run };
+        let mut tree = self.take_tree(name)?;
+        tree.kill(None);
+        let (replica, processes) = (name.to_owned(), tree.processes());
+        self.abandoned
+            .follow(now, AbandonedStart { replica, kind, detail, processes, tree: Some(tree) });
+        Some(ReplicaEvent::Empty)
     }
 }
 

@@ -47,6 +47,9 @@ pub(crate) struct Replica {
     status: Option<(WaitStatus, Option<OutOfMemory>)>,
     /// No restart follows.
     last_run: bool,
+    /// An earlier guard has started it, so of its spec only the name and the fence are known.
+    #[serde(default)]
+    pub(crate) is_survivor: bool,
     /// Its tasks, if it is a lane.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lane: Option<Box<Lane>>,
@@ -70,6 +73,18 @@ impl Replica {
             cause: None,
             status: None,
             last_run: false,
+            is_survivor: false,
+        }
+    }
+
+    /// A replica of an earlier guard, whose processes were killed and have not ended.
+    pub(crate) fn survivor(now: Now, spec: Spec) -> Self {
+        Self {
+            phase: Phase::Killing { pid: None, again_at: now.boot, since: now.boot },
+            cause: Some(Reason::Machine { detail: "its guard has died".into() }),
+            last_run: true,
+            is_survivor: true,
+            ..Self::new(now, spec)
         }
     }
 

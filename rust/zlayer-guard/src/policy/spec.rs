@@ -78,6 +78,9 @@ pub(crate) struct Spec {
     /// The whole environment; only a `PATH` is added where there is none.
     #[serde(default)]
     pub(crate) env: Environment,
+    /// Further variables, whose values are not UTF-8. A container does not get them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) env_bytes: Vec<(String, Vec<u8>)>,
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
     #[serde(default)]
     pub(crate) ports: BTreeMap<String, u16>,
@@ -121,7 +124,7 @@ pub(crate) struct Spec {
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
 /// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`; 5 brought `anchors`, `start_timeout_ms`, and `pids` of `limits`.
+/// and `hosts` of `container`; 5 brought `anchors`, `env_bytes`, `start_timeout_ms`, and `pids` of `limits`.
 pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;

@@ -68,11 +68,9 @@ impl Subtree {
         remove(path).is_ok()
     }
 
-    /// Returns the processes in all groups of a subtree.
-    pub(crate) fn pids(path: &Path) -> Vec<i32> {
-        let mut found = Vec::new();
-        visit(path, &mut |group| found.extend(pids(group)));
-        found
+    /// Returns the groups of the runs in a subtree.
+    pub(crate) fn groups(path: &Path) -> Vec<Cgroup> {
+        children(path).into_iter().filter_map(|group| Cgroup::open(group).ok()).collect()
     }
 }
 

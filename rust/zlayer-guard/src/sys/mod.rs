@@ -5,6 +5,7 @@ pub(crate) mod clock;
 pub(crate) mod fds;
 mod fork;
 pub(crate) mod listeners;
+pub(crate) mod marks;
 mod oom;
 pub(crate) mod paths;
 pub(crate) mod poller;

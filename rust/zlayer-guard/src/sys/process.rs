@@ -6,9 +6,11 @@
 #![allow(unsafe_code)]
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -33,6 +35,8 @@ pub(crate) struct Start<'a> {
     /// What errors call the program, if not by its name.
     pub(crate) written: Option<&'a str>,
     pub(crate) env: BTreeMap<String, String>,
+    /// Variables that are not UTF-8, unless `env` has them.
+    env_bytes: &'a [(String, Vec<u8>)],
     /// It is the guard's own, and inherits the guard's variables and its standing with the OOM killer.
     is_helper: bool,
     pub(crate) workdir: Option<&'a str>,
@@ -57,7 +61,9 @@ impl<'a> Start<'a> {
     /// The start of the replica's own program.
     pub(crate) fn of(spec: &'a Spec, argv: &'a [String], instance: &str, files: OpenFiles) -> Self {
         let mut env = spec.env.to_map();
-        if let (false, Some(path)) = (env.contains_key("PATH"), std::env::var_os("PATH")) {
+        let has_path =
+            env.contains_key("PATH") || spec.env_bytes.iter().any(|(name, _)| name == "PATH");
+        if let (false, Some(path)) = (has_path, std::env::var_os("PATH")) {
             env.insert("PATH".into(), path.to_string_lossy().into_owned());
         }
         for (name, port) in &spec.ports {
@@ -72,6 +78,7 @@ impl<'a> Start<'a> {
             argv,
             written: argv.first().and_then(|name| spec.written.get(name)).map(String::as_str),
             env,
+            env_bytes: &spec.env_bytes,
             is_helper: false,
             workdir: spec.workdir.as_deref(),
             anchor: spec.workdir.as_ref().and_then(|dir| spec.anchors.get(dir)).map(String::as_str),
@@ -93,6 +100,7 @@ impl<'a> Start<'a> {
             argv,
             written: None,
             env: BTreeMap::new(),
+            env_bytes: &[],
             is_helper: true,
             workdir: None,
             anchor: None,
@@ -140,7 +148,7 @@ impl<'a> Start<'a> {
         let input = write().map_err(failed)?;
         let argv = &[SELF.into(), "launch".into(), input.as_raw_fd().to_string()];
         let (written, workdir, umask, user) = (None, None, None, None);
-        Start { argv, written, env, workdir, umask, user, container: None, ..self }
+        Start { argv, written, env, env_bytes: &[], workdir, umask, user, container: None, ..self }
             .fork(reporter, Some(input.as_raw_fd()))
     }
 
@@ -163,7 +171,8 @@ impl<'a> Start<'a> {
         let mut command = Command::new(&self.argv[0]);
         command.args(&self.argv[1..]);
         if !self.is_helper {
-            command.env_clear().envs(&self.env);
+            let raw = self.env_bytes.iter().map(|(name, value)| (name, OsStr::from_bytes(value)));
+            command.env_clear().envs(raw).envs(&self.env);
         }
         let stdio = [&self.stdin, &self.stdout, &self.stderr].into_iter().flatten();
         let mut kept: Vec<RawFd> =

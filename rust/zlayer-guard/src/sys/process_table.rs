@@ -15,6 +15,7 @@ pub(crate) struct Process {
     pub(crate) session: i32,
     /// The state's letter: `Z` is ended and not waited for, `D` waits in the kernel.
     pub(crate) state: char,
+    pub(crate) threads: u32,
     /// Ticks since boot; with the pid it names a process for good.
     pub(crate) started: u64,
     /// It is a launcher or the init of a container, which end with the programs that they serve.
@@ -33,10 +34,11 @@ fn parse(pid: i32, stat: &str) -> Option<Process> {
     let state = fields.next()?.chars().next()?;
     let parent = fields.next()?.parse().ok()?;
     let session = fields.nth(1)?.parse().ok()?;
-    let started = fields.nth(15)?.parse().ok()?;
+    let threads = fields.nth(13)?.parse().ok()?;
+    let started = fields.nth(1)?.parse().ok()?;
     let name = stat.get(stat.find('(')? + 1..stat.rfind(')')?)?;
     let is_auxiliary = [LAUNCHER_NAME, INIT_NAME].contains(&name);
-    Some(Process { pid, parent, session, state, started, is_auxiliary })
+    Some(Process { pid, parent, session, state, threads, started, is_auxiliary })
 }
 
 /// Reads all.
@@ -100,18 +102,15 @@ pub(crate) fn signal(process: Process, signal: i32) {
     }
 }
 
-/// Whether the environment that the process was started with holds all of `marks`.
-pub(crate) fn is_marked(pid: i32, marks: &[String]) -> bool {
-    let Ok(environ) = fs::read(format!("/proc/{pid}/environ")) else { return false };
-    marks.iter().all(|mark| environ.split(|&byte| byte == 0).any(|text| text == mark.as_bytes()))
+/// Whether the process with this pid and this start has not ended.
+pub(crate) fn is_alive(pid: i32, started: u64) -> bool {
+    read(pid).is_some_and(|found| found.started == started && found.state != 'Z')
 }
 
-/// Whether the process still has a guard's command line, as a child has until it starts its program.
-pub(crate) fn is_fork_of_guard(pid: i32) -> bool {
-    let Ok(command) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
-    let mut words = command.split(|&byte| byte == 0);
-    words.next().is_some_and(|program| program.ends_with(b"zlayer-guard"))
-        && matches!(words.next(), Some(b"run" | b"resume"))
+/// Whether the process runs a guard's executable, as a child does until it starts its program.
+pub(crate) fn runs_guard(pid: i32) -> bool {
+    let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
+    program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"zlayer-guard"))
 }
 
 #[cfg(test)]
@@ -121,10 +120,10 @@ mod tests {
 
     #[test]
     fn a_name_with_parentheses_is_read() {
-        let stat = "42 (a) S 1) (b) R 7 8 9 0 -1 4 1 2 3 4 5 6 7 8 9 20 0 1 12345 99";
+        let stat = "42 (a) S 1) (b) R 7 8 9 0 -1 4 1 2 3 4 5 6 7 8 20 0 3 0 12345 99";
         let process = parse(42, stat).expect("it is whole");
         assert_eq!((process.parent, process.session, process.state), (7, 9, 'R'));
-        assert_eq!(process.started, 12_345);
+        assert_eq!((process.threads, process.started), (3, 12_345));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! All processes of one run of a replica.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::cgroup::Cgroup;
+use super::marks;
 use super::process_table::{self, Process};
 use crate::policy::exit::OutOfMemory;
 
@@ -111,6 +112,8 @@ pub(crate) struct Session {
     since: u64,
     /// Processes that were seen to belong to it, with their start.
     seen: BTreeMap<i32, u64>,
+    /// Processes that were killed, with their start. They fork no more, however long they take to end.
+    killed: BTreeSet<(i32, u64)>,
 }
 
 impl Session {
@@ -122,7 +125,15 @@ impl Session {
             marks,
             since: started.unwrap_or(0),
             seen: started.map(|started| (leader, started)).into_iter().collect(),
+            killed: BTreeSet::new(),
         }
+    }
+
+    /// The tree of these processes, which another guard has started; none without any.
+    pub(crate) fn of(members: &[Process], marks: Vec<String>) -> Option<Self> {
+        let oldest = members.iter().min_by_key(|process| process.started)?;
+        let seen = members.iter().map(|process| (process.pid, process.started)).collect();
+        Some(Self { seen, ..Self::new(oldest.pid, marks) })
     }
 
     pub(crate) const fn leader(&self) -> i32 {
@@ -143,9 +154,9 @@ impl Session {
                 self.seen.contains_key(&process.pid)
                     || (process.session == self.leader && below.contains(&process.pid))
                     || (process.started >= self.since
-                        // Reading its variables may wait for as long as the process does.
+                        // Such a process is slow to read, and one with a parent is found through that.
                         && (process.state != 'D' || process.parent == self.reaper)
-                        && process_table::is_marked(process.pid, &self.marks))
+                        && marks::has_all(*process, &self.marks))
             })
             .collect();
         for root in roots {
@@ -165,9 +176,10 @@ impl Session {
         let is_member = |process: &Process| {
             process.state != 'Z'
                 && process.started >= self.since
+                && !self.killed.contains(&(process.pid, process.started))
                 && (self.seen.get(&process.pid) == Some(&process.started)
                     || process.session == self.leader
-                    || process_table::is_marked(process.pid, &self.marks))
+                    || marks::has_all(*process, &self.marks))
         };
         children.filter(is_member).collect()
     }
@@ -199,11 +211,13 @@ impl Session {
     }
 
     fn kill(&mut self) {
-        // Again while there are some: one may have forked between the look and the signal.
+        // Again while there are new ones: one may have forked between the look and the signal.
         for _ in 0..LOOKS {
             let before = process_table::forks();
             let members = self.members();
-            let were_none = members.is_empty();
+            let known = self.killed.len();
+            self.killed.extend(members.iter().map(|process| (process.pid, process.started)));
+            let were_none = self.killed.len() == known;
             members.into_iter().for_each(process_table::kill);
             let is_calm = before.is_some() && before == process_table::forks();
             let is_over = is_calm || !self.watch_orphans(process_table::kill);

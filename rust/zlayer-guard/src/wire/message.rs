@@ -171,6 +171,9 @@ pub(crate) struct Status {
     /// The last probe could not be started; `health_detail` says why.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unprobed: bool,
+    /// Its processes are an earlier guard's. It is forgotten when they have ended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_survivor: bool,
     /// The fault of the machine that keeps the main process from starting its program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) start_fault: Option<String>,

@@ -46,6 +46,8 @@ async def test_services_go_on_and_no_task_succeeds_without_its_outputs(
     assert {file.suffix for file in files} >= {".json", ".uses", ".manifest", ".tasks", ".id"}
     for file in files:
         file.write_bytes(spoilt(file.read_bytes(), junk))
+    for name in ("mounted.json", "restarts.json"):
+        (node.folder / name).write_bytes(spoilt(b"", junk))
     node.begin()
     await node.so(lambda: node.status(task)["state"] == "ended")
     assert node.end_of(task) == "interrupted"
@@ -54,6 +56,8 @@ async def test_services_go_on_and_no_task_succeeds_without_its_outputs(
     for fence in (task, ended, service):
         await node.cancel(fence)
     await node.run("grep first text", artifact=ARTIFACT)
+    (link := tmp_path / "link").symlink_to(".")
+    await node.run(workdir=str(link), project="lab")
     await node.check_others()
     await node.so(lambda: not any((node.folder / "tasks").iterdir()))
 

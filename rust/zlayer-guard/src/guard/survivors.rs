@@ -1,0 +1,145 @@
+//! Kills what earlier guards have left, and takes over the replicas that no kill ends.
+//!
+//! The kernel may hold a killed process until its file system answers, and it keeps its ports, devices and files. Its replica is
+//! listed as `killing` for that long, so it does not run twice, and all others can start.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Guard;
+use super::entry::Entry;
+use crate::logs::directory;
+use crate::logs::writer::LogWriter;
+use crate::policy::replica::Replica;
+use crate::policy::spec::check_name;
+use crate::sys::cgroup::Subtree;
+use crate::sys::clock::now;
+use crate::sys::process_table::{self, Process};
+use crate::sys::tree::{Session, Tree};
+use crate::sys::{marks, process};
+
+/// How long a new guard waits for killed processes before it starts beside them, in milliseconds.
+const SWEEP_MS: u64 = 3_000;
+
+/// Lists the earlier guards of which something was left at the last sweep.
+const FILE: &str = "earlier.json";
+
+/// The processes that are left, by the name and the fence of their replica.
+pub(super) type Survivors = BTreeMap<(String, u64), Tree>;
+
+/// A guard that has had the directory.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EarlierGuard {
+    pub(super) instance: String,
+    /// Empty if it had none.
+    pub(super) cgroup: PathBuf,
+}
+
+impl EarlierGuard {
+    fn marked(&self) -> Vec<Process> {
+        let (own, mark) = (std::process::id() as i32, [format!("ZLAYER_GUARD={}", self.instance)]);
+        let all = process_table::all().into_values();
+        all.filter(|process| {
+            process.pid != own && process.state != 'Z' && marks::has_all(*process, &mark)
+        })
+        .collect()
+    }
+
+    /// Kill its processes; return whether there were any.
+    fn kill(&self) -> bool {
+        let (is_gone, marked) = (Subtree::destroy(&self.cgroup), self.marked());
+        marked.iter().copied().for_each(process_table::kill);
+        !(is_gone && marked.is_empty())
+    }
+
+    fn survivors(&self) -> Survivors {
+        let mut by_replica: BTreeMap<_, Vec<Process>> = BTreeMap::new();
+        for process in self.marked() {
+            if let Some(replica) = replica_of_process(process) {
+                by_replica.entry(replica).or_default().push(process);
+            }
+        }
+        let mut found = Survivors::new();
+        for ((name, fence), members) in by_replica {
+            let marks = process::marks(&self.instance, &name, fence);
+            found.extend(
+                Session::of(&members, marks).map(|session| ((name, fence), Tree::Session(session))),
+            );
+        }
+        for mut group in Subtree::groups(&self.cgroup) {
+            // A start that was killed before its program holds nothing.
+            let pids = group.pids();
+            let has_only_starts =
+                !pids.is_empty() && pids.into_iter().all(process_table::runs_guard);
+            if !has_only_starts && !group.is_empty() {
+                found.extend(
+                    replica_of_group(&group.path).map(|replica| (replica, Tree::Cgroup(group))),
+                );
+            }
+        }
+        found
+    }
+}
+
+fn replica_of_process(process: Process) -> Option<(String, u64)> {
+    let marks = marks::of(process);
+    let value = |prefix: &str| marks.iter().find_map(|mark| mark.strip_prefix(prefix));
+    let name = value("ZLAYER_REPLICA=").filter(|name| check_name(name).is_ok())?;
+    Some((name.to_owned(), value("ZLAYER_FENCE=")?.parse().ok()?))
+}
+
+/// The cgroup of a run is named `REPLICA.FENCE.RUN`.
+fn replica_of_group(path: &Path) -> Option<(String, u64)> {
+    let (name, fence) = path.file_stem()?.to_str()?.rsplit_once('.')?;
+    Some((name.to_owned(), fence.parse().ok()?))
+}
+
+/// Kill what the last guard of a directory and those before it have left; return what does not end.
+pub(super) fn sweep(dir: &Path, last: EarlierGuard) -> Survivors {
+    let file = dir.join(FILE);
+    let mut guards: Vec<EarlierGuard> =
+        serde_json::from_slice(&fs::read(&file).unwrap_or_default()).unwrap_or_default();
+    if !last.instance.is_empty() && guards.iter().all(|guard| guard.instance != last.instance) {
+        guards.push(last);
+    }
+    let began = now().boot;
+    while now().boot < began + SWEEP_MS {
+        guards.retain(EarlierGuard::kill);
+        if guards.is_empty() {
+            let _ = fs::remove_file(file);
+            return Survivors::new();
+        }
+        std::thread::sleep(Duration::from_millis(10 + (now().boot - began) / 10));
+    }
+    if let Err(error) = fs::write(&file, serde_json::to_vec(&guards).unwrap_or_default()) {
+        super::eprintln_line(&format!("{}: {error}", file.display()));
+    }
+    guards.iter().flat_map(EarlierGuard::survivors).collect()
+}
+
+impl Guard {
+    /// List these replicas until their processes have ended.
+    pub(super) fn list_survivors(&mut self, survivors: Survivors) -> serde_json::Result<()> {
+        for ((name, fence), tree) in survivors {
+            super::eprintln_line(&format!(
+                "{name}: its processes under an earlier guard do not end"
+            ));
+            self.kept.remove(&name, fence);
+            let log = LogWriter::open(directory(&self.logs_dir(), &name, fence));
+            let logs = json!({"keep_stopped_ms": log.label().keep_ms});
+            // From text like any other spec: a second parser of it would enlarge the program.
+            let spec =
+                json!({"replica": name, "fence": fence, "argv": [], "logs": logs}).to_string();
+            let replica = Replica::survivor(now(), serde_json::from_slice(spec.as_bytes())?);
+            self.replicas.insert(name.clone(), Box::new(Entry::new(replica, log, None)));
+            self.watch_tree(&name, tree);
+            self.refresh(&name);
+        }
+        Ok(())
+    }
+}
