@@ -15,6 +15,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.remote_mounts import RemoteMounts
 from zlayer_native.system.files.folders import LINKS_MAX, LinkRefused
 
 
@@ -27,21 +28,31 @@ class Reach:
         ids: of the replica that is about to start; None for the worker's own.
         is_complete: whether `folders` has those of all projects. If not, a link is refused if it
             belongs to the replica's account, even where that is the worker's.
+        has_hanging: whether one of `folders` does not answer. Then a link is not compared with
+            those on other remote file systems, which can't contain it.
     """
 
     def __init__(
-        self, folders: Iterable[tuple[str, bool]], ids: Ids | None, *, is_complete: bool = True
+        self,
+        folders: Iterable[tuple[str, bool]],
+        ids: Ids | None,
+        *,
+        is_complete: bool = True,
+        has_hanging: bool = False,
     ) -> None:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
         #: The owner whose links are refused wherever they are.
         self._suspect = self._ids.uid if self._ids else None if is_complete else os.geteuid()
         self._given = [*folders]
+        self._remote = RemoteMounts() if has_hanging else None
         self._folders = functools.cache(self._identify)
 
-    def _identify(self) -> dict[tuple[int, int], bool]:
+    def _identify(self, around_link: Path) -> dict[tuple[int, int], bool]:
         """By device and inode, since a folder may have several paths. Any of them may hang."""
         folders: dict[tuple[int, int], bool] = {}
         for folder, has_all_rights in self._given:
+            if self._remote and self._remote.is_apart(folder, around_link):
+                continue
             with contextlib.suppress(OSError):
                 # Who has all of the machine needs no link. Counting that would refuse every link.
                 if not os.path.samestat(found := Path(folder).stat(), Path("/").stat()):
@@ -82,7 +93,7 @@ class Reach:
         is_given = False
         for one in (*reversed(folder.parents), folder):
             found = one.lstat()
-            given = self._folders() if one.name else {}  # The root never counts.
+            given = self._folders(folder) if one.name else {}  # The root never counts.
             has_all_rights = given.get((found.st_dev, found.st_ino))
             is_given |= has_all_rights is not None
             # In a sticky folder such as /tmp, only its owner can replace the folders of others.

@@ -28,6 +28,10 @@ PACK_SECS, STORE_SECS = 3600, 86_400
 STOPPED_SECS = 120
 #: The same for a checkpoint, which may stand for days of work.
 CHECKPOINT_STOPPED_SECS = 600
+#: The same after `job cancel --now`: enough for a few small files.
+KILLED_SECS = 5
+#: Seconds between two looks at a folder that is being packed after a stop.
+_LOOK_SECS = 1.0
 #: Seconds between two tries: at first, and at most.
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
 #: Seconds for which other trouble than a full disk is not reported: it may be an election.
@@ -41,6 +45,7 @@ class Storing:
         outcome: of the task.
         file: for the archive.
         stopped: is set once its lane has been stopped, as by a cancellation.
+        killed: is set once that is to happen at once.
         on_trouble: takes the reason why it does not get on.
         write_log: appends a line to the log of its lane.
     """
@@ -53,10 +58,11 @@ class Storing:
         outcome: TaskOutcome,
         file: Path,
         stopped: asyncio.Event,
+        killed: asyncio.Event,
         on_trouble: Callable[[str], None],
         write_log: Callable[[str], Awaitable[None]],
     ) -> None:
-        self._outcome, self._file, self._stopped = outcome, file, stopped
+        self._outcome, self._file, self._stopped, self._killed = outcome, file, stopped, killed
         self._on_trouble, self._write_log = on_trouble, write_log
         self._has_succeeded = outcome["end"] == "succeeded"
         #: Why the last try has failed.
@@ -119,9 +125,21 @@ class Storing:
         try:
             async with time_limit(PACK_SECS):
                 own["has_succeeded"] = self._has_succeeded
-                return await run_step("collect", {**arguments, **own})
+                packing = run_step("collect", {**arguments, **own})
+                return await first_of(packing, self._watch_after_stop(folder))
         except TimeoutError:
             raise Failure(f"packing took more than {PACK_SECS // 60} minutes", "version") from None
+
+    async def _watch_after_stop(self, folder: str) -> None:
+        """Raise `Overdue` if the folder hangs. The time after a stop is only for large files."""
+        await self._stopped.wait()
+        while True:
+            await asyncio.sleep(_LOOK_SECS)
+            try:  # A network file system answers this from no cache.
+                await Bulkhead("", self._outcome["fence"]).look_up(folder, os.statvfs, folder)
+            except OSError as error:
+                if isinstance(error, Overdue):
+                    raise
 
     async def _found_nothing(self) -> dict[str, Any]:
         return {}
@@ -130,8 +148,13 @@ class Storing:
         return STOPPED_SECS
 
     async def _after_stop(self) -> dict[str, Any]:
-        await self._stopped.wait()
-        await asyncio.sleep(self._secs_after_stop())
+        async def after(event: asyncio.Event, secs: float) -> None:
+            await event.wait()
+            await asyncio.sleep(secs)
+
+        await first_of(
+            after(self._stopped, self._secs_after_stop()), after(self._killed, KILLED_SECS)
+        )
         return await self._given_up()
 
     async def _given_up(self) -> dict[str, Any]:
@@ -176,7 +199,9 @@ async def store_files(
     outcome: TaskOutcome,
     facts: Mapping[str, Any],
     max_bytes: int,
-    arguments: tuple[Path, asyncio.Event, Callable[[str], None], Callable[[str], Awaitable[None]]],
+    arguments: tuple[
+        Path, asyncio.Event, asyncio.Event, Callable[[str], None], Callable[[str], Awaitable[None]]
+    ],
 ) -> dict[str, Any]:
     """Store the outputs and the checkpoint of a task; return what to change in its outcome.
 

@@ -65,6 +65,8 @@ class _Lane:
     trouble: dict[str, Any] = field(default_factory=dict)
     #: Is set once the guard has ended it, as after a cancellation.
     stopped: asyncio.Event = field(default_factory=asyncio.Event)
+    #: Is set by `job cancel --now`.
+    killed: asyncio.Event = field(default_factory=asyncio.Event)
 
     @property
     def is_fresh(self) -> bool:
@@ -246,6 +248,8 @@ class AttendedLanes:
         fence, tasks = assigned["fence"], assigned["lane"]["tasks"]
         if (lane := self._lanes.get(fence)) is None:
             return assigned
+        if assigned["lane"].get("kill"):
+            lane.killed.set()
         if cut_short := lane.facts.get("cut_short"):
             if tasks and tasks[0]["seq"] == cut_short["seq"]:
                 return {"fence": fence, "lane": {**assigned["lane"], "tasks": []}}
@@ -417,6 +421,7 @@ class AttendedLanes:
         arguments = (
             self._files / f"{fence}.tar",
             lane.stopped,
+            lane.killed,
             functools.partial(self._set_trouble, lane, "outputs_wait"),
             lambda line: self._write_log(fence, f"{line}\n"),
         )

@@ -19,7 +19,7 @@ from zlayer_native.replicas.account import Ids, is_kept_apart
 from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import Bulkhead
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue
 from zlayer_native.replicas.workdir import volumes_folder, work_folder
 from zlayer_native.system.files.state_files import read_state
 
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 #: Folders that containers have had, of which the latest are remembered.
 _MOUNTED_MAX = 1000
+#: Seconds after which a link is judged without the folders of others that hang.
+_OTHERS_SECS = 3.0
 
 
 def host_paths_of(replica: NewReplica) -> dict[str, bool]:
@@ -119,7 +121,17 @@ class HostPaths:
             folders = [*(allowed or {}).items(), *((path, has_all_rights) for path in written)]
             is_complete = allowed is not None or not replica["spec"].get("project")
             subject += ", or another folder that replicas may use"
-            found = await bulkhead.look_up(subject, self._follow, paths, folders, ids, is_complete)
+            arguments = (paths, folders, ids, is_complete)
+            try:  # With one subject for all replicas, so that only a few threads hang.
+                found = await bulkhead.look_up(
+                    "the folders that replicas may use",
+                    self._follow,
+                    *arguments,
+                    False,
+                    secs=_OTHERS_SECS,
+                )
+            except Overdue:
+                found = await bulkhead.look_up(subject, self._follow, *arguments, True)
         if written:
             await bulkhead.call(
                 "recording its paths",
@@ -135,11 +147,17 @@ class HostPaths:
         folders: list[tuple[str, bool]],
         ids: Ids | None,
         is_complete: bool,
+        has_hanging: bool,
     ) -> dict[str, str]:
         from zlayer_native.replicas.reach import Reach  # Few workers ever need it.
 
         own = [(str(one(self._folder)), True) for one in (work_folder, volumes_folder)]
-        reach = Reach([*folders, *own, *self._mounted().items()], ids, is_complete=is_complete)
+        reach = Reach(
+            [*folders, *own, *self._mounted().items()],
+            ids,
+            is_complete=is_complete,
+            has_hanging=has_hanging,
+        )
         try:
             return {path: reach.resolve(path) for path in paths}
         except OSError as error:

@@ -18,6 +18,8 @@ class Mount(NamedTuple):
     point: Path
     kind: str
     options: frozenset[str]
+    #: `MAJOR:MINOR`, which all mounts of one file system have in common.
+    device: str = ""
 
 
 def read_mounts(table: Path) -> Iterator[Mount]:
@@ -31,7 +33,7 @@ def read_mounts(table: Path) -> Iterator[Mount]:
         fields, system = before.split(), after.split()
         if len(fields) >= 5 and len(system) >= 3:
             options = frozenset(system[2].split(","))
-            yield Mount(_path(fields[3]), _path(fields[4]), system[0], options)
+            yield Mount(_path(fields[3]), _path(fields[4]), system[0], options, fields[2])
 
 
 def _path(text: str) -> Path:

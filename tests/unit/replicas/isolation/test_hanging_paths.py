@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import shutil
@@ -14,9 +15,10 @@ import pytest
 
 from tests.hanging_mount import HangingMount
 from tests.unit.replicas.isolation.node import Node
-from zlayer_native.replicas import guard
+from zlayer_native.replicas import guard, status, storing
 from zlayer_native.replicas.isolation import bulkhead
-from zlayer_native.replicas.storage import volume_disk
+from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.storage import host_paths, volume_disk
 
 
 @pytest.fixture
@@ -102,16 +104,84 @@ async def test_before_its_outputs_are_stored(
         assert node.reports[-1]["outcomes"][0]["output"]
 
 
-async def test_as_a_folder_of_others_it_holds_up_only_links_that_might_be_in_it(
-    node: Node, mount: HangingMount
+@pytest.mark.parametrize("is_killed", [False, True])
+async def test_while_its_outputs_are_packed_it_can_be_cancelled(
+    node: Node, mount: HangingMount, monkeypatch: pytest.MonkeyPatch, is_killed: bool
 ) -> None:
-    (node.folder / "mounted.json").write_text(json.dumps([[f"{mount.path}/home", True]]))
-    (link := mount.source / "link").symlink_to("home")
-    mount.hang()
-    fence = node.add("true", job={}, workdir=str(link), project="lab")
-    await node.so(lambda: "or another folder" in node.detail(fence))
-    await node.run(workdir="/bin/..", project="lab")  # A link on most systems.
+    async def hanging_step(*arguments: Any) -> Any:
+        mount.hang()
+        packing.set()
+        return await run_step(*arguments)
+
+    packing = asyncio.Event()
+    monkeypatch.setattr(storing, "run_step", hanging_step)
+    monkeypatch.setattr(storing, "STOPPED_SECS", 3600)
+    monkeypatch.setattr(storing, "KILLED_SECS", 0)
+    fence = node.add("echo x >out", job={"outputs": ["out"]}, workdir=str(mount.path))
+    await node.so(packing.is_set)
+    monkeypatch.setattr(bulkhead, "LOOK_UP_SECS", 3600 if is_killed else 0.2)
+    if is_killed:
+        node.assigned[fence]["lane"] = node.assigned[fence]["lane"] | {"kill": True}
+        await node.so(lambda: node.end_of(fence) == "interrupted")
     await node.cancel(fence)
+
+
+async def test_as_a_folder_of_others_it_neither_holds_up_a_link_nor_lets_one_pass(
+    node: Node, mount: HangingMount, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(host_paths, "_OTHERS_SECS", 0.1)
+    links = {"link": "home", "home/made": ".", "remote": "../mounted/home"}
+    for name, target in links.items():
+        (mount.source / name).symlink_to(target)
+    written = [mount.path / "home", mount.source / "remote", mount.source / "link"]
+    (node.folder / "mounted.json").write_text(json.dumps([[str(at), True] for at in written]))
+    mount.hang()
+    await node.run(workdir=f"{mount.source}/link", project="lab")
+    fence = node.add("true", job={}, workdir=f"{mount.source}/home/made", project="lab")
+    await node.so(lambda: f"replicas can write in {mount.source}/home" in node.detail(fence))
+
+
+async def test_a_cancelled_task_that_no_kill_ends_says_so(
+    node: Node, mount: HangingMount, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(status, "_HELD_MS", 0)
+    mount.path.stat()
+    mount.hang(is_killable=False)
+    fence = node.add(f"exec cat {mount.path}/data", job={"stop": {"timeout": "100ms"}})
+    await node.so(mount.held)
+    node.remove(fence)
+    await node.so(lambda: "node fault: processes that do not end: " in node.detail(fence))
+    await node.check_others()
+    mount.resume()
+    await node.so(lambda: not node.status(fence))
+
+
+async def test_programs_that_outlive_their_guard_hold_up_only_their_own_replicas(
+    node: Node, mount: HangingMount, tmp_path: Path
+) -> None:
+    mount.path.stat()  # Until its handshake is done, every wait for it can be killed.
+    mount.hang(is_killable=False)
+    script = f"echo $$ >>{tmp_path}/pids; test -e {mount.path}/$$; exec sleep 1000"
+    (pids := tmp_path / "pids").touch()
+    service, removed = node.add(script), node.add(script)
+    task = node.add(script, job={"outputs": ["out"]})
+    await node.so(lambda: mount.held() == 3 and node.is_healthy(service))
+    client = await guard.GuardClient.connect(node.folder)
+    await client.close()
+    os.kill(client.hello["pid"], signal.SIGKILL)
+    await node.so(lambda: all("killed processes" in node.detail(f) for f in (service, task)))
+    node.remove(removed)
+    await node.run()
+    assert node.status(removed)["state"] == "stopping"
+    assert (len(pids.read_text().split()), node.end_of(task)) == (3, None)
+
+    await node.end()
+    node.begin()
+    await node.so(lambda: "killed processes" in node.detail(service))
+    mount.resume()
+    await node.so(lambda: node.is_healthy(service) and not node.status(removed))
+    await node.so(lambda: node.end_of(task) == "interrupted")
+    assert node.status(service)["restarts"] == 1
 
 
 async def test_as_a_named_volume(

@@ -1,0 +1,40 @@
+"""Tells which paths lead onto a file system that may hang, without touching that one."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from zlayer_native.system.files.folders import LINKS_MAX
+from zlayer_native.system.machine.mounts import Mount, read_mounts
+
+#: Types of file systems that depend on no other machine and on no process.
+_LOCAL = {"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "rootfs", "tmpfs", "xfs", "zfs"}
+
+
+class RemoteMounts:
+    """The mounts of this machine, as they are now."""
+
+    def __init__(self) -> None:
+        self._mounts = {mount.point: mount for mount in read_mounts(Path("/proc/self/mountinfo"))}
+
+    def is_apart(self, path: str, folder: Path) -> bool:
+        """Whether a path leads onto a remote file system that has no part of `folder`'s path."""
+        shared = {mount.device for mount in self._around(folder)}
+        here = Path(path)
+        for _ in range(LINKS_MAX):
+            for mount in self._around(here)[:1]:
+                if mount.kind not in _LOCAL and mount.device not in shared:
+                    return True
+            try:
+                link = next(part for part in (*reversed(here.parents), here) if part.is_symlink())
+                above, target = link.parent, link.readlink()
+            except (StopIteration, OSError):
+                break
+            while target.parts[:1] == ("..",):
+                above, target = above.parent, Path(*target.parts[1:])
+            here = above / target / here.relative_to(link)
+        return False
+
+    def _around(self, path: Path) -> list[Mount]:
+        """Return the mounts at and above a path, the innermost first."""
+        return [self._mounts[part] for part in (path, *path.parents) if part in self._mounts]
