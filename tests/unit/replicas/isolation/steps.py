@@ -36,13 +36,18 @@ class Planted(Exception):
 class Steps:
     """Wraps all functions.
 
+    Args:
+        exclusive: prefixes of functions that no other replica uses, which are steps whatever they
+            are called with.
+
     Attributes:
         fence: of the replica that is followed.
         seen: its steps so far, each with where it runs: as a `coroutine`, in a `thread`, or on the
             `loop`. Those of the last kind must not wait; `test_hanging_paths.py` is about them.
     """
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, exclusive: tuple[str, ...] = ()) -> None:
+        self._exclusive = exclusive
         self.follow(-1)
         found = pkgutil.walk_packages(replicas.__path__, f"{replicas.__name__}.")
         names = [module.name for module in found if not module.name.endswith(_PROGRAMS)]
@@ -75,7 +80,9 @@ class Steps:
         return isinstance(value, int | str | Path) and str(self.fence) in str(value)
 
     def _hold(self, step: tuple[str, str], arguments: tuple[Any, ...]) -> threading.Event | None:
-        if self.fence < 0 or not any(map(self._is_own, arguments)):
+        if self.fence < 0 or not (
+            step[0].startswith(self._exclusive) or any(map(self._is_own, arguments))
+        ):
             return None
         self.seen[step] = None
         if step != self._step or self._released.is_set():

@@ -38,7 +38,8 @@ def has_worked(node: Node, fence: int) -> bool:
 def says_why(node: Node, fence: int, fault: str) -> bool:
     if fault == "raises":
         return "Planted: odd" in f"{node.detail(fence)}{node.end_of(fence)}"
-    return node.detail(fence).startswith("still ") or node.status(fence).get("state") == "fetching"
+    state = node.status(fence).get("state")
+    return node.detail(fence).startswith("still ") or state in ("fetching", "installing")
 
 
 async def sound_life(node: Node, steps: Steps, kind: dict[str, Any]) -> list[tuple[str, str]]:
@@ -71,6 +72,21 @@ async def faulty_life(node: Node, steps: Steps, fault: str) -> None:
     await node.so(lambda: not node.status(fence))
 
 
+async def try_step(
+    node: Node, steps: Steps, kind: dict[str, Any], step: tuple[str, str], fault: str
+) -> bool:
+    """Returns whether the replica has come to that step."""
+    steps.follow(node.add(**kind), step, fault)
+    try:
+        await faulty_life(node, steps, fault)
+    except AssertionError as error:
+        error.add_note(f"while {step} {fault}")
+        raise
+    finally:
+        steps.release()
+    return steps.is_hit
+
+
 @pytest.mark.parametrize("fault", ["raises", "hangs"])
 async def test_only_that_replica_fails_or_waits(
     node: Node, fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -81,14 +97,7 @@ async def test_only_that_replica_fails_or_waits(
         for step in await sound_life(node, steps, kind):
             if step in tried or (fault, step[1]) == ("hangs", "loop"):
                 continue
-            steps.follow(node.add(**kind), step, fault)
-            try:
-                await faulty_life(node, steps, fault)
-            except AssertionError as error:
-                error.add_note(f"while {step} {fault}")
-                raise
-            finally:
-                steps.release()
-            tried |= {step} if steps.is_hit else set()
+            if await try_step(node, steps, kind, step, fault):
+                tried.add(step)
     names = {name.rpartition(".")[2] for name, _ in tried}
     assert names >= {"provide", "make_workdir", "start", "store_files", "stop", "forget"}
