@@ -53,7 +53,9 @@ fn each_member_of_a_gang_has_its_own_cause() {
     assert_eq!(traced(&rig), [Some(ForcedDrain), Some(GangBroken)]);
     assert_eq!(
         details(&rig),
-        ["2 stopped; forced_drain: task 0 of run 1 on 1000; gang_broken: task 1 of run 1 on 1001"]
+        [
+            "2 stopped; forced_drain: task 0 of run 1 on worker-1000; gang_broken: task 1 of run 1 on worker-1001"
+        ]
     );
 }
 
