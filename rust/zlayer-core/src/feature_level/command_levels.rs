@@ -142,7 +142,9 @@ impl Command {
                 let of_job = step.job.iter().map(JobStep::min_level);
                 let of_job = of_job.chain(step.needs.iter().map(NeedsStep::min_level));
                 let of_job = of_job.chain(step.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL));
-                let of_job = of_job.chain(step.causes.first().map(|_| STOP_CAUSES_LEVEL));
+                let records_stops = !step.causes.is_empty()
+                    || step.rollout.as_ref().is_some_and(|rollout| rollout.forbids_gap);
+                let of_job = of_job.chain(records_stops.then_some(STOP_CAUSES_LEVEL));
                 ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
             }
             Self::ChangeApplication { .. } => ("change_application", APPLICATIONS_LEVEL),

@@ -11,6 +11,7 @@ use super::allocation::Allocation;
 use super::avoid::Avoid;
 use super::demand::Demand;
 use super::fleet::{Fleet, ServiceId};
+use super::node::Availability;
 use super::search::Found;
 
 /// When a replica gives back what it holds.
@@ -142,8 +143,19 @@ impl Fleet {
         })
     }
 
+    /// Work on the fleet as if a node were open to new replicas.
+    pub(crate) fn reopened<T>(&mut self, node: NodeId, work: impl FnOnce(&mut Self) -> T) -> T {
+        let availability = self.availability(node);
+        self.set_availability(node, Availability::Available);
+        let result = work(self);
+        if let Some(availability) = availability {
+            self.set_availability(node, availability);
+        }
+        result
+    }
+
     /// Look at the fleet as it would be without some replicas.
-    fn without<T>(
+    pub(crate) fn without<T>(
         &mut self,
         service: ServiceId,
         gone: &[Outgoing<'_>],

@@ -9,7 +9,7 @@ use crate::record::NodeId;
 use crate::rollout::{Rollout, Wait};
 use crate::service::{NewReplica, ServiceRecord, ServiceStep, StopCause};
 
-/// Replicas that one entry starts at most. Chosen: an entry of the log stays below a megabyte.
+/// Replicas that one entry starts at most, so that it stays below a megabyte.
 pub const STARTS_MAX: usize = 5_000;
 
 /// Next change of one service: one entry of the log. What is given up goes first, then stops, then starts.
@@ -25,7 +25,7 @@ pub struct Change {
     pub causes: BTreeMap<u64, StopCause>,
     /// Fences of replicas to replace by others on other nodes, as somebody asked.
     pub leave: Vec<u64>,
-    /// Fences of replicas to kill, which were told to stop.
+    /// Fences of replicas to kill, which have not stopped in time.
     pub kill: Vec<u64>,
     /// Fences of replicas to forget, lost for too long or ended: they are assigned no more.
     pub give_up: Vec<u64>,
@@ -86,7 +86,8 @@ impl Change {
     pub fn continued(service: &ServiceRecord, later: Vec<NewReplica>, fleet: &mut Fleet) -> Self {
         let (mut change, mut later) = (Self::none(service), later.into_iter());
         let versions = service.versions.iter();
-        let demands: BTreeMap<_, _> = versions.map(|(at, one)| (*at, one.spec.demand())).collect();
+        let demands: BTreeMap<_, _> =
+            versions.map(|(at, version)| (*at, version.spec.demand())).collect();
         while change.start.len() < STARTS_MAX
             && let Some(new) = later.next()
         {

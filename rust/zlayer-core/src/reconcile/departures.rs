@@ -25,13 +25,15 @@ impl<'a> Departures<'a> {
         let Plan { service, view, .. } = *plan;
         let renewed: BTreeSet<u32> = renewed.iter().copied().collect();
         let started: BTreeSet<u32> = change.start.iter().map(|new| new.slot).collect();
-        let told: BTreeSet<u64> = change.stop.iter().chain(&change.give_up).copied().collect();
-        let ends = |replica: &ReplicaRecord| replica.stopping || told.contains(&replica.fence);
+        let ending: BTreeSet<u64> = change.stop.iter().chain(&change.give_up).copied().collect();
+        let ends = |replica: &ReplicaRecord| replica.stopping || ending.contains(&replica.fence);
         let (target, is_active) = (change.rollout.target(), change.rollout.is_active());
         let mut departures = Self::default();
         for (slot, record) in &service.slots {
             let live = record.replicas.iter().filter(|replica| !ends(replica));
-            let kept = live.max_by_key(|one| (!plan.leaves(one), one.version == target, one.fence));
+            let kept = live.max_by_key(|replica| {
+                (!plan.leaves(replica), replica.version == target, replica.fence)
+            });
             let kept = kept.filter(|_| !started.contains(slot)).map(|replica| replica.fence);
             for replica in &record.replicas {
                 let departure = if ends(replica) {
@@ -49,8 +51,9 @@ impl<'a> Departures<'a> {
                 let is_away = view.not_ready.contains(&replica.grant.node);
                 let departure = if is_away { Departure::Unknown } else { departure };
                 if let Ok(spec) = service.spec(replica.version) {
-                    let one = Outgoing { demand: &spec.place, grant: &replica.grant, departure };
-                    departures.outgoing.entry(*slot).or_default().push(one);
+                    let outgoing =
+                        Outgoing { demand: &spec.place, grant: &replica.grant, departure };
+                    departures.outgoing.entry(*slot).or_default().push(outgoing);
                 }
             }
         }
@@ -61,10 +64,10 @@ impl<'a> Departures<'a> {
     }
 }
 
-/// Whether a replica that was told to stop has outlived its time for that.
+/// Whether a stopping replica has outlived its time for that.
 fn is_overdue(plan: &Plan<'_>, replica: &ReplicaRecord) -> bool {
     let Some(Stage::Stopping { since }) =
-        plan.view.replicas.get(&replica.fence).map(|one| one.stage)
+        plan.view.replicas.get(&replica.fence).map(|seen| seen.stage)
     else {
         return false;
     };

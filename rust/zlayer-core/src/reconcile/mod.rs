@@ -5,17 +5,20 @@
 //! once, so that several services can be asked before anything is committed; [`Change::undo`] gives it back.
 //! A change with more starts than an entry takes is placed once, and committed in parts ([`Change::later`]).
 //!
-//! * A lost replica is given up once its node's lease ended `lost_after` ago: whoever returns gets what is wanted then, and
-//!   stops the rest. One of a singleton is given up only when its worker has stopped it by itself for certain.
+//! * Every stop is asked of [`crate::rollout::Stops`], which keeps the service up.
+//! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only once its worker has certainly
+//!   stopped it.
 //! * What serves on a draining node is replaced in the order and at the pace of an update; what does not serve stops at once.
-//! * A successor goes where a fresh placement would put it. If it needs what its predecessor holds there, that one goes first.
+//! * A successor goes where a fresh placement would put it. If it needs what its predecessor holds there, the predecessor stops first.
 //! * A replica whose program fails only on its node goes to another one.
 //! * Nothing else that runs is moved.
 
 mod after_restore;
+mod causes;
 mod change;
 mod departures;
 mod job;
+mod lost;
 mod mobility;
 mod observed;
 mod places;
@@ -23,7 +26,10 @@ mod plan;
 mod planted_bug;
 mod rebalance;
 mod reservations;
+mod retire;
 mod slots;
+mod successors;
+mod vacant;
 
 pub(crate) use change::release;
 pub use change::{Change, JobChange, STARTS_MAX};

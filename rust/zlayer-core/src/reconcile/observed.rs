@@ -73,6 +73,8 @@ pub struct View {
     pub preparing: BTreeSet<u64>,
     /// The version that a worker prepares beside a replica, and how far it is, by the replica's fence.
     pub successors: BTreeMap<u64, (u64, Preparation)>,
+    /// Fences of the service's replicas whose workers are out of contact, or have not reported since they were.
+    pub unreported: BTreeSet<u64>,
     /// Nodes whose replicas can't be counted on.
     pub not_ready: BTreeSet<NodeId>,
     /// Nodes without a lease, since it ended. The brake on expiries holds these back as well.
@@ -87,6 +89,8 @@ pub struct View {
     pub shutting_down: BTreeSet<NodeId>,
     /// [`crate::state::State::volumes`].
     pub volumes: Volumes,
+    /// Number of replicas that the service had before the request that is being decided.
+    pub replicas_before: u32,
     /// Slots of the service that stop, and stay empty, while their volumes are copied.
     pub held: BTreeSet<u32>,
     /// Slots of the service that must not make new volumes: their data may be on some node already.
@@ -105,6 +109,8 @@ pub struct View {
     pub keeps_history: bool,
     /// Every server reads the fields of [`crate::job::OWNERS_LEVEL`].
     pub has_owners_level: bool,
+    /// Every server reads the causes of stops, and [`crate::rollout::Rollout::forbids_gap`].
+    pub records_stops: bool,
     /// Room that is kept for those that wait.
     pub reservations: Reservations,
     /// What projects hold and may hold.

@@ -1,4 +1,4 @@
-//! Places for the replicas that a rollout asks for, and the predecessors that have to go first.
+//! Places for the replicas that a rollout asks for, and the predecessors that have to stop first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,11 +6,11 @@ use crate::placement::{
     Affinity, Allocation, Avoid, Demand, Departure, Fleet, Outgoing, Succession,
 };
 use crate::record::NodeId;
-use crate::rollout::{Preparation, SlotView, Stage, Wait, WaitFor};
+use crate::rollout::{HeldStop, Room, Serving, StopReason, Stops};
 use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
 use crate::sharing::Holder;
 
-use super::change::{Change, STARTS_MAX};
+use super::change::Change;
 use super::departures::Departures;
 use super::observed::View;
 use super::planted_bug::PlanBug;
@@ -20,9 +20,8 @@ use super::slots::Plan;
 pub(super) struct Places<'a> {
     pub(super) plan: &'a Plan<'a>,
     pub(super) fleet: &'a mut Fleet,
+    pub(super) stops: &'a mut Stops,
     pub(super) change: &'a mut Change,
-    /// Healthy replicas that may still be stopped to make room.
-    pub(super) spare: u32,
 }
 
 /// A slot that may go to any node.
@@ -39,7 +38,7 @@ impl<'a> Places<'a> {
         let service = self.plan.service;
         let Ok(spec) = service.spec(version) else { return };
         let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
-        // What was told to stop fills its slot until its end.
+        // A stopping replica fills its slot until its end.
         let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
             service.has_room(**slot, spec, &gone) && !self.plan.view.bars(**slot, spec)
         });
@@ -76,11 +75,12 @@ impl<'a> Places<'a> {
         let (id, wanted) = (service.id, seekers.len() as u32);
         let mut succession =
             self.fleet.place_successors(id, &demand, wanted, &avoid, &outgoing, &homes);
-        let left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
+        let mut left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
+        left.retain(|seeker| !self.start_again(seeker, version, &demand, &avoid));
         self.make_room(&demand, &left, &succession);
     }
 
-    /// Return the slots that the project's quota has room for. In the others, the predecessor goes first if that makes room.
+    /// Return the slots that the project's quota has room for. In the others, the predecessor stops first if that makes room.
     fn within_quota(
         &mut self,
         mut slots: Vec<u32>,
@@ -97,7 +97,9 @@ impl<'a> Places<'a> {
         }
         slots.sort_by_key(|slot| predecessors.contains_key(slot));
         quota.hold(holder, demand, allowed);
-        for ending in outgoing.values().flatten().filter(|one| one.departure == Departure::Soon) {
+        for ending in
+            outgoing.values().flatten().filter(|leaving| leaving.departure == Departure::Soon)
+        {
             quota.release(holder, ending.demand, 1);
         }
         for slot in slots.split_off(allowed as usize) {
@@ -106,15 +108,15 @@ impl<'a> Places<'a> {
             if allowed > 0 && predecessor.is_some() || quota.places(holder, demand) > 0 {
                 quota.hold(holder, demand, 1);
                 self.change.rollout.defer(slot, now);
-            } else if let Some(one) = predecessor
-                && let Ok(old) = service.spec(one.version)
+            } else if let Some(replica) = predecessor
+                && let Ok(old) = service.spec(replica.version)
             {
-                let former = Holder::of(service, one.version, 0);
+                let former = Holder::of(service, replica.version, 0);
                 quota.release(former, &old.place, 1);
                 let fits = quota.places(holder, demand) > 0;
                 if fits {
                     quota.hold(holder, demand, 1);
-                    self.go_first(&Seeker { slot, predecessor, home: None });
+                    self.stop_predecessor(&Seeker { slot, predecessor, home: None });
                 } else {
                     quota.hold(former, &old.place, 1);
                 }
@@ -149,7 +151,10 @@ impl<'a> Places<'a> {
         let (Some(home), Some(record)) = (seeker.home, service.slots.get(&seeker.slot)) else {
             return false;
         };
-        record.replicas.iter().all(|one| gone.contains(&one.fence) && one.grant.node == home)
+        record
+            .replicas
+            .iter()
+            .all(|replica| gone.contains(&replica.fence) && replica.grant.node == home)
             && self.fleet.is_available(home)
             && !avoid.contains_key(&home)
             && self.fleet.is_full(service.id, demand, home)
@@ -170,10 +175,14 @@ impl<'a> Places<'a> {
         if let Ok(grant) = self.fleet.place_on(id, demand, node, avoid) {
             return self.change.start.push(NewReplica { slot, version, grant });
         }
+        if self.start_again(seeker, version, demand, avoid) {
+            return;
+        }
         self.change.pending.push(slot);
-        let may_end = !own.is_empty() && own.iter().all(|one| one.departure != Departure::Unknown);
+        let may_end =
+            !own.is_empty() && own.iter().all(|leaving| leaving.departure != Departure::Unknown);
         if may_end && self.fleet.fits_after(id, demand, node, avoid, own) {
-            self.go_first(seeker);
+            self.stop_predecessor(seeker);
         }
     }
 
@@ -231,7 +240,7 @@ impl<'a> Places<'a> {
             self.change.pending.push(seeker.slot);
             if is_in_the_way && on_demand > 0 {
                 on_demand -= 1;
-                self.go_first(seeker);
+                self.stop_predecessor(seeker);
             } else if later > 0 {
                 later -= 1;
                 self.change.rollout.defer(seeker.slot, self.plan.now);
@@ -239,8 +248,8 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Stop a slot's replica so that its successor has room, unless too many slots are down already.
-    fn go_first(&mut self, seeker: &Seeker<'_>) {
+    /// Ask to stop a slot's replica so that its successor has room.
+    fn stop_predecessor(&mut self, seeker: &Seeker<'_>) {
         let Plan { view, now, .. } = *self.plan;
         // A paused rollout interrupts nothing that it had not begun.
         if !self.change.rollout.is_begun(seeker.slot) || view.planted.is(PlanBug::PredecessorKept) {
@@ -248,17 +257,37 @@ impl<'a> Places<'a> {
         }
         self.change.rollout.defer(seeker.slot, now);
         let Some(replica) = seeker.predecessor else { return };
-        let is_prepared = self.plan.successor_of(replica, self.fleet) == Preparation::Ready;
-        if view.not_ready.contains(&replica.grant.node) || !is_prepared {
-            return;
+        let (slot, replica) = (seeker.slot, self.plan.replica(replica, self.fleet));
+        // The caller has found the place that this stop frees.
+        let room = || Room::SameNode;
+        match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, room) {
+            Ok(()) if replica.serves() => self.change.rollout.interrupt(slot),
+            Ok(()) | Err(HeldStop::Unprepared) => {}
+            Err(_) => self.change.rollout.postpone(slot),
         }
-        let stage = view.replicas.get(&replica.fence).map(|seen| seen.stage);
-        if matches!(stage, Some(Stage::Healthy { .. })) {
-            let Some(spare) = self.spare.checked_sub(1) else { return };
-            self.spare = spare;
-            self.change.rollout.interrupt(seeker.slot);
+    }
+
+    /// Start a slot on its closed node, if it may go back there; return whether it has started. A replica there that does not
+    /// serve is stopped for that.
+    fn start_again(
+        &mut self,
+        seeker: &Seeker<'_>,
+        version: u64,
+        demand: &Demand,
+        avoid: &BTreeMap<NodeId, Avoid>,
+    ) -> bool {
+        let (plan, slot) = (self.plan, seeker.slot);
+        if let Some(replica) = seeker.predecessor
+            && plan.takes_back(replica.grant.node, self.fleet)
+            && plan.replica(replica, self.fleet).serving() == Serving::No
+            && plan.room_for(slot, replica.grant.node, version, self.fleet) == Room::SameNode
+        {
+            self.stop_predecessor(seeker);
         }
-        self.change.stop.push(replica.fence);
+        let Some(node) = self.plan.way_back(slot, self.fleet) else { return false };
+        let id = self.plan.service.id;
+        let grant = self.fleet.reopened(node, |fleet| fleet.place_on(id, demand, node, avoid));
+        grant.map(|grant| self.change.start.push(NewReplica { slot, version, grant })).is_ok()
     }
 
     /// The node of the replica that a slot has, or had until its turn came; none if it has to leave.
@@ -301,70 +330,4 @@ pub(crate) fn node_of(
             .filter(|node| service.slots.contains_key(&slot) || fleet.suits(*node, &spec.place)),
         (Kind::Service | Kind::Job, _) => None,
     }
-}
-
-/// Take the empty slots out of a rollout that have no room in either version, or wait for their nodes: they hold up no update and no move. Return the
-/// waits for their nodes.
-pub(super) fn set_aside_vacant(
-    plan: &Plan<'_>,
-    slots: &mut Vec<SlotView>,
-    fleet: &mut Fleet,
-    change: &mut Change,
-) -> Vec<Wait> {
-    let (service, rollout) = (plan.service, &plan.service.rollout);
-    let is_empty = |slot: &u32| !service.slots.contains_key(slot);
-    let mut empty: Vec<u32> = slots.iter().map(|view| view.slot).filter(is_empty).collect();
-    let is_replaced =
-        |replica: &ReplicaRecord| replica.version != rollout.target() || plan.leaves(replica);
-    let is_change = rollout.is_updating() && rollout.from.is_some()
-        || service.replicas().any(|(_, replica)| is_replaced(replica));
-    let is_first = rollout.is_updating() && !service.slots.is_empty();
-    let mut vacant = BTreeSet::new();
-    if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
-        let is_closed = |node: NodeId| !fleet.is_available(node);
-        let waits = |slot: &u32| {
-            node_of(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
-                || plan.view.bars(*slot, plan.spec)
-        };
-        vacant.extend(empty.iter().copied().filter(waits));
-        empty.retain(|slot| !vacant.contains(slot));
-        // Room that ending replicas leave is first for the slots that have no others.
-        let Departures { outgoing, .. } = Departures::of(plan, change, &[]);
-        let is_ending = |(slot, own): (&u32, &Vec<Outgoing<'_>>)| {
-            *slot < service.wanted
-                && service.slots.get(slot).is_some_and(|record| record.replicas.len() == own.len())
-                && own.iter().all(|one| one.departure == Departure::Soon)
-        };
-        let ending = outgoing.iter().filter(|own| is_ending(*own)).count();
-        let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
-        // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
-        let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
-        let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
-        let quota = plan.view.quotas.beside(service, &[], &[]);
-        let holder = Holder::of(service, rollout.target(), 0);
-        let room = |spec: &Spec| {
-            let allowed = ending.saturating_add(quota.places(holder, &spec.place) as usize);
-            fleet
-                .room_after(
-                    service.id,
-                    &plan.view.demand(service, spec),
-                    most as u32,
-                    &BTreeMap::new(),
-                    &outgoing,
-                )
-                .min(allowed)
-        };
-        let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
-        if room < most {
-            let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
-            empty.sort_by_key(|slot| !is_emptied(slot));
-            let without_room = empty.into_iter().skip(room.saturating_sub(ending));
-            vacant.extend(without_room.filter(|slot| !is_emptied(slot)));
-        }
-        slots.retain(|view| !vacant.contains(&view.slot));
-    }
-    let since = change.rollout.note_shortage(!vacant.is_empty(), plan.now);
-    change.pending.extend(&vacant);
-    let wait = |slot| Wait { what: WaitFor::Place { slot }, since, deadline: None };
-    vacant.into_iter().map(wait).collect()
 }

@@ -3,18 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::Fleet;
-use crate::rollout::{Action, Order, Phase, Step, UpdatePolicy};
-use crate::service::ServiceRecord;
+use crate::record::NodeId;
+use crate::rollout::{Order, Phase, SlotView, Step, StopReason, Stops, UpdatePolicy};
+use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord};
 use crate::time::MonoMs;
 
 use super::after_restore::wait_after_restore;
 use super::change::Change;
 use super::departures::stop_within_ms;
+use super::lost::keep_room_for;
 use super::mobility::note_mobility;
 use super::observed::View;
-use super::places::{Places, set_aside_vacant};
-use super::planted_bug::PlanBug;
+use super::places::Places;
 use super::slots::Plan;
+use super::vacant::set_aside_vacant;
 
 /// Decide the next change of a service. It is asked again once the change is in the state, or was undone.
 pub fn reconcile(service: &ServiceRecord, fleet: &mut Fleet, view: &View, now: MonoMs) -> Change {
@@ -23,7 +25,7 @@ pub fn reconcile(service: &ServiceRecord, fleet: &mut Fleet, view: &View, now: M
 
 /// As [`reconcile`], while some workers have yet to report: only what is right whatever they report.
 ///
-/// Surplus replicas stop, and empty slots are filled unless an update is under way. The rollout stays where it is.
+/// Empty slots are filled unless an update is under way. The rollout stays where it is.
 pub fn reconcile_unheard(
     service: &ServiceRecord,
     fleet: &mut Fleet,
@@ -31,17 +33,10 @@ pub fn reconcile_unheard(
     now: MonoMs,
 ) -> Change {
     let mut change = decide(service, fleet, view, now, false);
+    let forbids_gap = change.rollout.forbids_gap;
     change.rollout = service.rollout.clone();
+    change.rollout.forbids_gap = forbids_gap;
     change
-}
-
-/// Whether every slot runs the target, or has never run anything else.
-fn has_one_version(service: &ServiceRecord) -> bool {
-    match service.rollout.phase {
-        Phase::Done | Phase::RolledBack => true,
-        Phase::Rolling => service.rollout.former().is_none(),
-        Phase::RollingBack | Phase::Held(_) => false,
-    }
 }
 
 fn decide(
@@ -49,7 +44,7 @@ fn decide(
     fleet: &mut Fleet,
     view: &View,
     now: MonoMs,
-    is_known: bool,
+    has_reports: bool,
 ) -> Change {
     let mut change = Change::none(service);
     if service.waits_to_begin() {
@@ -61,41 +56,32 @@ fn decide(
         change.waits.push(wait);
         return change;
     }
-    (change.give_up, change.lost) = plan.given_up();
-    change.stop = service.surplus().map(|replica| replica.fence).collect();
-    let gone: BTreeSet<u64> = change.give_up.iter().copied().collect();
-    change.stop.retain(|fence| !gone.contains(fence));
-    let surplus = change.stop.len();
-    let mut slots = plan.slots(fleet, &gone, &mut change);
-    if !is_known {
-        change.stop.truncate(surplus);
-        slots.retain(|slot| slot.replicas.is_empty() && has_one_version(service));
-    }
-    let vacant = set_aside_vacant(&plan, &mut slots, fleet, &mut change);
-    note_mobility(&plan, &mut slots, fleet);
-    let stopping = service.replicas().filter(|(_, replica)| replica.stopping);
-    let stop_within_ms = stopping.map(|(_, replica)| stop_within_ms(&plan, replica)).max();
-    let stop_within_ms = stop_within_ms.unwrap_or(plan.spec.update.stop_within_ms);
-    let policy = UpdatePolicy { order: order(&plan), stop_within_ms, ..plan.spec.update.clone() };
-    let Step { actions, waits, timed_out, culprit, spare } =
-        change.rollout.step(now, &policy, &slots);
-    (change.timed_out, change.culprit) = (timed_out, culprit);
-    change.waits = waits.into_iter().map(|wait| plan.explained(wait, fleet)).collect();
-    change.waits.extend(plan.waits_for_nodes().chain(vacant));
-    let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
-    for action in actions {
-        match action {
-            Action::Start { slot, version } => wanted.entry(version).or_default().push(slot),
-            Action::Stop { fence, .. } => change.stop.push(fence),
-            Action::Kill { fence, .. } => change.kill.push(fence),
+    change.give_up = plan.stopped();
+    let due = plan.due_for_replacement();
+
+    let mut slots = plan.slots(fleet, &mut change);
+    let policy = plan.stop_policy(replicas_wanted(&plan, &slots, fleet));
+    change.rollout.forbids_gap = policy.forbids_gap && view.records_stops && plan.changes_version();
+    let mut stops = Stops::new(policy, &slots);
+    if due.is_empty() {
+        advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
+    } else {
+        let fences: BTreeSet<u64> = due.iter().map(|(_, replica)| replica.fence).collect();
+        for slot in &mut slots {
+            slot.replicas.retain(|replica| !fences.contains(&replica.fence));
         }
+        let mut rest = service.without(&fences);
+        // If these find no place, the version is not to blame.
+        for (slot, _) in due.iter().filter(|(slot, _)| !rest.slots.contains_key(slot)) {
+            rest.rollout.postpone(*slot);
+        }
+        fleet.without(service.id, &plan.holdings(&due), |fleet| {
+            let plan = Plan { service: &rest, ..plan };
+            advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
+        });
+        plan.forget_replaced(&due, fleet, &mut stops, &mut change);
     }
-    // The target first: room that a predecessor has left is its successor's.
-    let target = wanted.remove_entry(&change.rollout.target());
-    let mut places = Places { plan: &plan, fleet, change: &mut change, spare };
-    for (version, slots) in target.into_iter().chain(wanted) {
-        places.find(version, &slots);
-    }
+
     // What has ended by itself needs no stop. A singleton gets one: its worker may lose its memory, and start it again.
     let is_singleton = service.versions.values().any(|known| known.spec.singleton);
     let needs_none = |fence: &&u64| !is_singleton && view.ended.contains(fence);
@@ -106,12 +92,111 @@ fn decide(
     change
 }
 
+/// Return the number of replicas that a service should have. A `per_node` service that runs anywhere, or would but for a drain,
+/// should have at least one.
+fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
+    let Plan { service, spec, view, .. } = *plan;
+    match spec.kind {
+        _ if service.intent != Intent::Run => 0,
+        Kind::Service | Kind::Job => service.wanted,
+        Kind::PerNode => {
+            let suits = |node: NodeId| fleet.suits(node, &spec.place);
+            let nodes = slots.iter().map(|slot| NodeId::from(slot.slot));
+            let staying = nodes.filter(|node| suits(*node) && !view.draining.contains(node));
+            let has_any = !slots.is_empty() || service.former.iter().any(|old| suits(old.node));
+            (staying.count() as u32).max(has_any.into())
+        }
+    }
+}
+
+/// Ask for every stop, the most urgent first, and place the starts. The plan lacks the replicas that are `due` for replacement.
+fn advance(
+    plan: &Plan<'_>,
+    mut slots: Vec<SlotView>,
+    due: &[(u32, &ReplicaRecord)],
+    fleet: &mut Fleet,
+    stops: &mut Stops,
+    change: &mut Change,
+    has_reports: bool,
+) {
+    let Plan { service, spec, view, now } = *plan;
+    let policy = update_policy(plan);
+    plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
+
+    let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
+    stops.remaining_stay_up = plan.stays_up(&slots, policy.order);
+    plan.retire(&mut surplus, stops, |_, _| Some(StopReason::Surplus));
+    plan.record(stops, change);
+
+    let mut unsuited = Vec::new();
+    if spec.kind == Kind::PerNode {
+        slots.retain(|SlotView { slot, replicas }| {
+            let node = NodeId::from(*slot);
+            let is_gone = replicas.is_empty() && view.not_ready.contains(&node);
+            !is_gone && !view.draining.contains(&node)
+        });
+        let suits = |slot: &SlotView| fleet.suits(slot.slot.into(), &spec.place);
+        (slots, unsuited) = slots.into_iter().partition(suits);
+    }
+    if !has_reports {
+        slots.retain(|slot| slot.replicas.is_empty() && has_one_version(service));
+        unsuited.clear();
+    }
+    let vacant = set_aside_vacant(plan, &mut slots, fleet, change);
+    note_mobility(plan, &mut slots, fleet);
+
+    let mut room_for = |slot, node, version| plan.room_for(slot, node, version, fleet);
+    let Step { mut starts, kills, waits, timed_out, culprit } =
+        change.rollout.step(now, &policy, &slots, stops, &mut room_for);
+    (change.kill, change.timed_out, change.culprit) = (kills, timed_out, culprit);
+    keep_room_for(due, &slots, &mut starts, stops);
+    plan.leave_unsuited(&mut unsuited, stops);
+    plan.record(stops, change);
+
+    let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
+    for (slot, version) in starts {
+        wanted.entry(version).or_default().push(slot);
+    }
+    // The target first: room that a predecessor has left is its successor's.
+    let target = wanted.remove_entry(&change.rollout.target());
+    for (version, slots) in target.into_iter().chain(wanted) {
+        Places { plan, fleet, stops, change }.find(version, &slots);
+        plan.record(stops, change);
+    }
+
+    if !stops.unplaced.is_empty() {
+        change.pending.append(&mut stops.unplaced);
+        change.pending.sort_unstable();
+        change.pending.dedup();
+    }
+    let held = change.rollout.wait_for_stops(stops, now, &policy);
+    change.waits = held.into_iter().map(|wait| plan.explained(wait, fleet)).collect();
+    change.waits.extend(waits.into_iter().chain(plan.waits_for_nodes()).chain(vacant));
+}
+
+/// Whether every slot runs the target, or has never run anything else.
+fn has_one_version(service: &ServiceRecord) -> bool {
+    match service.rollout.phase {
+        Phase::Done | Phase::RolledBack => true,
+        Phase::Rolling => service.rollout.former().is_none(),
+        Phase::RollingBack | Phase::Held(_) => false,
+    }
+}
+
+/// Return the declared policy, with the order and the time to stop that hold for the present replicas.
+fn update_policy(plan: &Plan<'_>) -> UpdatePolicy {
+    let stopping = plan.service.replicas().filter(|(_, replica)| replica.stopping);
+    let stop_within_ms = stopping.map(|(_, replica)| stop_within_ms(plan, replica)).max();
+    let stop_within_ms = stop_within_ms.unwrap_or(plan.spec.update.stop_within_ms);
+    UpdatePolicy { order: order(plan), stop_within_ms, ..plan.spec.update.clone() }
+}
+
 /// The order in which a slot's replicas follow each other.
 ///
 /// A replica that only moves shares no port or device with its successor, which is on another node.
 fn order(plan: &Plan<'_>) -> Order {
-    let Plan { service, spec, view, .. } = *plan;
-    if view.planted.is(PlanBug::PredecessorStoppedEarly) {
+    let Plan { service, spec, .. } = *plan;
+    if plan.is_exclusive() {
         return Order::StopFirst;
     }
     let rollout = &service.rollout;
@@ -120,10 +205,5 @@ fn order(plan: &Plan<'_>) -> Order {
         || rollout.paused && rollout.is_updating()
         || replicas.all(|replica| replica.version == rollout.target());
     let is_move = changes_no_version && service.replicas().any(|(_, replica)| plan.leaves(replica));
-    let is_singleton = service.versions.values().any(|known| known.spec.singleton);
-    if is_move && !is_singleton && !spec.has_named_volumes() {
-        spec.update.order
-    } else {
-        spec.order().0
-    }
+    if is_move { Order::StartFirst } else { spec.order().0 }
 }

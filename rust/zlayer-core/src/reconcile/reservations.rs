@@ -146,7 +146,7 @@ impl Reservations {
         name: &str,
         nodes: impl Iterator<Item = NodeId>,
     ) {
-        self.claims.entry((position.service, position.run)).and_modify(|one| one.nodes.clear());
+        self.claims.entry((position.service, position.run)).and_modify(|claim| claim.nodes.clear());
         self.add(position, name, 0, nodes);
     }
 }

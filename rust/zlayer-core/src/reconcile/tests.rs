@@ -17,6 +17,7 @@ use crate::time::{MonoMs, UnixMs};
 mod containers;
 mod moves;
 mod old_workers;
+mod stops;
 mod tight;
 
 /// A service on a fleet, where everything that is started is healthy a second later and what is stopped ends at once.
@@ -34,7 +35,12 @@ impl World {
             fleet.set_node(&node(id, Labels::new()));
         }
         let service = ServiceRecord::new(1, "web", wanted, version(spec)).unwrap();
-        Self { service, fleet, view: View::default(), now: MonoMs(1_000_000) }
+        Self {
+            service,
+            fleet,
+            view: View { records_stops: true, ..View::default() },
+            now: MonoMs(1_000_000),
+        }
     }
 
     fn set(&mut self, node: NodeId, availability: Availability) {
@@ -70,6 +76,10 @@ impl World {
         self.now = self.now.plus(1_000);
         let change = reconcile(&self.service, &mut self.fleet, &self.view, self.now);
         self.service.rollout = change.rollout.clone();
+        for (fence, cause) in &change.causes {
+            let (slot, _) = self.service.replica(*fence).unwrap();
+            self.service.note_cause(slot, *fence, *cause);
+        }
         self.end(&change.give_up);
         for NewReplica { slot, version, grant } in change.start.clone() {
             let fence = self.service.highest_fence + 1;
@@ -130,6 +140,12 @@ impl World {
         let replicas = self.service.slots.values().flat_map(|slot| &slot.replicas);
         replicas.map(|replica| replica.grant.node).collect()
     }
+}
+
+fn settled(nodes: u64, wanted: u32, spec: Spec) -> World {
+    let mut world = World::new(nodes, wanted, spec);
+    world.settle();
+    world
 }
 
 fn node(id: NodeId, labels: Labels) -> Node {
@@ -224,7 +240,7 @@ fn without_a_node_that_suits_a_replica_waits_until_there_is_one() {
     world.now = world.now.plus(600_000);
     world.lose(1_000);
     assert_eq!(world.settle(), 0);
-    assert_eq!(world.nodes(), [] as [NodeId; 0]);
+    assert_eq!(world.nodes(), [1_000], "it may still serve there");
     assert_eq!(world.step().pending, [0]);
     world.fleet.set_node(&node(1_001, edge));
     assert_eq!(world.settle(), 1);

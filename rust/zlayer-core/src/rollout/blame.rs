@@ -55,7 +55,8 @@ impl Evidence {
     pub(super) fn of(slots: &[SlotView], version: u64) -> Self {
         let (mut healthy, mut failing) = (BTreeMap::new(), BTreeSet::new());
         let replicas = || slots.iter().flat_map(|view| &view.replicas);
-        for replica in replicas().filter(|one| one.version == version && one.node_ready) {
+        for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
+        {
             match (replica.stage, replica.exits) {
                 (Stage::Healthy { since }, None) => {
                     let earliest = healthy.entry(replica.node).or_insert(since);
@@ -67,7 +68,8 @@ impl Evidence {
                 _ => {}
             }
         }
-        let is_old = |view: &SlotView| view.replicas.iter().all(|one| one.version != version);
+        let is_old =
+            |view: &SlotView| view.replicas.iter().all(|replica| replica.version != version);
         Self {
             healthy,
             failing,
@@ -100,8 +102,9 @@ impl Rollout {
         evidence: &Evidence,
         now: MonoMs,
     ) -> bool {
-        let is_trial = self.memory.suspect.is_some_and(|one| replica.fence > one.highest_fence)
-            && evidence.sound(replica, now).next().is_none();
+        let is_trial =
+            self.memory.suspect.is_some_and(|suspect| replica.fence > suspect.highest_fence)
+                && evidence.sound(replica, now).next().is_none();
         replica.recent_exits(now).is_some_and(|exits| exits.is_loop() || is_trial)
     }
 
@@ -155,8 +158,9 @@ impl Rollout {
         let exits = replica.recent_exits(now).filter(Exits::is_loop);
         replica.mobility == Mobility::Free
             && now.since(replica.placed) >= STAY_MS << moves.min(DOUBLINGS_MAX)
-            && exits
-                .is_some_and(|one| one.lacks_program || evidence.works_only_elsewhere(replica, now))
+            && exits.is_some_and(|exits| {
+                exits.lacks_program || evidence.works_only_elsewhere(replica, now)
+            })
     }
 
     /// Note that a slot's replica is given up because its program fails on this node.

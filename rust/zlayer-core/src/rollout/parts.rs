@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::policy::Order;
-use super::slot::{ReplicaView, SlotView};
+use super::slot::{ReplicaView, Serving, SlotView};
 
 /// A slot's replicas by their part in a rollout.
 pub(super) struct Parts<'a> {
@@ -19,16 +19,17 @@ impl<'a> Parts<'a> {
         let (ending, live): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
             replica.stopping_since().is_some() || failed.contains(&replica.fence)
         });
-        let target = live.iter().copied().filter(|one| one.version == version && !one.leaves);
+        let target =
+            live.iter().copied().filter(|replica| replica.version == version && !replica.leaves);
         let target = target.max_by_key(|replica| replica.fence);
         let others =
             live.into_iter().filter(|replica| Some(replica.fence) != target.map(|t| t.fence));
         Self { slot: view.slot, target, others: others.collect(), ending }
     }
 
-    pub(super) fn is_healthy(&self) -> bool {
-        self.target.is_some_and(ReplicaView::is_healthy)
-            || self.others.iter().any(|other| other.is_healthy())
+    pub(super) fn serving(&self) -> Serving {
+        let live = self.target.iter().chain(&self.others);
+        live.map(|replica| replica.serving()).max().unwrap_or(Serving::No)
     }
 
     /// The replica that serves, and has to leave its node.
@@ -41,7 +42,9 @@ impl<'a> Parts<'a> {
         match self.target {
             Some(target) => !target.node_ready,
             None if !self.others.is_empty() => self.others.iter().all(|other| !other.node_ready),
-            None => order == Order::StopFirst && self.ending.iter().any(|one| !one.node_ready),
+            None => {
+                order == Order::StopFirst && self.ending.iter().any(|replica| !replica.node_ready)
+            }
         }
     }
 }

@@ -26,6 +26,9 @@ pub struct Rollout {
     pub paused: bool,
     /// Failures in this phase. In a hold they are 0, except where [`Rollout::keeps_trying`].
     pub failures: u32,
+    /// The service has had more replicas than `parallel` since this update or rollback began. Of feature level 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forbids_gap: bool,
     /// Leader's memory: a new leader's waits begin anew.
     #[serde(skip)]
     pub(super) memory: Memory,
@@ -38,7 +41,7 @@ pub(super) struct Memory {
     pub(super) begun: BTreeMap<u32, MonoMs>,
     /// Fences of the target that were healthy for long enough.
     pub(super) settled: BTreeSet<u64>,
-    /// Fences that were told to be killed.
+    /// Fences of replicas that are being killed.
     pub(super) killed: BTreeSet<u64>,
     /// Slots whose healthy replica was stopped before its successor started, until that one has settled.
     pub(super) interrupted: BTreeSet<u32>,
@@ -52,8 +55,12 @@ pub(super) struct Memory {
     pub(super) short_since: Option<MonoMs>,
     /// Since when this phase is stepped.
     pub(super) phase_since: Option<MonoMs>,
-    /// Since when too few slots are healthy to stop one more.
-    pub(super) floor_since: Option<MonoMs>,
+    /// Since when a stop has been held.
+    pub(super) held_since: Option<MonoMs>,
+    /// Since when an update has waited for other replicas to serve, with none on its way.
+    pub(super) blocked_since: Option<MonoMs>,
+    /// Fences of replicas whose failure is counted, and whose stop is held.
+    pub(super) counted: BTreeSet<u64>,
     /// The only node on which the target has failed in this phase, while another one is tried.
     pub(super) suspect: Option<Suspect>,
     /// For slots whose program has failed on a node in this phase: the last such node, and how often that happened.
@@ -136,6 +143,7 @@ impl Rollout {
             goes_back: false,
             paused: false,
             failures: 0,
+            forbids_gap: false,
             memory: Memory::default(),
         }
     }
@@ -186,8 +194,17 @@ impl Rollout {
     /// Return it as it is kept, without the leader's memory.
     #[must_use]
     pub fn to_record(&self) -> Self {
-        let Self { from, to, phase, goes_back, paused, failures, memory: _ } = *self;
-        Self { from, to, phase, goes_back, paused, failures, memory: Memory::default() }
+        let Self { from, to, phase, goes_back, paused, failures, forbids_gap, memory: _ } = *self;
+        Self {
+            from,
+            to,
+            phase,
+            goes_back,
+            paused,
+            failures,
+            forbids_gap,
+            memory: Memory::default(),
+        }
     }
 
     /// The version that slots are brought to.
@@ -199,7 +216,7 @@ impl Rollout {
     }
 
     pub(super) fn go_back(&mut self) {
-        self.goes_back = true;
+        (self.goes_back, self.forbids_gap) = (true, false);
         self.enter(Phase::RollingBack);
     }
 
@@ -213,10 +230,12 @@ impl Rollout {
         self.memory.unprepared.clear();
         self.memory.first_lost = None;
         self.memory.phase_since = None;
-        self.memory.floor_since = None;
+        self.memory.blocked_since = None;
+        self.memory.counted.clear();
         self.memory.suspect = None;
         self.memory.moves.clear();
         if matches!(phase, Phase::Done | Phase::RolledBack) {
+            self.forbids_gap = false;
             self.memory.homes.clear();
         }
     }
@@ -245,6 +264,17 @@ impl Rollout {
     /// Note that a slot's place is there once a replica has ended: its time for a place begins then.
     pub(crate) fn defer(&mut self, slot: u32, now: MonoMs) {
         self.memory.begun.entry(slot).and_modify(|since| *since = now);
+    }
+
+    /// Give a slot's turn back, so that other slots can go ahead.
+    pub(crate) fn postpone(&mut self, slot: u32) {
+        self.memory.begun.remove(&slot);
+        self.memory.interrupted.remove(&slot);
+    }
+
+    /// Whether a slot is down because its replica was stopped before its successor started.
+    pub(crate) fn has_interrupted(&self) -> bool {
+        !self.memory.interrupted.is_empty()
     }
 
     /// Note that a slot's healthy replica is stopped before its successor starts.

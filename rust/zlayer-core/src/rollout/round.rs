@@ -3,18 +3,23 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use crate::record::NodeId;
 use crate::time::MonoMs;
 
-use super::action::{Action, Step};
+use super::action::Step;
 use super::parts::Parts;
 use super::policy::{Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
-use super::slot::{Preparation, ReplicaView, SlotView, Stage};
+use super::slot::{ReplicaView, Serving, SlotView, Stage};
+use super::stops::{HeldStop, Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
 
-/// Time in which a killed replica has to be gone, milliseconds. Chosen: a kernel ends it in milliseconds, unless it hangs in
+/// Time in which a killed replica has to be gone, milliseconds. The kernel ends it in milliseconds, unless it hangs in
 /// a driver.
 pub(crate) const KILLED_WITHIN_MS: u64 = 30_000;
+
+/// Says where the successor of a slot's replica on a node would have a place, in a version.
+pub(super) type RoomFor<'a> = dyn FnMut(u32, NodeId, u64) -> Room + 'a;
 
 /// All slots in one step.
 pub(super) struct Round<'a> {
@@ -22,11 +27,10 @@ pub(super) struct Round<'a> {
     now: MonoMs,
     policy: &'a UpdatePolicy,
     parts: Vec<Parts<'a>>,
+    stops: &'a mut Stops,
     step: Step,
     /// Slots that are being changed.
     in_flight: u32,
-    healthy: u32,
-    floor: u32,
     /// Slots that are being moved while the rollout is paused or held.
     relocating: u32,
     /// Nothing is updated: what changes is moved, or replaced after its failure.
@@ -41,21 +45,21 @@ impl<'a> Round<'a> {
         policy: &'a UpdatePolicy,
         slots: &'a [SlotView],
         failed: &BTreeSet<u64>,
+        stops: &'a mut Stops,
         step: Step,
     ) -> Self {
         let version = rollout.target();
         let parts = slots.iter().map(|view| Parts::of(view, version, failed)).collect();
         let mut replicas = slots.iter().flat_map(|view| &view.replicas);
-        let is_move = !rollout.is_updating() && replicas.all(|one| one.version == version);
+        let is_move = !rollout.is_updating() && replicas.all(|replica| replica.version == version);
         let mut round = Self {
             rollout,
             now,
             policy,
             parts,
+            stops,
             step,
             in_flight: 0,
-            healthy: 0,
-            floor: 0,
             relocating: 0,
             is_move,
             is_complete: true,
@@ -64,7 +68,7 @@ impl<'a> Round<'a> {
         round
     }
 
-    /// Count what is in flight and what is healthy, and forget slots that were begun and have their replica.
+    /// Count the slots that are in flight and those that are down, and forget those that were begun and have their replica.
     fn count(&mut self) {
         let parts = std::mem::take(&mut self.parts);
         // A set: a new service has begun all of its slots, up to 100,000.
@@ -73,12 +77,8 @@ impl<'a> Round<'a> {
         let lacking: BTreeSet<u32> =
             parts.iter().filter(lacks_target).map(|parts| parts.slot).collect();
         self.rollout.memory.begun.retain(|slot, _| lacking.contains(slot));
-        let (mut reachable, mut down) = (0, 0);
         for parts in &parts {
             let is_aside = self.is_aside(parts);
-            let is_down_by_itself = is_aside && !parts.is_healthy();
-            reachable += u32::from(!parts.is_away(self.policy.order) && !is_down_by_itself);
-            self.healthy += u32::from(parts.is_healthy());
             // A move that has found no room keeps no update waiting.
             let is_stuck = self.rollout.is_updating() && parts.leaver().is_some();
             let is_begun = self.rollout.is_begun(parts.slot) && !is_stuck;
@@ -88,25 +88,11 @@ impl<'a> Round<'a> {
             let is_changed = is_begun || is_open;
             self.in_flight += u32::from(is_changed && !is_aside);
             let is_empty = parts.target.is_none() && parts.others.is_empty();
-            let is_due = is_empty && !parts.is_away(self.policy.order)
-                || is_changed && (!is_aside || self.comes_up(parts));
-            down += u32::from(is_due && !parts.is_healthy());
+            let is_down = parts.serving() != Serving::Yes && !parts.is_away(self.policy.order);
+            let is_down_by_itself = is_aside && !is_empty && !self.comes_up(parts);
+            self.stops.slots_down += u32::from(is_down && !is_down_by_itself);
             let has_two = parts.target.is_some() || parts.others.len() > 1;
             self.relocating += u32::from(parts.leaver().is_some() && has_two);
-        }
-        let parallel = self.policy.parallel.max(1);
-        self.step.spare = parallel.saturating_sub(down);
-        // A lost node must not turn an update into an outage that the declaration avoids. A rollback can't wait.
-        let keeps_one = parts.len() > parallel as usize && !self.is_move && !self.rollout.goes_back;
-        self.floor = match self.policy.order {
-            Order::StartFirst => reachable,
-            Order::StopFirst => reachable.saturating_sub(parallel).max(keeps_one.into()),
-        };
-        if reachable < self.floor && self.rollout.is_updating() && self.rollout.from.is_some() {
-            // All slots are away. If the update ended now, a version that fails later would not be rolled back.
-            self.is_complete = false;
-            let what = WaitFor::Floor { healthy: self.healthy, floor: self.floor };
-            self.wait(what, self.now, self.now.plus(self.policy.healthy_within_ms));
         }
         self.parts = parts;
     }
@@ -131,21 +117,31 @@ impl<'a> Round<'a> {
     }
 
     /// Go through all slots; return what follows, and whether all that can be reached is as the target wants it.
-    pub(super) fn run(mut self) -> (Step, bool) {
+    pub(super) fn run(mut self, room_for: &mut RoomFor<'_>) -> (Step, bool) {
         let mut parts = std::mem::take(&mut self.parts);
-        let blocked_since = self.rollout.memory.floor_since.take();
         // Slots that serve nothing lose nothing. Those that met a node's fault keep no other one waiting.
         let unlucky = &self.rollout.memory.unlucky;
-        parts.sort_by_key(|parts| (parts.is_healthy(), unlucky.contains(&parts.slot), parts.slot));
+        parts.sort_by_key(|parts| {
+            (parts.serving() != Serving::No, unlucky.contains(&parts.slot), parts.slot)
+        });
         for parts in &parts {
             self.end(parts);
             match parts.target {
                 Some(target) => self.follow(parts, target),
                 None if parts.others.is_empty() => self.fill(parts),
-                None => self.begin(parts, blocked_since),
+                None => self.begin(parts, room_for),
             }
         }
+        // If it ended now, a version that fails when it first runs would not be rolled back.
+        let is_untried = self.rollout.phase == Phase::Rolling
+            && self.rollout.memory.settled.is_empty()
+            && self.stops.policy.replicas > 0;
         match self.rollout.phase {
+            _ if self.is_complete && is_untried => {
+                self.is_complete = false;
+                let since = self.rollout.memory.phase_since.unwrap_or(self.now);
+                self.step.waits.push(Wait { what: WaitFor::FirstRun, since, deadline: None });
+            }
             Phase::Held(why) => {
                 let since = self.rollout.memory.phase_since.unwrap_or(self.now);
                 let what = WaitFor::Decision(why);
@@ -160,20 +156,19 @@ impl<'a> Round<'a> {
         (self.step, self.is_complete)
     }
 
-    /// Take in the ends of replicas that were told to stop.
+    /// Wait for the stopping replicas of a slot, and kill those that take too long.
     fn end(&mut self, parts: &Parts<'_>) {
         for replica in &parts.ending {
             if !replica.node_ready {
                 continue;
             }
             self.is_complete = false;
-            // One that failed is told to by this very step.
+            // A failed replica is only being stopped by this step.
             let Some(since) = replica.stopping_since() else { continue };
             let killed_at = since.plus(self.policy.stop_within_ms);
             let deadline = killed_at.plus(KILLED_WITHIN_MS);
             if self.now > killed_at && self.rollout.memory.killed.insert(replica.fence) {
-                let (slot, fence) = (parts.slot, replica.fence);
-                self.step.actions.push(Action::Kill { slot, fence });
+                self.step.kills.push(replica.fence);
             }
             if self.now > deadline && self.rollout.is_active() {
                 self.rollout.enter(Phase::Held(HoldReason::StopOverdue));
@@ -189,17 +184,17 @@ impl<'a> Round<'a> {
             return;
         }
         let (slot, node) = (parts.slot, target.node);
-        if self.policy.order == Order::StopFirst {
+        if self.stops.policy.is_exclusive {
             // Two replicas of one slot may not run together: the highest fence stays.
             for other in &parts.others {
-                self.stop(slot, other);
+                self.stops.request(slot, other, StopReason::Duplicate);
             }
         }
         if self.is_settled(target) {
-            self.rollout.memory.settled.insert(target.fence);
+            self.rollout.memory.settled.extend(target.serves().then_some(target.fence));
             self.rollout.memory.interrupted.remove(&slot);
             self.rollout.memory.unlucky.remove(&slot);
-            if self.policy.order == Order::StopFirst {
+            if self.stops.policy.is_exclusive {
                 return;
             }
             for other in &parts.others {
@@ -221,12 +216,12 @@ impl<'a> Round<'a> {
             self.wait(WaitFor::Health { slot, node }, since, deadline);
         }
         for other in parts.others.iter().filter(|other| other.stage == Stage::Failed) {
-            self.stop(slot, other);
+            self.stops.request(slot, other, StopReason::Failed);
         }
     }
 
     /// A slot has replicas, and none of the target.
-    fn begin(&mut self, parts: &Parts<'_>, blocked_since: Option<MonoMs>) {
+    fn begin(&mut self, parts: &Parts<'_>, room_for: &mut RoomFor<'_>) {
         if parts.is_away(self.policy.order) {
             return;
         }
@@ -235,33 +230,24 @@ impl<'a> Round<'a> {
         if !self.rollout.is_active() || self.rollout.paused && !is_begun {
             return self.relocate(parts);
         }
+        let (slot, best) = (parts.slot, self.stop_all_but_best(parts));
         if !is_begun && !self.may_begin() {
             return;
         }
-        if self.policy.order == Order::StartFirst {
-            self.stop_superseded(parts);
-            return self.start_target(parts.slot);
-        }
-        if let Some(old) = parts.others.iter().find(|old| old.successor != Preparation::Ready) {
-            self.rollout.defer(parts.slot, self.now);
-            let what = WaitFor::Preparation { slot: parts.slot, node: old.node };
-            let since = self.rollout.memory.phase_since.unwrap_or(self.now);
-            return self.step.waits.push(Wait { what, since, deadline: None });
-        }
-        if parts.is_healthy() {
-            if self.healthy <= self.floor {
-                // Slots on their way have deadlines of their own: while there are any, this one has its turn later.
-                let since = blocked_since.filter(|_| self.in_flight == 0).unwrap_or(self.now);
-                self.rollout.memory.floor_since = Some(since);
-                let what = WaitFor::Floor { healthy: self.healthy, floor: self.floor };
-                return self.wait(what, since, since.plus(self.policy.healthy_within_ms));
+        let Some(old) = best.filter(|_| self.policy.order == Order::StopFirst) else {
+            return self.start_target(slot);
+        };
+        let room = || room_for(slot, old.node, self.rollout.target());
+        match self.stops.request_with_room(slot, old, StopReason::BeforeSuccessor, room) {
+            Ok(()) => {
+                self.mark_begun(slot);
+                if old.serves() {
+                    self.rollout.interrupt(slot);
+                }
             }
-            self.healthy -= 1;
-            self.rollout.interrupt(parts.slot);
-        }
-        self.mark_begun(parts.slot);
-        for other in &parts.others {
-            self.stop(parts.slot, other);
+            Err(HeldStop::SuccessorFirst) => self.start_target(slot),
+            Err(HeldStop::NoPlace) => self.wait_for_place(slot),
+            Err(_) => self.rollout.postpone(slot),
         }
     }
 
@@ -274,7 +260,7 @@ impl<'a> Round<'a> {
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
             if self.relocating < self.policy.parallel.max(1) {
                 self.relocating += 1;
-                self.step.actions.push(Action::Start { slot, version: leaver.version });
+                self.step.starts.push((slot, leaver.version));
             }
             return;
         };
@@ -287,27 +273,35 @@ impl<'a> Round<'a> {
                 let deadline = since.plus(self.policy.healthy_for_ms);
                 self.wait(WaitFor::Settled { slot, node }, since, deadline);
             }
-            Stage::Failed => self.stop(slot, next),
-            _ if self.now > deadline => self.stop(slot, next),
+            _ if next.stage == Stage::Failed || self.now > deadline => {
+                self.stops.request(slot, next, StopReason::Failed);
+            }
             _ => self.wait(WaitFor::Health { slot, node }, next.placed, deadline),
         }
     }
 
-    /// Stop all but the best replica of a slot without one of the target.
+    /// Stop all but the best replica of a slot without one of the target, and return that.
     ///
-    /// An update that came during another one leaves two, and the slot has no room for a third.
-    fn stop_superseded(&mut self, parts: &Parts<'_>) {
+    /// An update that came during another one leaves two. The slot has no room for a third, and other slots may need what they hold.
+    fn stop_all_but_best<'p>(&mut self, parts: &Parts<'p>) -> Option<&'p ReplicaView> {
         let former = self.rollout.from;
-        let best = parts.others.iter().max_by_key(|other| {
-            (other.is_healthy(), !other.leaves, Some(other.version) == former, Reverse(other.fence))
-        });
-        let best = best.map(|best| best.fence);
-        for other in parts.others.iter().filter(|other| Some(other.fence) != best) {
+        // If the successor can't run beside the other replica, it is better to free that one's node.
+        let keeps_leaver = self.policy.order == Order::StopFirst;
+        let best = parts.others.iter().copied().max_by_key(|other| {
+            (
+                other.serving(),
+                other.leaves == keeps_leaver,
+                Some(other.version) == former,
+                Reverse(other.fence),
+            )
+        })?;
+        for other in parts.others.iter().filter(|other| other.fence != best.fence) {
             self.stop(parts.slot, other);
         }
+        Some(best)
     }
 
-    /// A slot has no replica but such as end.
+    /// The slot is empty, or has only stopping replicas.
     fn fill(&mut self, parts: &Parts<'_>) {
         // Two replicas of one slot may not run together.
         let must_wait = self.policy.order == Order::StopFirst && !parts.ending.is_empty();
@@ -331,7 +325,7 @@ impl<'a> Round<'a> {
         match self.rollout.from {
             Some(former) if unproven => {
                 // The slot serves meanwhile, and has its turn later.
-                self.step.actions.push(Action::Start { slot: parts.slot, version: former });
+                self.step.starts.push((parts.slot, former));
             }
             None if matches!(self.rollout.phase, Phase::Held(_)) => {}
             _ => self.start_target(parts.slot),
@@ -343,8 +337,12 @@ impl<'a> Round<'a> {
         if self.rollout.failures > self.policy.max_failures {
             return;
         }
+        self.step.starts.push((slot, self.rollout.target()));
+        self.wait_for_place(slot);
+    }
+
+    fn wait_for_place(&mut self, slot: u32) {
         let since = self.mark_begun(slot);
-        self.step.actions.push(Action::Start { slot, version: self.rollout.target() });
         self.wait(WaitFor::Place { slot }, since, since.plus(self.policy.healthy_within_ms));
     }
 
@@ -356,8 +354,9 @@ impl<'a> Round<'a> {
         *begun.entry(slot).or_insert(self.now)
     }
 
+    /// Ask to stop a replica whose slot has a better one.
     fn stop(&mut self, slot: u32, replica: &ReplicaView) {
-        self.step.actions.push(Action::Stop { slot, fence: replica.fence });
+        self.stops.request(slot, replica, StopReason::Superseded);
     }
 
     fn wait(&mut self, what: WaitFor, since: MonoMs, deadline: MonoMs) {

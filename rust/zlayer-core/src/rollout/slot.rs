@@ -28,14 +28,18 @@ pub struct ReplicaView {
     pub version: u64,
     /// Where it runs.
     pub node: NodeId,
-    /// Whether that node is ready.
+    /// Whether that node holds a lease.
     pub node_ready: bool,
+    /// Its worker is out of contact, or has not reported on it since it was.
+    pub is_unreported: bool,
     /// When it was placed.
     pub placed: MonoMs,
     /// Where it is in its life.
     pub stage: Stage,
     /// It has to leave its node, whatever version it runs.
     pub leaves: bool,
+    /// What happens if it has to leave, and has no other place.
+    pub eviction: Eviction,
     /// What is to blame if it does not run.
     pub cause: Cause,
     /// How far its worker has prepared the version that replaces it.
@@ -44,6 +48,28 @@ pub struct ReplicaView {
     pub exits: Option<Exits>,
     /// Whether it could go to another node. Only filled in for one that fails.
     pub mobility: Mobility,
+}
+
+/// Whether a replica serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Serving {
+    /// It is starting, unhealthy, stopping or has ended.
+    No,
+    /// Its worker has not said.
+    Unknown,
+    /// It is healthy.
+    Yes,
+}
+
+/// How urgently a replica has to leave its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Eviction {
+    /// It can wait for a place: a rebalance, a drain with `--keep-serving`, or no move at all.
+    Waits,
+    /// A drain without that flag.
+    PlainDrain,
+    /// Its worker is shutting down, and will stop it anyway.
+    Shutdown,
 }
 
 /// Whether a replica could go to another node.
@@ -99,7 +125,7 @@ pub enum Stage {
     },
     /// It ended and is not started again.
     Failed,
-    /// It was told to stop.
+    /// It was asked to stop.
     Stopping {
         /// Since when.
         since: MonoMs,
@@ -107,7 +133,22 @@ pub enum Stage {
 }
 
 impl ReplicaView {
-    /// Whether it serves, as far as anybody can tell.
+    /// Whether it serves.
+    pub fn serving(&self) -> Serving {
+        match self.stage {
+            Stage::Failed | Stage::Stopping { .. } => Serving::No,
+            _ if self.is_unreported || !self.node_ready => Serving::Unknown,
+            Stage::Healthy { .. } => Serving::Yes,
+            Stage::Starting | Stage::Unhealthy { .. } => Serving::No,
+        }
+    }
+
+    /// Whether it is known to serve.
+    pub fn serves(&self) -> bool {
+        self.serving() == Serving::Yes
+    }
+
+    /// Whether it was healthy at the last report, and its node is not lost.
     pub fn is_healthy(&self) -> bool {
         self.node_ready && matches!(self.stage, Stage::Healthy { .. })
     }
@@ -118,7 +159,7 @@ impl ReplicaView {
         self.exits.filter(|exits| is_down || now.since(exits.last) <= JUST_EXITED_MS)
     }
 
-    /// Since when it has been told to stop.
+    /// Since when it has been stopping.
     pub(super) fn stopping_since(&self) -> Option<MonoMs> {
         match self.stage {
             Stage::Stopping { since } => Some(since),
@@ -128,7 +169,7 @@ impl ReplicaView {
 }
 
 impl SlotView {
-    /// Whether one of its replicas serves.
+    /// Whether one of its replicas is healthy.
     pub fn is_healthy(&self) -> bool {
         self.replicas.iter().any(ReplicaView::is_healthy)
     }

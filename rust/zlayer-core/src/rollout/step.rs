@@ -1,18 +1,20 @@
 //! One step of a rollout.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::time::MonoMs;
 
-use super::action::{Action, Step};
+use super::action::Step;
 use super::blame::{Blame, Evidence};
 use super::policy::{OnFailure, Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
-use super::round::Round;
+use super::round::{RoomFor, Round};
 use super::slot::{Cause, Preparation, ReplicaView, SlotView, Stage};
+use super::stops::{Room, StopReason, Stops};
+use super::wait::{Wait, WaitFor};
 
-/// Time for which a worker may wait for a passing fault before another node is tried, milliseconds. Chosen.
+/// Time for which a worker may wait for a passing fault before another node is tried, milliseconds.
 const PATIENCE_MS: u64 = 30_000;
 
 /// The failures that one step finds.
@@ -28,7 +30,14 @@ struct Failed {
 
 impl Rollout {
     /// Decide what follows from the slots as they are. The next step is taken on the slots as the actions of this one left them.
-    pub fn step(&mut self, now: MonoMs, policy: &UpdatePolicy, slots: &[SlotView]) -> Step {
+    pub fn step(
+        &mut self,
+        now: MonoMs,
+        policy: &UpdatePolicy,
+        slots: &[SlotView],
+        stops: &mut Stops,
+        room_for: &mut RoomFor<'_>,
+    ) -> Step {
         let mut step = Step::default();
         // Such a hold only reports the failure: the slots are treated as before it.
         let keeps_trying = self.keeps_trying();
@@ -36,12 +45,18 @@ impl Rollout {
             (self.phase, self.failures) = (Phase::Rolling, 0);
         }
         self.memory.phase_since.get_or_insert(now);
-        let failed = self.count_failures(now, policy, slots, keeps_trying, &mut step);
+        let failed = self.count_failures(now, policy, slots, keeps_trying, stops, &mut step);
+        if self.is_active() {
+            self.count_unprepared(policy, slots);
+            self.count_overdue(now, policy, slots, room_for);
+        }
         if self.failures > policy.max_failures && !self.paused {
+            stops.has_new_target = true;
             self.give_up(if failed.is_stuck { OnFailure::Hold } else { policy.on_failure });
             self.memory.phase_since.get_or_insert(now);
         }
-        let (step, is_complete) = Round::new(self, now, policy, slots, &failed.fences, step).run();
+        let (step, is_complete) =
+            Round::new(self, now, policy, slots, &failed.fences, stops, step).run(room_for);
         self.finish_phase(is_complete);
         if self.phase == Phase::Rolling && (keeps_trying || failed.is_first_failing) {
             (self.phase, self.failures) = (Phase::Held(HoldReason::NoFormerVersion), 1);
@@ -49,13 +64,40 @@ impl Rollout {
         step
     }
 
-    /// Count each failure of a replica of the target once, and stop the replica.
+    /// Return the waits of the stops that are held, once a step has asked for all of them.
+    ///
+    /// Only an update can fail by such a wait, and only while no slot is down: those have deadlines of their own.
+    pub fn wait_for_stops(
+        &mut self,
+        stops: &mut Stops,
+        now: MonoMs,
+        policy: &UpdatePolicy,
+    ) -> Vec<Wait> {
+        let can_fail = self.phase == Phase::Rolling && self.from.is_some() && stops.slots_down == 0;
+        let is_blocked = |what: &WaitFor| can_fail && matches!(what, WaitFor::OtherReplicas { .. });
+        let held_since = self.memory.held_since.unwrap_or(now);
+        let blocked_since = self.memory.blocked_since.unwrap_or(now);
+        self.memory.held_since = (!stops.waits.is_empty()).then_some(held_since);
+        self.memory.blocked_since = stops.waits.iter().any(is_blocked).then_some(blocked_since);
+        let deadline = Some(blocked_since.plus(policy.healthy_within_ms));
+        let wait = |what| {
+            if is_blocked(&what) {
+                Wait { what, since: blocked_since, deadline }
+            } else {
+                Wait { what, since: held_since, deadline: None }
+            }
+        };
+        stops.waits.drain(..).map(wait).collect()
+    }
+
+    /// Count each failure of a replica of the target once, and ask to stop the replica.
     fn count_failures(
         &mut self,
         now: MonoMs,
         policy: &UpdatePolicy,
         slots: &[SlotView],
         keeps_trying: bool,
+        stops: &mut Stops,
         step: &mut Step,
     ) -> Failed {
         let mut failed = Failed::default();
@@ -71,8 +113,10 @@ impl Rollout {
                 self.is_updating() || replicas.iter().any(|other| other.version != target);
             let is_awaited = is_update
                 || self.memory.interrupted.contains(slot)
-                || replicas.iter().any(|other| other.leaves);
-            for replica in replicas.iter().filter(|one| one.version == target && !one.leaves) {
+                || replicas.iter().any(|other| other.leaves || other.serves());
+            for replica in
+                replicas.iter().filter(|replica| replica.version == target && !replica.leaves)
+            {
                 let is_young = now.since(replica.placed) <= policy.healthy_within_ms;
                 let has_ended = replica.stage == Stage::Failed;
                 let has_exits = replica.exits.is_some() && replica.cause == Cause::Version;
@@ -108,7 +152,8 @@ impl Rollout {
                 // What had failed before somebody resumed is replaced, and counts no more.
                 let is_of_phase =
                     keeps_trying || self.memory.phase_since.is_none_or(|at| replica.placed >= at);
-                if blame != Blame::Node && is_update && is_of_phase {
+                let is_counted = self.memory.counted.contains(&replica.fence);
+                if blame != Blame::Node && is_update && is_of_phase && !is_counted {
                     step.culprit = step.culprit.or(Some(replica.fence));
                     if is_first && !has_ended {
                         failed.is_first_failing = true;
@@ -118,11 +163,15 @@ impl Rollout {
                         blame = Blame::Node;
                     } else {
                         self.failures += 1;
+                        self.memory.counted.insert(replica.fence);
                         failed.is_stuck |= blame == Blame::Stuck;
                     }
                 }
+                if !stops.request(*slot, replica, StopReason::Failed) {
+                    continue;
+                }
+                self.memory.counted.remove(&replica.fence);
                 failed.fences.insert(replica.fence);
-                step.actions.push(Action::Stop { slot: *slot, fence: replica.fence });
                 step.timed_out.extend((!has_ended && !is_lost).then_some(replica.node));
                 if blame == Blame::Node {
                     self.memory.unlucky.insert(*slot);
@@ -132,8 +181,6 @@ impl Rollout {
                 }
             }
         }
-        self.count_unprepared(policy, slots);
-        self.count_overdue(now, policy, slots);
         failed
     }
 
@@ -141,7 +188,7 @@ impl Rollout {
     fn count_unprepared(&mut self, policy: &UpdatePolicy, slots: &[SlotView]) {
         let waits = |view: &&SlotView| policy.order == Order::StopFirst || self.is_begun(view.slot);
         let replicas = slots.iter().filter(waits).flat_map(|view| &view.replicas);
-        let failed = replicas.filter(|one| one.successor == Preparation::Failed);
+        let failed = replicas.filter(|replica| replica.successor == Preparation::Failed);
         let failed: BTreeSet<u64> = failed.map(|replica| replica.fence).collect();
         self.failures += failed.difference(&self.memory.unprepared).count() as u32;
         self.memory.unprepared = failed;
@@ -170,16 +217,32 @@ impl Rollout {
     }
 
     /// Count the slots of an update that found no place in time, or too few healthy others.
-    fn count_overdue(&mut self, now: MonoMs, policy: &UpdatePolicy, slots: &[SlotView]) {
+    fn count_overdue(
+        &mut self,
+        now: MonoMs,
+        policy: &UpdatePolicy,
+        slots: &[SlotView],
+        room_for: &mut RoomFor<'_>,
+    ) {
         let overdue = |since: &MonoMs| now.since(*since) > policy.healthy_within_ms;
-        let is_moved = |view: &&SlotView| view.replicas.iter().any(|replica| replica.leaves);
-        let moved: BTreeSet<u32> = slots.iter().filter(is_moved).map(|view| view.slot).collect();
+        let leavers: BTreeMap<u32, &ReplicaView> = slots
+            .iter()
+            .filter_map(|view| {
+                Some((view.slot, view.replicas.iter().find(|replica| replica.leaves)?))
+            })
+            .collect();
+        // The new version is not to blame if the old one could not move either.
+        let mut is_stranded = |slot: u32| {
+            leavers
+                .get(&slot)
+                .is_some_and(|old| room_for(slot, old.node, old.version) == Room::Nowhere)
+        };
         let mut unplaced = 0;
         for (slot, since) in self.memory.begun.iter_mut().filter(|(_, since)| overdue(since)) {
             *since = now;
-            unplaced += u32::from(!moved.contains(slot) && !self.memory.unlucky.contains(slot));
+            unplaced += u32::from(!is_stranded(*slot) && !self.memory.unlucky.contains(slot));
         }
-        let is_blocked = self.memory.floor_since.take_if(|since| overdue(since)).is_some();
+        let is_blocked = self.memory.blocked_since.take_if(|since| overdue(since)).is_some();
         // Without a version to return to, a lack of room is waited out.
         if self.is_updating() && self.from.is_some() {
             self.failures += unplaced + u32::from(is_blocked);

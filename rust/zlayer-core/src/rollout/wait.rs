@@ -57,21 +57,35 @@ pub enum WaitFor {
         /// Where it runs.
         node: NodeId,
     },
-    /// The end of a replica that was told to stop.
+    /// The end of a stopping replica.
     Stop {
         /// Slot of the replica.
         slot: u32,
         /// Where it runs.
         node: NodeId,
     },
-    /// Other slots have to be healthy before one more may be stopped.
-    Floor {
-        /// Healthy slots.
-        healthy: u32,
-        /// Slots that have to stay healthy.
-        floor: u32,
+    /// More replicas have to serve before this one may stop.
+    OtherReplicas {
+        /// Slot of the replica.
+        slot: u32,
+        /// Replicas that serve.
+        serving: u32,
+        /// How to have it stopped anyway.
+        insist: Override,
     },
-    /// The return of a lost node. At the deadline its replica is given up.
+    /// A remaining slot has to serve before a surplus replica may stop.
+    Remaining {
+        /// Slot of the surplus replica.
+        slot: u32,
+    },
+    /// A worker has to report before a replica of this slot may stop.
+    Report {
+        /// The slot.
+        slot: u32,
+    },
+    /// No replica of the new version has run, and no slot can get one now.
+    FirstRun,
+    /// The return of a lost node. At the deadline its replica is replaced.
     Node {
         /// Slot of the replica.
         slot: u32,
@@ -89,6 +103,17 @@ pub enum WaitFor {
     Resume,
     /// A person has to decide.
     Decision(HoldReason),
+}
+
+/// How a user gets past a held stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Override {
+    /// Drain this node with `--force`.
+    ForceDrain(NodeId),
+    /// Set `update.parallel` to this number.
+    Parallel(u32),
+    /// Restart the service, which was scaled down during the change.
+    Restart,
 }
 
 impl Wait {
@@ -113,6 +138,22 @@ impl Wait {
                 Advice::new(AdviceVerb::NodeRemove, node),
                 "if that machine is off, an admin can run",
             ),
+            WaitFor::OtherReplicas { insist, .. } => {
+                let how = match insist {
+                    Override::ForceDrain(node) => {
+                        format!("drain node {} with --force", names.of(node))
+                    }
+                    Override::Parallel(replicas) => format!("set update.parallel to {replicas}"),
+                    Override::Restart => "restart the service".to_owned(),
+                };
+                return format!("{text} (to accept an outage, {how})").into();
+            }
+            WaitFor::Remaining { .. } => {
+                return format!("{text} (to accept an outage, scale to 0 first)").into();
+            }
+            WaitFor::Report { .. } => {
+                return format!("{text} (to insist, drain its node with --force)").into();
+            }
             _ => return text.into(),
         };
         Explanation::new(format!("{text} ({start} {advice})")).advising(advice)
@@ -147,11 +188,17 @@ impl fmt::Display for Named<'_> {
             WaitFor::Stop { slot, node } => {
                 write!(f, "{service}.{slot} on node {} to stop", name(node))
             }
-            WaitFor::Floor { healthy, floor } => write!(
+            WaitFor::OtherReplicas { slot, serving, .. } => write!(
                 f,
-                "health of other replicas of {service}: {healthy} are healthy, {floor} must stay \
-                 healthy"
+                "health of other replicas of {service}: {service}.{slot} keeps running, with only {serving} serving"
             ),
+            WaitFor::Remaining { slot } => {
+                write!(f, "the remaining slots of {service} to take over from {service}.{slot}")
+            }
+            WaitFor::Report { slot } => {
+                write!(f, "a report on {service}.{slot} from a worker that is out of contact")
+            }
+            WaitFor::FirstRun => write!(f, "a node that can run the new version of {service}"),
             WaitFor::Node { slot, node } => {
                 write!(f, "the return of node {}, which is lost with {service}.{slot}", name(node))
             }

@@ -53,6 +53,8 @@ pub struct Draft {
     pub(super) service: Arc<ServiceRecord>,
     /// Revision of the service in the control state; 0 for a new one.
     pub(super) if_revision: u64,
+    /// Its number of replicas there.
+    pub(super) replicas_before: u32,
     /// None when nobody asks for a change.
     pub(super) request: Option<ServiceRequest>,
     /// What its needs have changed in `service`.

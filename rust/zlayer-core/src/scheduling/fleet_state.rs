@@ -1,5 +1,6 @@
 //! The fleet as the leader sees it: nodes, what is placed on them, and what their workers report.
 
+mod absent;
 mod reports;
 mod stalled;
 
@@ -61,8 +62,6 @@ pub struct FleetState {
     pub disks: Disks,
     /// Every server reads the identities of volumes.
     pub identifies: bool,
-    /// Every server reads the causes of stops.
-    pub(super) holds_causes: bool,
     /// The holds on volumes, by service and slot, as of the last decision about the service.
     pub(super) holds: BTreeMap<String, BTreeMap<u32, SeenHold>>,
     /// The nodes that a new shared volume should go to, and until when, by its key.
@@ -79,12 +78,16 @@ pub struct FleetState {
     spread_ms: u64,
     /// Nodes whose workers may neither get assignments nor report, though they hold a lease: they are Suspect.
     suspect: BTreeSet<NodeId>,
+    /// Nodes that have not reported since they became Suspect, each with the time of its return.
+    stale: BTreeMap<NodeId, MonoMs>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
     confirmed: BTreeSet<NodeId>,
     /// A worker that was shutting down has reported that it runs again. No event says so.
     pub(super) is_room_new: bool,
     /// Revision of the newest event that was followed.
     seen: u64,
+    /// For each lost node, the `per_node` services that do without it by now.
+    written_off: BTreeMap<NodeId, BTreeSet<ServiceId>>,
 }
 
 /// A hold as the leader has seen it last.
@@ -189,7 +192,7 @@ impl FleetState {
                 self.disks.forget_given_up(*node, &before, state.volumes());
             }
         }
-        self.holds_causes = state.all_hold(crate::service::STOP_CAUSES_LEVEL);
+        self.view.records_stops = state.all_hold(crate::service::STOP_CAUSES_LEVEL);
         let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
@@ -256,6 +259,7 @@ impl FleetState {
                 self.view.replicas.remove(&fence);
             }
             self.view.lost.remove(&id);
+            self.written_off.remove(&id);
             self.view.not_ready.remove(&id);
             self.view.draining.remove(&id);
             self.view.forced.remove(&id);
@@ -264,14 +268,18 @@ impl FleetState {
             self.awaited.remove(&id);
             self.carried_out.remove(&id);
             self.suspect.remove(&id);
+            self.stale.remove(&id);
             self.confirmed.remove(&id);
             self.view.unconfirmed.remove(&id);
             return false;
         };
         self.await_confirmation(record, now);
         if record.liveness == Liveness::Suspect {
-            self.suspect.insert(id);
+            if self.suspect.insert(id) {
+                self.stale.insert(id, now);
+            }
         } else if self.suspect.remove(&id) {
+            self.stale.entry(id).and_modify(|since| *since = now);
             self.restart_deadlines(state, id, now);
         }
         let drains = record.draining || self.view.shutting_down.contains(&id);
@@ -301,6 +309,7 @@ impl FleetState {
             self.view.lost.entry(id).or_insert(loss).epoch = record.epoch;
         } else {
             self.view.not_ready.remove(&id);
+            self.written_off.remove(&id);
             // Its worker may have reported before the log had its return.
             if self.view.lost.remove(&id).is_some()
                 && let Some((since, _)) = self.awaited.get_mut(&id)
@@ -410,7 +419,12 @@ impl FleetState {
     /// No deadline runs while a worker is out of contact. Its lease may outlast them, and a dead machine would then hold an update
     /// or roll it back.
     pub(super) fn expect(&mut self, service: &ServiceRecord, now: MonoMs) {
+        self.write_off(service, now);
+        self.view.unreported.clear();
         for (_, replica) in service.replicas() {
+            if self.is_unreported(replica, now) {
+                self.view.unreported.insert(replica.fence);
+            }
             let stage =
                 if replica.stopping { Stage::Stopping { since: now } } else { Stage::Starting };
             let is_silent = self.is_silent(replica.grant.node);

@@ -58,6 +58,9 @@ pub(super) fn next_look(
         WaitFor::Health { node, .. } | WaitFor::Stop { node, .. } if fleet.is_silent(node) => {
             Some(at_deadline(wait))
         }
+        WaitFor::OtherReplicas { .. } | WaitFor::Remaining { .. } | WaitFor::Report { .. } => {
+            Some(at_deadline(wait).min(ROOM_LOOK_MS))
+        }
         WaitFor::Restore { .. } => Some(LOOK_MS),
         _ => wait.deadline.map(|_| LOOK_MS),
     };

@@ -16,7 +16,7 @@ use crate::time::UnixMs;
 use super::error::ServiceError;
 use super::note::VersionNote;
 use super::shared_volumes::shared_key;
-use super::spec::{Kind, Spec};
+use super::spec::Spec;
 
 /// Versions that are kept beside those that run. Chosen.
 pub const VERSIONS_KEPT: usize = 10;
@@ -263,18 +263,6 @@ impl ServiceRecord {
     /// Find a replica by its fence, in a pass over all. For several, use [`ServiceRecord::replicas_among`].
     pub fn replica(&self, fence: u64) -> Option<(u32, &ReplicaRecord)> {
         self.replicas().find(|(_, replica)| replica.fence == fence)
-    }
-
-    /// Replicas beyond the wanted slots, which are to be stopped.
-    pub fn surplus(&self) -> impl Iterator<Item = &ReplicaRecord> {
-        let is_counted = self.spec(self.newest()).is_ok_and(|spec| spec.kind == Kind::Service);
-        let first = match self.intent {
-            Intent::Run if is_counted => self.wanted,
-            Intent::Run => u32::MAX,
-            Intent::Stop | Intent::Remove => 0,
-        };
-        let beyond = self.slots.range(first..).flat_map(|(_, slot)| &slot.replicas);
-        beyond.filter(|replica| !replica.stopping)
     }
 
     /// Drop the oldest versions that neither run nor are part of the rollout.

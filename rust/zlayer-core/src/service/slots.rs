@@ -144,16 +144,18 @@ impl ServiceRecord {
         }
     }
 
-    /// Whether the record has the cause of any stop.
+    /// Whether the record has the cause of any stop, or what else that feature level has brought.
     pub(crate) fn has_causes(&self) -> bool {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
-        self.former.iter().any(|former| former.stop_cause.is_some())
+        self.rollout.forbids_gap
+            || self.former.iter().any(|former| former.stop_cause.is_some())
             || self.replicas().any(|(_, replica)| replica.stop_cause.is_some())
             || runs.flat_map(|run| &run.traces).any(|trace| trace.stop_cause.is_some())
     }
 
     /// Forget the causes of all stops, so that an older release can read the record.
     pub(crate) fn forget_causes(&mut self) {
+        self.rollout.forbids_gap = false;
         for former in &mut self.former {
             former.stop_cause = None;
         }
@@ -173,6 +175,16 @@ impl ServiceRecord {
     pub fn leave(&mut self, fence: u64) -> Result<(), ServiceError> {
         self.replica_mut(self.slot_of(fence)?, fence)?.leaving = true;
         Ok(())
+    }
+
+    /// Return the service as it would be without these replicas.
+    pub(crate) fn without(&self, fences: &BTreeSet<u64>) -> Self {
+        let mut rest = self.clone();
+        for (slot, replica) in self.replicas_among(fences) {
+            // It was just listed, so it is there.
+            let _ = rest.remove(slot, replica.fence);
+        }
+        rest
     }
 
     /// Go on from a backup. Replicas get new fences, counted on from `highest_fence`, so their nodes start them once more.

@@ -158,15 +158,13 @@ fn the_way_back_leads_to_the_version_that_ran_everywhere_last() {
 }
 
 #[test]
-fn scaling_down_leaves_a_surplus_to_stop() {
+fn scaling_down_leaves_the_stops_to_the_planner() {
     let mut web = service(3);
     for slot in 0..3 {
         web.start(slot, 1, 10 + u64::from(slot), grant()).unwrap();
     }
     web.scale(1).unwrap();
-    assert_eq!(web.surplus().map(|replica| replica.fence).collect::<Vec<_>>(), [11, 12]);
-    web.stop(12).unwrap();
-    assert_eq!(web.surplus().map(|replica| replica.fence).collect::<Vec<_>>(), [11]);
+    assert_eq!(web.replicas().filter(|(_, replica)| !replica.stopping).count(), 3);
     assert!(web.scale(100_001).is_err());
 }
 

@@ -91,7 +91,7 @@ impl ServiceFacts {
         let memory = planner.memory(&service.name);
         let pending = memory.map_or(0, |memory| memory.pending);
         let is_counted = spec.is_some_and(|spec| spec.kind == Kind::Service);
-        let wanted = if is_counted { service.wanted as usize } else { service.slots.len() };
+        let wanted = fleet.replicas_wanted(service);
         let mut facts = Self {
             intent: service.intent,
             phase: rollout.phase,
@@ -152,7 +152,8 @@ impl ServiceFacts {
         is_counted: bool,
         (now, start_ms): (MonoMs, u64),
     ) {
-        let is_wanted = |slot: u32| !is_counted || slot < service.wanted;
+        let Ok(spec) = service.spec(service.rollout.target()) else { return };
+        let is_wanted = |slot: u32| fleet.wants_slot(service, spec, slot);
         let is_used = |slot: u32| {
             service.former.len() >= FORMER_KEPT || service.former.iter().any(|one| one.slot == slot)
         };

@@ -210,8 +210,10 @@ impl World {
 
     fn forget_gaps(&mut self) {
         let facts = Facts { shape: self.shape, service: &self.service, machines: &self.machines };
-        let is_back =
-            |slot| facts.serving().any(|process| process.slot == slot && !process.may_stop);
+        let is_copied = self.copy.is_some();
+        let is_back = |slot| {
+            facts.serving().any(|process| process.slot == slot && !(process.may_stop && is_copied))
+        };
         self.past.gaps.retain(|slot, _| !is_back(*slot) && !facts.is_surplus(*slot));
     }
 

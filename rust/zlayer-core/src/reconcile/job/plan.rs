@@ -31,7 +31,10 @@ pub fn reconcile_job(
     };
     let Surroundings { view, now, time, .. } = around;
     let plan = Plan { service, spec, view, now };
-    (change.give_up, change.lost) = plan.given_up();
+    change.give_up = plan.stopped();
+    for (_, lane) in plan.due_for_replacement() {
+        plan.give_up(lane, &mut change);
+    }
     change.waits.extend(plan.waits_for_nodes());
     let empty = JobStep { at_ms: time, keeps_history: view.keeps_history, ..JobStep::default() };
     let (mut step, mut after) = (empty.clone(), service.clone());

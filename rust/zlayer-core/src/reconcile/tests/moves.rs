@@ -1,15 +1,9 @@
 //! A move is not an update, and a node's fault is not the version's.
 
-use super::{Availability, Demand, Phase, Spec, Stage, UpdatePolicy, World, spec};
+use super::{Availability, Demand, Phase, Spec, Stage, UpdatePolicy, settled, spec};
 use crate::placement::{Affinity, PortDemand};
 use crate::rollout::{Cause, HoldReason, Order};
 use crate::service::Intent;
-
-fn settled(nodes: u64, wanted: u32, spec: Spec) -> World {
-    let mut world = World::new(nodes, wanted, spec);
-    world.settle();
-    world
-}
 
 #[test]
 fn what_does_not_serve_leaves_a_draining_node_at_once() {
@@ -26,11 +20,11 @@ fn what_does_not_serve_leaves_a_draining_node_at_once() {
 fn an_unhealthy_replica_elsewhere_does_not_block_a_drain() {
     for order in [Order::StartFirst, Order::StopFirst] {
         let update = UpdatePolicy { order, ..spec().update };
-        let mut world = settled(3, 2, Spec { update, ..spec() });
+        let mut world = settled(4, 3, Spec { update, ..spec() });
         world.observe(1, Stage::Unhealthy { since: world.now });
         world.set(1_000, Availability::Draining);
         world.settle();
-        assert_eq!(world.nodes(), [1_002, 1_001], "{order:?}");
+        assert_eq!(world.nodes(), [1_003, 1_001, 1_002], "{order:?}");
     }
 }
 
@@ -92,7 +86,7 @@ fn only_the_versions_own_failures_roll_it_back() {
 fn a_pinned_slot_stops_in_a_drain_and_waits_for_its_node() {
     let place = Demand { affinity: Affinity::Pin, ..Demand::default() };
     for order in [Order::StartFirst, Order::StopFirst] {
-        let update = UpdatePolicy { order, ..spec().update };
+        let update = UpdatePolicy { order, parallel: 2, ..spec().update };
         let mut world = settled(3, 2, Spec { place: place.clone(), update, ..spec() });
         world.set(1_000, Availability::Draining);
         assert_eq!((world.settle(), world.nodes()), (0, vec![1_001]));

@@ -1,9 +1,10 @@
 //! Rules one by one.
 
 use super::super::{
-    Action, Cause, HoldReason, Mobility, OnFailure, Order, Phase, Preparation, ReplicaView,
-    Rollout, SlotView, Stage, Step, UpdatePolicy, Wait, WaitFor,
+    Cause, Eviction, HoldReason, Mobility, OnFailure, Order, Override, Phase, Preparation,
+    ReplicaView, Rollout, SlotView, Stage, UpdatePolicy, Wait, WaitFor,
 };
+use super::{Action, Outcome};
 use crate::node_names::NodeNames;
 use crate::time::MonoMs;
 
@@ -24,6 +25,8 @@ fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
         placed,
         stage,
         leaves: false,
+        is_unreported: false,
+        eviction: Eviction::Waits,
         cause,
         successor: Preparation::Ready,
         exits: None,
@@ -51,10 +54,10 @@ fn stop(slot: u32, fence: u64) -> Action {
 fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_enough() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let mut step =
-        |now, new| rollout.step(now, &policy, &slots(vec![vec![old(1), new], vec![old(2)]]));
+        |now, new| rollout.advance(now, &policy, &slots(vec![vec![old(1), new], vec![old(2)]]));
     assert_eq!(step(NOW, replica(3, 2, Stage::Starting)).actions, []);
     let healthy = replica(3, 2, Stage::Healthy { since: NOW });
-    let Step { actions, waits, .. } = step(NOW.plus(9_999), healthy.clone());
+    let Outcome { actions, waits } = step(NOW.plus(9_999), healthy.clone());
     assert_eq!(actions, []);
     assert_eq!(
         waits[0].describe("web", &NodeNames::default(), NOW.plus(9_999)),
@@ -67,15 +70,15 @@ fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_
 fn stop_first_keeps_a_replica_until_its_worker_has_prepared_the_new_version() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let with = |successor| slots(vec![vec![ReplicaView { successor, ..old(1) }]]);
-    assert_eq!(rollout.step(NOW, &policy, &with(Preparation::UnderWay)).actions, []);
+    assert_eq!(rollout.advance(NOW, &policy, &with(Preparation::UnderWay)).actions, []);
     let later = NOW.plus(2 * policy.healthy_within_ms);
-    let Step { actions, waits, .. } = rollout.step(later, &policy, &with(Preparation::UnderWay));
+    let Outcome { actions, waits } = rollout.advance(later, &policy, &with(Preparation::UnderWay));
     assert_eq!((actions, rollout.failures), (vec![], 0));
     assert_eq!(
         waits[0].describe("web", &NodeNames::default(), later),
         "node 1001 to prepare the new version of web.0, 600 s"
     );
-    assert_eq!(rollout.step(later, &policy, &with(Preparation::Ready)).actions, [stop(0, 1)]);
+    assert_eq!(rollout.advance(later, &policy, &with(Preparation::Ready)).actions, [stop(0, 1)]);
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn each_failed_preparation_counts_once_and_stops_nothing() {
         (Preparation::Failed, Phase::RolledBack),
     ] {
         let step =
-            rollout.step(NOW, &policy, &slots(vec![vec![ReplicaView { successor, ..old(1) }]]));
+            rollout.advance(NOW, &policy, &slots(vec![vec![ReplicaView { successor, ..old(1) }]]));
         assert_eq!((step.actions, rollout.phase), (vec![], phase));
     }
 }
@@ -99,19 +102,22 @@ fn stop_first_keeps_the_last_healthy_slot_while_the_node_of_another_is_lost() {
     let lost = ReplicaView { node_ready: false, ..replica(3, 2, Stage::Stopping { since: NOW }) };
     let view = slots(vec![vec![lost], vec![old(2)]]);
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
-    let step = rollout.step(NOW, &policy, &view);
+    let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(step.actions, []);
-    assert_eq!(step.waits[0].what, WaitFor::Floor { healthy: 1, floor: 1 });
+    assert_eq!(
+        step.waits[0].what,
+        WaitFor::OtherReplicas { slot: 1, serving: 1, insist: Override::Parallel(2) }
+    );
 
     let replaced = replica(4, 2, Stage::Healthy { since: MonoMs(1) });
-    let step = rollout.clone().step(NOW, &policy, &slots(vec![vec![replaced], vec![old(2)]]));
+    let step = rollout.clone().advance(NOW, &policy, &slots(vec![vec![replaced], vec![old(2)]]));
     assert_eq!(step.actions, [stop(1, 2)]);
 
-    let step = rollout.step(NOW.plus(policy.healthy_within_ms + 1), &policy, &view);
+    let step = rollout.advance(NOW.plus(policy.healthy_within_ms + 1), &policy, &view);
     assert_eq!((step.actions, rollout.phase), (vec![], Phase::RolledBack));
 
     let both = UpdatePolicy { parallel: 2, ..policy };
-    assert_eq!(Rollout::new(Some(1), 2).step(NOW, &both, &view).actions, [stop(1, 2)]);
+    assert_eq!(Rollout::new(Some(1), 2).advance(NOW, &both, &view).actions, [stop(1, 2)]);
 }
 
 #[test]
@@ -119,7 +125,7 @@ fn stop_first_is_not_done_while_the_nodes_of_all_slots_are_lost() {
     let lost = |fence| vec![ReplicaView { node_ready: false, ..old(fence) }];
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     for now in [NOW, NOW.plus(2 * policy.healthy_within_ms)] {
-        rollout.step(now, &policy, &slots(vec![lost(1), lost(2)]));
+        rollout.advance(now, &policy, &slots(vec![lost(1), lost(2)]));
         assert_eq!(rollout.phase, Phase::Rolling);
     }
 }
@@ -129,12 +135,13 @@ fn stop_first_leaves_enough_slots_healthy() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let unhealthy = replica(2, 1, Stage::Unhealthy { since: NOW });
     let step =
-        rollout.step(NOW, &policy, &slots(vec![vec![old(1)], vec![unhealthy], vec![old(3)]]));
+        rollout.advance(NOW, &policy, &slots(vec![vec![old(1)], vec![unhealthy], vec![old(3)]]));
     assert_eq!(step.actions, [stop(1, 2)], "what serves nothing is changed first");
     let stopping = replica(2, 1, Stage::Stopping { since: NOW });
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1)], vec![stopping], vec![old(3)]]));
+    let step =
+        rollout.advance(NOW, &policy, &slots(vec![vec![old(1)], vec![stopping], vec![old(3)]]));
     assert_eq!(step.actions, []);
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1)], vec![], vec![old(3)]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1)], vec![], vec![old(3)]]));
     assert_eq!(step.actions, [start(1, 2)]);
 }
 
@@ -142,10 +149,10 @@ fn stop_first_leaves_enough_slots_healthy() {
 fn a_failed_version_is_rolled_back_and_what_is_healthy_is_not_touched() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let failed = replica(3, 2, Stage::Failed);
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), failed], vec![old(2)]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), failed], vec![old(2)]]));
     assert_eq!(step.actions, [stop(0, 3)]);
     let gone = slots(vec![vec![old(1)], vec![old(2)]]);
-    assert_eq!(rollout.step(NOW, &policy, &gone), Step { spare: 1, ..Step::default() });
+    assert_eq!(rollout.advance(NOW, &policy, &gone), Outcome::default());
     assert_eq!(rollout.phase, Phase::RolledBack);
     assert_eq!(rollout.target(), 1);
 }
@@ -156,7 +163,7 @@ fn a_failed_rollback_is_held_and_a_person_may_try_again() {
     assert!(rollout.roll_back());
     let mut broken = replica(4, 1, Stage::Failed);
     broken.placed = NOW;
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![broken]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![broken]]));
     assert_eq!(rollout.phase, Phase::Held(HoldReason::RollbackFailed));
     let what = WaitFor::Decision(HoldReason::RollbackFailed);
     assert_eq!(step.waits, [Wait { what, since: NOW, deadline: None }]);
@@ -172,7 +179,7 @@ fn a_version_holds_where_the_policy_says_so_and_where_there_is_none_before() {
     ] {
         let policy = UpdatePolicy { on_failure, ..UpdatePolicy::default() };
         let mut rollout = Rollout::new(from, 2);
-        rollout.step(NOW, &policy, &slots(vec![vec![replica(3, 2, Stage::Failed)]]));
+        rollout.advance(NOW, &policy, &slots(vec![vec![replica(3, 2, Stage::Failed)]]));
         assert_eq!(rollout.phase, Phase::Held(why));
         assert_eq!(rollout.roll_back(), from.is_some());
     }
@@ -182,13 +189,13 @@ fn a_version_holds_where_the_policy_says_so_and_where_there_is_none_before() {
 fn a_replica_that_never_gets_healthy_fails_at_its_deadline() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let view = slots(vec![vec![old(1), replica(3, 2, Stage::Starting)]]);
-    let step = rollout.step(NOW, &policy, &view);
+    let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(
         step.waits[0].describe("web", &NodeNames::default(), NOW.plus(41_000)),
         "health of web.0 on node 1003, 41 s of 300 s"
     );
-    assert_eq!(rollout.step(NOW.plus(300_000), &policy, &view).actions, []);
-    assert_eq!(rollout.step(NOW.plus(300_001), &policy, &view).actions, [stop(0, 3)]);
+    assert_eq!(rollout.advance(NOW.plus(300_000), &policy, &view).actions, []);
+    assert_eq!(rollout.advance(NOW.plus(300_001), &policy, &view).actions, [stop(0, 3)]);
     assert_eq!(rollout.phase, Phase::RollingBack);
 }
 
@@ -198,21 +205,21 @@ fn the_second_node_lost_soon_after_it_got_the_version_is_a_failure_and_one_lost_
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let mut away = old(1);
     away.node_ready = false;
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![away.clone()], vec![old(2)]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![away.clone()], vec![old(2)]]));
     assert_eq!(step.actions, [start(1, 2)]);
     let updated = replica(3, 2, Stage::Healthy { since: MonoMs(1) });
-    rollout.step(NOW, &policy, &slots(vec![vec![away], vec![updated.clone()]]));
+    rollout.advance(NOW, &policy, &slots(vec![vec![away], vec![updated.clone()]]));
     assert_eq!(rollout.phase, Phase::Done);
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1)], vec![updated.clone()]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1)], vec![updated.clone()]]));
     assert_eq!(step.actions, [start(0, 2)], "it is updated when it is back");
 
     let mut rollout = Rollout::new(Some(1), 2);
     let mut lost = updated;
     lost.node_ready = false;
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), lost.clone()]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), lost.clone()]]));
     assert_eq!(step.actions, [stop(0, 3), start(0, 2)], "one lost node is not the version's fault");
     let second = ReplicaView { fence: 4, node: 1_004, ..lost };
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), second]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), second]]));
     assert_eq!(step.actions, [stop(0, 4)]);
     assert_eq!(rollout.phase, Phase::RolledBack);
 }
@@ -223,7 +230,7 @@ fn a_pause_begins_no_further_slot_and_finishes_those_begun() {
     rollout.pause();
     let settled = replica(3, 2, Stage::Healthy { since: MonoMs(1) });
     let view = slots(vec![vec![old(1), settled], vec![old(2)]]);
-    let step = rollout.step(NOW, &policy, &view);
+    let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(step.actions, [stop(0, 1)]);
     assert_eq!(
         step.waits.last().unwrap().describe("web", &NodeNames::default(), NOW),
@@ -231,7 +238,7 @@ fn a_pause_begins_no_further_slot_and_finishes_those_begun() {
     );
     rollout.resume();
     let settled = replica(3, 2, Stage::Healthy { since: MonoMs(1) });
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![settled], vec![old(2)]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![settled], vec![old(2)]]));
     assert_eq!(step.actions, [start(1, 2)]);
 }
 
@@ -239,13 +246,13 @@ fn a_pause_begins_no_further_slot_and_finishes_those_begun() {
 fn no_place_within_the_deadline_is_a_failure() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let view = slots(vec![vec![old(1)]]);
-    let step = rollout.step(NOW, &policy, &view);
+    let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(
         step.waits[0].describe("web", &NodeNames::default(), NOW),
         "a node for web.0, 0 s of 300 s"
     );
-    assert_eq!(rollout.step(NOW.plus(300_000), &policy, &view).actions, [start(0, 2)]);
-    rollout.step(NOW.plus(300_001), &policy, &view);
+    assert_eq!(rollout.advance(NOW.plus(300_000), &policy, &view).actions, [start(0, 2)]);
+    rollout.advance(NOW.plus(300_001), &policy, &view);
     assert_eq!(rollout.phase, Phase::RolledBack);
 }
 
@@ -253,18 +260,18 @@ fn no_place_within_the_deadline_is_a_failure() {
 fn a_replica_that_does_not_end_is_killed_and_then_held() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let view = slots(vec![vec![replica(1, 1, Stage::Stopping { since: NOW })]]);
-    assert_eq!(rollout.step(NOW.plus(60_000), &policy, &view).actions, []);
+    assert_eq!(rollout.advance(NOW.plus(60_000), &policy, &view).actions, []);
     let kill = Action::Kill { slot: 0, fence: 1 };
-    assert_eq!(rollout.step(NOW.plus(60_001), &policy, &view).actions, [kill]);
-    assert_eq!(rollout.step(NOW.plus(60_002), &policy, &view).actions, []);
-    rollout.step(NOW.plus(90_001), &policy, &view);
+    assert_eq!(rollout.advance(NOW.plus(60_001), &policy, &view).actions, [kill]);
+    assert_eq!(rollout.advance(NOW.plus(60_002), &policy, &view).actions, []);
+    rollout.advance(NOW.plus(90_001), &policy, &view);
     assert_eq!(rollout.phase, Phase::Held(HoldReason::StopOverdue));
 }
 
 #[test]
 fn the_first_version_starts_in_all_slots_at_once() {
     let (mut rollout, policy) = (Rollout::new(None, 1), policy(Order::StartFirst));
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![], vec![], vec![]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![], vec![], vec![]]));
     assert_eq!(step.actions, [start(0, 1), start(1, 1), start(2, 1)]);
 }
 
@@ -272,7 +279,7 @@ fn the_first_version_starts_in_all_slots_at_once() {
 fn of_two_replicas_that_may_not_run_together_the_highest_fence_stays() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let step =
-        rollout.step(NOW, &policy, &slots(vec![vec![old(1), replica(2, 2, Stage::Starting)]]));
+        rollout.advance(NOW, &policy, &slots(vec![vec![old(1), replica(2, 2, Stage::Starting)]]));
     assert_eq!(step.actions, [stop(0, 1)]);
 }
 
@@ -280,6 +287,6 @@ fn of_two_replicas_that_may_not_run_together_the_highest_fence_stays() {
 fn an_update_during_another_one_stops_what_was_not_healthy_yet() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 3), policy(Order::StartFirst));
     let superseded = replica(2, 2, Stage::Starting);
-    let step = rollout.step(NOW, &policy, &slots(vec![vec![old(1), superseded]]));
+    let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), superseded]]));
     assert_eq!(step.actions, [stop(0, 2), start(0, 3)]);
 }

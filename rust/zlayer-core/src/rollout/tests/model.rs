@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::super::{
-    Action, Cause, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, Step,
-    UpdatePolicy, WaitFor,
+    Cause, Eviction, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, UpdatePolicy,
+    WaitFor,
 };
+use super::{Action, Outcome};
 use crate::node_names::NodeNames;
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -139,6 +140,8 @@ impl World {
             placed: self.now,
             stage: Stage::Starting,
             leaves: false,
+            is_unreported: false,
+            eviction: Eviction::Waits,
             cause: Cause::Version,
             successor: crate::rollout::Preparation::Ready,
             exits: None,
@@ -203,7 +206,7 @@ impl World {
     fn step(&mut self) {
         let before = self.rollout.clone();
         let views = self.views();
-        let step = self.rollout.step(self.now, &self.policy, &views);
+        let step = self.rollout.advance(self.now, &self.policy, &views);
         self.rollbacks += u32::from(!before.goes_back && self.rollout.goes_back);
         assert!(self.rollbacks <= 1, "never a rollback of a rollback");
         assert!(self.rollout.goes_back || !before.goes_back);
@@ -240,10 +243,17 @@ impl World {
         replicas.into_iter().find(|replica| replica.view.fence == fence).unwrap()
     }
 
-    fn check_waits(&self, step: &Step) {
+    fn check_waits(&self, step: &Outcome) {
         for wait in &step.waits {
             match wait.what {
-                WaitFor::Resume | WaitFor::Decision(_) => assert_eq!(wait.deadline, None),
+                WaitFor::Resume
+                | WaitFor::Decision(_)
+                | WaitFor::FirstRun
+                | WaitFor::Preparation { .. } => {
+                    assert_eq!(wait.deadline, None)
+                }
+                // Only an update fails for a held stop.
+                WaitFor::OtherReplicas { .. } if wait.deadline.is_none() => {}
                 _ => assert!(wait.deadline.unwrap() >= wait.since),
             }
             assert!(wait.since <= self.now);
@@ -255,7 +265,7 @@ impl World {
         assert!(is_final || !is_idle, "{:?} waits for nothing", self.rollout);
     }
 
-    fn check_floor(&self, before: &[SlotView], step: &Step) {
+    fn check_floor(&self, before: &[SlotView], step: &Outcome) {
         let is_away = |slot: &&SlotView| {
             !slot.replicas.is_empty() && slot.replicas.iter().all(|replica| !replica.node_ready)
         };
@@ -273,6 +283,8 @@ impl World {
         };
         let (was, is) = (healthy(before), healthy(&after));
         assert!(is >= was.min(floor), "{is} healthy after a step, {was} before, floor {floor}");
+        let accepts_gap = self.policy.parallel as usize >= before.len();
+        assert!(is > 0 || was == 0 || accepts_gap, "the last healthy replica was stopped");
     }
 
     fn check_slots(&self) {

@@ -50,6 +50,7 @@ impl FleetState {
             self.restart_deadlines(state, node, now);
         }
         let mut concerns_all = self.awaited.remove(&node).is_some();
+        concerns_all |= self.stale.remove(&node).is_some();
         let carried_out = self.carried_out.insert(node, report.revision);
         concerns_all |= carried_out.is_none();
         self.stalls.take_report(state, node, report, carried_out);

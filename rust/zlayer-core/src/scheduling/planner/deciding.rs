@@ -124,7 +124,16 @@ impl Planner {
             && self.fleet.view.has_owners_level
             && state.outdated(&service, service.rollout.target()).is_some();
         let choices = self.fleet.choices(state, &service);
-        Ok(Draft { if_revision: service.revision, service, request, needs, is_suspended, choices })
+        let replicas_before = state.service(&service.name).map_or(0, |known| known.wanted);
+        Ok(Draft {
+            if_revision: service.revision,
+            replicas_before,
+            service,
+            request,
+            needs,
+            is_suspended,
+            choices,
+        })
     }
 
     /// Decide on a service; nothing if it is as it should be.
@@ -132,7 +141,9 @@ impl Planner {
     /// Until it is told what became of the decision ([`Planner::committed`], [`Planner::undone`] or [`Planner::lost`]), the
     /// planner decides nothing else about the service.
     pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
-        let Draft { service, if_revision, request, needs, is_suspended, choices } = draft;
+        let Draft { service, if_revision, replicas_before, request, needs, is_suspended, choices } =
+            draft;
+        self.fleet.view.replicas_before = replicas_before;
         self.fleet.look_at_shared(&service, choices, now);
         if !needs.is_empty() {
             self.services.entry(service.name.clone()).or_default().needs = needs;
@@ -271,7 +282,7 @@ impl Planner {
             request.map_or((None, String::new()), |asked| (Some(asked.verb), asked.actor));
         let name = service.name.clone();
         let mut step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
-        if self.fleet.holds_causes {
+        if self.fleet.view.records_stops {
             step.set_causes(&change.causes);
         }
         let command = Command::ChangeService { name, if_revision, verb, step };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::Planner;
 use crate::reconcile::QueuePosition;
+use crate::rollout::Rollout;
 use crate::scheduling::decision::Draft;
 use crate::scheduling::needs::watched;
 use crate::scheduling::next_look::pause_ms;
@@ -83,6 +84,12 @@ impl Planner {
         }
         // Room goes to those first that are ahead in the queue; services are in order of their names.
         drafts.sort_by(|a, b| a.service.name.cmp(&b.service.name));
+        // Room that a service has freed for its own successor goes to no other one.
+        drafts.sort_by_cached_key(|Draft { service, .. }| {
+            let rollout =
+                self.services.get(&service.name).and_then(|memory| memory.rollout.as_ref());
+            !rollout.is_some_and(Rollout::has_interrupted)
+        });
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let (run, _) = service.job.as_ref()?.unfinished().next()?;
             Some(self.fleet.view.reservations.with_turn(QueuePosition::of(service, run)))

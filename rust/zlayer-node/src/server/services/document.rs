@@ -145,7 +145,7 @@ pub(super) fn summary(
         name: service.name.clone(),
         kind: spec.map(|spec| spec.kind).unwrap_or_default(),
         intent: service.intent,
-        wanted: wanted_now(service),
+        wanted: fleet.replicas_wanted(service),
         ready,
         serving: facts.all_serving(),
         running: facts.running,
@@ -164,11 +164,6 @@ pub(super) fn summary(
     }
 }
 
-/// Replicas that are wanted now: of a service of one replica on each node, as many as there are slots.
-fn wanted_now(service: &ServiceRecord) -> usize {
-    if is_counted(service) { service.wanted as usize } else { service.slots.len() }
-}
-
 /// A service and its replicas, for those who watch them: without what changes as time goes by.
 pub(super) fn items(
     fleet: &FleetState,
@@ -177,7 +172,7 @@ pub(super) fn items(
 ) -> ServiceItems {
     let summary = Item::Service(ServiceSummary {
         version: service.rollout.target(),
-        wanted: wanted_now(service) as u64,
+        wanted: fleet.replicas_wanted(service) as u64,
         ready: ready_slots(fleet, service) as u64,
         phase: phase(service.rollout.phase).name().to_owned(),
     });

@@ -1,0 +1,60 @@
+//! Puts the stops that were granted into the change, each with the cause that users see.
+
+use crate::rollout::{Rollout, StopReason, Stops};
+use crate::service::{Intent, ReplicaRecord, StopCause};
+
+use super::change::Change;
+use super::slots::Plan;
+
+impl Plan<'_> {
+    /// Add the stops that were granted so far. Nothing else stops a replica of a service.
+    pub(super) fn record(&self, stops: &Stops, change: &mut Change) {
+        for (slot, replica) in self.service.replicas_among(stops.granted().keys()) {
+            if !replica.stopping {
+                let reason = stops.granted()[&replica.fence];
+                let cause = self.cause_of(slot, replica, reason, &change.rollout);
+                change.add_stop(replica.fence, cause);
+            }
+        }
+    }
+
+    pub(super) fn cause_of(
+        &self,
+        slot: u32,
+        replica: &ReplicaRecord,
+        reason: StopReason,
+        rollout: &Rollout,
+    ) -> StopCause {
+        let node = replica.grant.node;
+        match (self.service.intent, reason) {
+            (Intent::Remove, _) => StopCause::Removed,
+            (Intent::Stop, _) => StopCause::ServiceStopped,
+            (_, StopReason::Failed) => StopCause::Failed,
+            (_, StopReason::NodeUnsuited) => StopCause::NodeUnsuited,
+            _ if self.is_surplus(slot) => StopCause::ScaleDown,
+            _ if self.loses_volume(slot, replica.version, node) => StopCause::VolumeCopy,
+            _ if reason != StopReason::Ordered && !self.leaves(replica) => {
+                self.cause_of_replacement(replica.version, rollout)
+            }
+            _ if self.view.forced.contains(&node) => StopCause::ForcedDrain,
+            _ if self.view.shutting_down.contains(&node) => StopCause::WorkerShutdown,
+            _ if self.view.draining.contains(&node) => StopCause::Drain,
+            _ => StopCause::Rebalance,
+        }
+    }
+
+    /// Say what the rollout's target changes against this version.
+    fn cause_of_replacement(&self, version: u64, rollout: &Rollout) -> StopCause {
+        let (versions, target) = (&self.service.versions, rollout.target());
+        match versions.get(&version).zip(versions.get(&target)) {
+            _ if version == target => StopCause::Replaced,
+            _ if rollout.goes_back || target < version => StopCause::Rollback,
+            Some((old, new)) if old.spec == new.spec => {
+                // A version gets the values of its secrets with its first entry.
+                let has_new_secret = !new.secrets.is_empty() && new.secrets != old.secrets;
+                if has_new_secret { StopCause::Secret } else { StopCause::Restart }
+            }
+            _ => StopCause::Update,
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Replicas on lost nodes.
+//!
+//! `disconnect.lost_after` after its node's lease has ended, a replica is *due for replacement*: its slot is planned as if it
+//! were empty. The replica stays assigned, because it may still be serving behind a broken link, and a returning worker stops
+//! whatever is not assigned. It is forgotten once its replacement serves, or, if the two must not run together, once that starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::{Departure, Fleet, Outgoing};
+use crate::record::NodeId;
+use crate::rollout::{Serving, SlotView, StopReason, Stops, Wait, WaitFor};
+use crate::service::{Kind, ReplicaRecord, Spec, StopCause};
+use crate::sharing::Holder;
+use crate::time::MonoMs;
+
+use super::change::Change;
+use super::observed::Loss;
+use super::slots::Plan;
+
+/// Time that a new leader still waits for a node that was lost before, milliseconds: it may have had no server to return to.
+const RETURN_MS: u64 = 5_000;
+
+impl Loss {
+    /// When `disconnect` lets a replica of this version be replaced; none if it never does.
+    pub(crate) fn replace_at(self, spec: &Spec) -> Option<MonoMs> {
+        let after_ms = spec.given_up_after_ms()?;
+        // The time before an election is known from wall clocks, and a singleton's safety must not depend on those.
+        let earlier_ms = if spec.singleton { 0 } else { self.earlier_ms };
+        Some(self.since.plus(after_ms.saturating_sub(earlier_ms).max(after_ms.min(RETURN_MS))))
+    }
+}
+
+impl<'a> Plan<'a> {
+    /// Whether a replica was asked to stop, and has ended.
+    fn has_stopped(&self, replica: &ReplicaRecord) -> bool {
+        replica.stopping && self.view.ended.contains(&replica.fence)
+    }
+
+    /// Return the fences of such replicas.
+    pub(super) fn stopped(&self) -> Vec<u64> {
+        let stopped = self.service.replicas().filter(|(_, replica)| self.has_stopped(replica));
+        stopped.map(|(_, replica)| replica.fence).collect()
+    }
+
+    /// Forget a replica on a lost node. The log refuses that if the node is back by then.
+    pub(super) fn give_up(&self, replica: &ReplicaRecord, change: &mut Change) {
+        let node = replica.grant.node;
+        change.give_up.push(replica.fence);
+        change.lost.extend(self.view.lost.get(&node).map(|loss| (node, loss.epoch)));
+    }
+
+    /// Return the replicas that are due for replacement, each with its slot.
+    pub(super) fn due_for_replacement(&self) -> Vec<(u32, &'a ReplicaRecord)> {
+        if self.view.lost.is_empty() {
+            return Vec::new();
+        }
+        let is_due = |(slot, replica): &(u32, &ReplicaRecord)| {
+            let loss = self.view.lost.get(&replica.grant.node);
+            let replace_at = loss.and_then(|loss| self.replace_at(*slot, replica, *loss));
+            replace_at.is_some_and(|at| self.now >= at) && !self.has_stopped(replica)
+        };
+        self.service.replicas().filter(is_due).collect()
+    }
+
+    /// When a replica on a lost node is due for replacement; none if its slot waits for the node.
+    fn replace_at(&self, slot: u32, replica: &ReplicaRecord, loss: Loss) -> Option<MonoMs> {
+        let spec = self.service.spec(replica.version).ok()?;
+        // An operator replaces its data, so what it may still write is given up anyway.
+        if !spec.singleton && (self.view.held.contains(&slot) || self.view.holds_shared(spec)) {
+            return Some(loss.since);
+        }
+        // No other node has its data, so it may as well run on.
+        if spec.kind == Kind::Service && self.keeps_volumes(replica) && !replica.stopping {
+            return None;
+        }
+        loss.replace_at(spec)
+    }
+
+    /// Return what these replicas hold in the fleet.
+    pub(super) fn holdings(&self, replicas: &[(u32, &'a ReplicaRecord)]) -> Vec<Outgoing<'a>> {
+        let holding = |&(_, replica): &(u32, &'a ReplicaRecord)| {
+            let demand = &self.service.spec(replica.version).ok()?.place;
+            Some(Outgoing { demand, grant: &replica.grant, departure: Departure::Unknown })
+        };
+        replicas.iter().filter_map(holding).collect()
+    }
+
+    /// The waits for lost nodes.
+    pub(super) fn waits_for_nodes(&self) -> impl Iterator<Item = Wait> {
+        self.service.replicas().filter_map(|(slot, replica)| {
+            let node = replica.grant.node;
+            let loss = *self.view.lost.get(&node)?;
+            let deadline = self.replace_at(slot, replica, loss);
+            Some(Wait { what: WaitFor::Node { slot, node }, since: loss.since, deadline })
+        })
+    }
+
+    /// Forget those of the `due` replicas that this change leaves no reason to keep.
+    pub(super) fn forget_replaced(
+        &self,
+        due: &[(u32, &ReplicaRecord)],
+        fleet: &Fleet,
+        stops: &mut Stops,
+        change: &mut Change,
+    ) {
+        let started: BTreeMap<u32, NodeId> =
+            change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
+        let quota = self.view.quotas.beside(self.service, &change.start, &[]);
+        let holder = Holder::of(self.service, self.service.rollout.target(), 0);
+        let is_at_quota = quota.places(holder, &self.spec.place) == 0;
+        let mut forgotten: BTreeSet<u64> = change.give_up.iter().copied().collect();
+        // Of two lost replicas in one slot, the older is likelier to serve.
+        for &(slot, replica) in due.iter().rev() {
+            let (node, view) = (replica.grant.node, self.replica(replica, fleet));
+            let zone_of = |node: NodeId| fleet.zone_of(node, &self.spec.place);
+            let collides = started.get(&slot).is_some_and(|new_node| {
+                self.is_exclusive()
+                    || !self.service.has_room(slot, self.spec, &forgotten)
+                    || is_at_quota
+                    || self.spec.place.max_per_zone != 0 && zone_of(*new_node) == zone_of(node)
+            });
+            // Its worker has stopped it by now.
+            let is_singleton = self.service.spec(replica.version).is_ok_and(|own| own.singleton);
+            let reason = match self.reason_to_retire(slot, &view) {
+                _ if collides || is_singleton => StopReason::Duplicate,
+                Some(reason) => reason,
+                None if self.is_surplus(slot) => StopReason::Surplus,
+                None => StopReason::Superseded,
+            };
+            if stops.request(slot, &view, reason) {
+                forgotten.insert(replica.fence);
+                self.give_up(replica, change);
+                if !replica.stopping {
+                    let cause = match reason {
+                        StopReason::Duplicate | StopReason::Superseded => StopCause::Replaced,
+                        _ => self.cause_of(slot, replica, reason, &change.rollout),
+                    };
+                    change.causes.insert(replica.fence, cause);
+                }
+            }
+        }
+    }
+}
+
+/// Hold back the starts that would push a `due` replica out of its slot, which has room for two. If the slot's other replica is
+/// known not to serve, that makes room instead.
+pub(super) fn keep_room_for(
+    due: &[(u32, &ReplicaRecord)],
+    slots: &[SlotView],
+    starts: &mut Vec<(u32, u64)>,
+    stops: &mut Stops,
+) {
+    let due: BTreeSet<u32> = due.iter().map(|(slot, _)| *slot).collect();
+    starts.retain(|(slot, _)| {
+        let at =
+            due.get(slot).and_then(|_| slots.binary_search_by_key(slot, |view| view.slot).ok());
+        let other = at.and_then(|at| slots[at].replicas.first());
+        !other.is_some_and(|other| {
+            other.node_ready
+                && other.serving() == Serving::No
+                && stops.request(*slot, other, StopReason::Superseded)
+        })
+    });
+}

@@ -1,0 +1,135 @@
+//! Asks for the stops that are no part of a rollout: what the user has ordered, surplus slots, and nodes that no longer suit.
+
+use crate::placement::Affinity;
+use crate::record::NodeId;
+use crate::rollout::{
+    Order, Phase, ReplicaView, Serving, SlotView, Stage, StopPolicy, StopReason, Stops,
+};
+use crate::service::{Intent, Kind, Spec};
+
+use super::planted_bug::PlanBug;
+use super::slots::Plan;
+
+impl Plan<'_> {
+    /// Whether a slot must never run two replicas, not even on two nodes.
+    pub(super) fn is_exclusive(&self) -> bool {
+        self.spec.update.order == Order::StopFirst
+            || self.spec.has_named_volumes()
+            || self.service.versions.values().any(|known| known.spec.singleton)
+                && self.spec.order().0 == Order::StopFirst
+            || self.view.planted.is(PlanBug::PredecessorStoppedEarly)
+    }
+
+    /// Return the service's policy, if it should have this many replicas.
+    pub(super) fn stop_policy(&self, replicas: u32) -> StopPolicy {
+        let Plan { service, spec, view, .. } = *self;
+        let parallel = spec.update.parallel.max(1);
+        // A release lowers the number in an entry of its own: only the slots still show the former one.
+        let mut beyond = service
+            .slots
+            .range(parallel.max(service.wanted)..)
+            .flat_map(|(_, slot)| &slot.replicas);
+        let had_more = service.rollout.forbids_gap
+            || view.replicas_before > parallel
+            || spec.kind == Kind::Service
+                && !service.rollout.goes_back
+                && beyond.any(|replica| !replica.stopping);
+        let forbids_gap =
+            (replicas > parallel || had_more && self.changes_version()) && !spec.singleton;
+        StopPolicy { replicas, forbids_gap, parallel, is_exclusive: self.is_exclusive() }
+    }
+
+    /// Whether an update or a rollback is under way, paused or held.
+    pub(super) fn changes_version(&self) -> bool {
+        let rollout = &self.service.rollout;
+        !matches!(rollout.phase, Phase::Done | Phase::RolledBack) && self.service.newest() > 1
+    }
+
+    /// Whether a slot is beyond the number of replicas.
+    pub(super) fn is_surplus(&self, slot: u32) -> bool {
+        self.service.intent != Intent::Run
+            || self.spec.kind == Kind::Service && slot >= self.service.wanted
+    }
+
+    /// Whether a replica has to stop because one of its volumes is being copied, or is on another node.
+    pub(super) fn loses_volume(&self, slot: u32, version: u64, node: NodeId) -> bool {
+        self.view.held.contains(&slot) || self.view.evicts(self.service, version, node)
+    }
+
+    /// Return why a replica should stop without waiting for a successor, if it should.
+    pub(super) fn reason_to_retire(&self, slot: u32, replica: &ReplicaView) -> Option<StopReason> {
+        let Plan { service, spec, view, .. } = *self;
+        let is_ordered = self.is_surplus(0)
+            || spec.singleton && self.is_surplus(slot)
+            || spec.kind == Kind::PerNode && view.draining.contains(&replica.node)
+            || view.forced.contains(&replica.node)
+            || self.loses_volume(slot, replica.version, replica.node);
+        if is_ordered {
+            return Some(StopReason::Ordered);
+        }
+        if !replica.leaves {
+            return None;
+        }
+        // A slot that is only now given a shared volume goes to that volume's node.
+        let had_shared = || service.spec(replica.version).is_ok_and(Spec::has_shared_volumes);
+        let is_pinned = spec.place.affinity == Affinity::Pin
+            || spec.has_named_volumes()
+            || spec.has_shared_volumes() && had_shared();
+        if is_pinned {
+            return Some(StopReason::Pinned);
+        }
+        let is_useless =
+            replica.serving() == Serving::No && !view.planted.is(PlanBug::UnhealthyMoveAwaited);
+        is_useless.then_some(StopReason::Superseded)
+    }
+
+    /// Ask to stop the replicas for which `reason` returns one, and mark those that do stop.
+    pub(super) fn retire(
+        &self,
+        slots: &mut [SlotView],
+        stops: &mut Stops,
+        reason: impl Fn(u32, &ReplicaView) -> Option<StopReason>,
+    ) {
+        for SlotView { slot, replicas } in slots {
+            for replica in replicas {
+                if let Some(reason) = reason(*slot, replica)
+                    && stops.request(*slot, replica, reason)
+                    && !matches!(replica.stage, Stage::Stopping { .. })
+                {
+                    replica.stage = Stage::Stopping { since: self.now };
+                }
+            }
+        }
+    }
+
+    /// Whether the `remaining` slots keep the service up by themselves: a replica serves that does not have to stop first, or more
+    /// slots serve than may stop together. A new version counts once it has settled.
+    pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
+        let (rollout, target) = (&self.service.rollout, self.service.rollout.target());
+        let is_on_trial = rollout.phase == Phase::Rolling && rollout.from.is_some();
+        let is_reliable = |replica: &&ReplicaView| {
+            let is_new = matches!(replica.stage, Stage::Healthy { since }
+                if self.now.since(since) < self.spec.update.healthy_for_ms);
+            replica.serves() && !(is_on_trial && replica.version == target && is_new)
+        };
+        let stops_first = |replica: &ReplicaView| {
+            order == Order::StopFirst && (replica.version != target || replica.leaves)
+        };
+        let reliable = remaining.iter().filter_map(|slot| slot.replicas.iter().find(is_reliable));
+        let parallel = self.spec.update.parallel.max(1);
+        (1..).zip(reliable).any(|(count, replica)| count > parallel || !stops_first(replica))
+    }
+
+    /// Have a `per_node` service leave the nodes that no longer suit it, once its version runs on the others.
+    pub(super) fn leave_unsuited(&self, unsuited: &mut [SlotView], stops: &mut Stops) {
+        if !matches!(self.service.rollout.phase, Phase::Done | Phase::RolledBack) {
+            return;
+        }
+        let is_stopping = |replica: &ReplicaView| {
+            replica.node_ready && matches!(replica.stage, Stage::Stopping { .. })
+        };
+        let stopping = unsuited.iter().filter(|slot| slot.replicas.iter().any(is_stopping));
+        stops.slots_down += stopping.count() as u32;
+        self.retire(unsuited, stops, |_, _| Some(StopReason::NodeUnsuited));
+    }
+}

@@ -1,0 +1,142 @@
+//! Where the successor of a replica could start once that has stopped.
+//!
+//! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a secret or a copy is not new:
+//! it may start on its node again if it has no other place.
+
+use std::collections::BTreeMap;
+
+use crate::placement::{Availability, Departure, Fleet, Outgoing};
+use crate::record::NodeId;
+use crate::rollout::{Room, Stage};
+use crate::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
+use crate::sharing::Holder;
+
+use super::places::node_of;
+use super::slots::Plan;
+
+impl Plan<'_> {
+    /// Find where a replica of `version` would have a place without the slot's replicas; the one that serves is on `node`.
+    pub(super) fn room_for(
+        &self,
+        slot: u32,
+        node: NodeId,
+        version: u64,
+        fleet: &mut Fleet,
+    ) -> Room {
+        let Plan { service, view, .. } = *self;
+        let (Ok(spec), Some(record)) = (service.spec(version), service.slots.get(&slot)) else {
+            return Room::Nowhere;
+        };
+        let (demand, mut quota) =
+            (view.demand(service, spec), view.quotas.beside(service, &[], &[]));
+        let mut freed = Vec::new();
+        for replica in &record.replicas {
+            let Ok(old) = service.spec(replica.version) else { continue };
+            quota.release(Holder::of(service, replica.version, 0), &old.place, 1);
+            let (demand, grant) = (&old.place, &replica.grant);
+            freed.push(Outgoing { demand, grant, departure: Departure::Soon });
+        }
+        if view.bars(slot, spec) || quota.places(Holder::of(service, version, 0), &demand) == 0 {
+            return Room::Nowhere;
+        }
+        let none = BTreeMap::new();
+        let avoid = if version == service.rollout.target() { &view.avoid } else { &none };
+        let fits_on =
+            |fleet: &mut Fleet, node| fleet.fits_after(service.id, &demand, node, avoid, &freed);
+        let bound_to = node_of(service, slot, spec, fleet, view);
+        let may_stay = bound_to.is_none_or(|bound_to| bound_to == node);
+        if may_stay && fits_on(fleet, node) {
+            return Room::SameNode;
+        }
+        let fits_elsewhere = match bound_to {
+            Some(bound_to) => fits_on(fleet, bound_to),
+            None => fleet.room_after(service.id, &demand, 1, avoid, &freed) > 0,
+        };
+        if fits_elsewhere {
+            return Room::OtherNode;
+        }
+        let may_return = may_stay
+            && self.takes_back(node, fleet)
+            && !record.replicas.iter().any(|replica| self.leaves(replica));
+        if may_return && fleet.reopened(node, |fleet| fits_on(fleet, node)) {
+            Room::SameNode
+        } else {
+            Room::Nowhere
+        }
+    }
+
+    /// Whether a node is closed to new slots, and would take one of its own back.
+    pub(super) fn takes_back(&self, node: NodeId, fleet: &Fleet) -> bool {
+        self.view.records_stops
+            && match fleet.availability(node) {
+                Some(Availability::Cordoned) => true,
+                Some(Availability::Draining) => self.holds_up_drain(node),
+                _ => false,
+            }
+    }
+
+    /// Whether the drain of this node waits for a replica that has no other place.
+    fn holds_up_drain(&self, node: NodeId) -> bool {
+        let Plan { service, spec, view, .. } = *self;
+        let is_waited_for = spec.has_named_volumes()
+            || spec.has_shared_volumes()
+            || view.keep_serving.contains(&node)
+            || !(spec.is_pinned() || self.is_exclusive() && service.wanted == 1);
+        is_waited_for
+            && spec.kind == Kind::Service
+            && !view.forced.contains(&node)
+            && !view.shutting_down.contains(&node)
+    }
+
+    /// Return the closed node on which an empty slot may start again, if there is one.
+    pub(super) fn way_back(&self, slot: u32, fleet: &Fleet) -> Option<NodeId> {
+        let Plan { service, spec, view, .. } = *self;
+        if service.slots.contains_key(&slot) {
+            return None;
+        }
+        let former = self.interrupted().find(|former| former.slot == slot)?;
+        let node = node_of(service, slot, spec, fleet, view).unwrap_or(former.node);
+        self.takes_back(node, fleet).then_some(node)
+    }
+
+    /// Whether an update has restarted a slot on its draining node, and this replica has yet to settle. It moves only then: until
+    /// it is healthy, the drain would stop it and leave the slot down.
+    pub(super) fn is_restarting(&self, replica: &ReplicaRecord) -> bool {
+        let Plan { service, spec, view, now } = *self;
+        let node = replica.grant.node;
+        let follows = |former: &FormerReplica| {
+            let slot = service.slots.get(&former.slot).filter(|_| former.node == node);
+            slot.is_some_and(|slot| slot.replicas.iter().eq([replica]))
+                && former.fence < replica.fence
+        };
+        let is_settled = match view.replicas.get(&replica.fence).map(|seen| seen.stage) {
+            Some(Stage::Healthy { since }) => {
+                replica.version != service.rollout.target()
+                    || service.rollout.goes_back
+                    || now.since(since) >= spec.update.healthy_for_ms
+            }
+            _ => false,
+        };
+        service.rollout.is_updating()
+            && service.rollout.from.is_some()
+            && !is_settled
+            && self.holds_up_drain(node)
+            && self.interrupted().any(follows)
+    }
+
+    /// Return the former replicas that the cluster stopped for a version, a secret or a copy.
+    fn interrupted(&self) -> impl Iterator<Item = &FormerReplica> {
+        let rollout = &self.service.rollout;
+        self.service.former.iter().filter(|former| match former.stop_cause {
+            Some(
+                StopCause::Update
+                | StopCause::Rollback
+                | StopCause::Restart
+                | StopCause::Secret
+                | StopCause::VolumeCopy,
+            ) => true,
+            Some(StopCause::Failed) => rollout.is_updating() || former.version != rollout.target(),
+            _ => false,
+        })
+    }
+}

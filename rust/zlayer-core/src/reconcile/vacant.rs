@@ -1,0 +1,82 @@
+//! Empty slots that can't be filled now. They hold up no update and no move.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::placement::{Departure, Fleet, Outgoing};
+use crate::record::NodeId;
+use crate::rollout::{SlotView, Wait, WaitFor};
+use crate::service::{Kind, ReplicaRecord, Spec};
+use crate::sharing::Holder;
+
+use super::change::{Change, STARTS_MAX};
+use super::departures::Departures;
+use super::places::node_of;
+use super::slots::Plan;
+
+/// Remove the empty slots that have no room in either version, or that wait for their nodes. Return their waits.
+pub(super) fn set_aside_vacant(
+    plan: &Plan<'_>,
+    slots: &mut Vec<SlotView>,
+    fleet: &mut Fleet,
+    change: &mut Change,
+) -> Vec<Wait> {
+    let (service, rollout) = (plan.service, &plan.service.rollout);
+    let is_empty = |slot: &u32| !service.slots.contains_key(slot);
+    let mut empty: Vec<u32> = slots.iter().map(|view| view.slot).filter(is_empty).collect();
+    let is_replaced =
+        |replica: &ReplicaRecord| replica.version != rollout.target() || plan.leaves(replica);
+    let is_change = rollout.is_updating() && rollout.from.is_some()
+        || service.replicas().any(|(_, replica)| is_replaced(replica));
+    let is_first = rollout.is_updating() && !service.slots.is_empty();
+    let mut vacant = BTreeSet::new();
+    if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
+        empty.retain(|slot| {
+            plan.way_back(*slot, fleet).is_none() || plan.view.bars(*slot, plan.spec)
+        });
+        let is_closed = |node: NodeId| !fleet.is_available(node);
+        let waits = |slot: &u32| {
+            node_of(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
+                || plan.view.bars(*slot, plan.spec)
+        };
+        vacant.extend(empty.iter().copied().filter(waits));
+        empty.retain(|slot| !vacant.contains(slot));
+        // Room that ending replicas leave is first for the slots that have no others.
+        let Departures { outgoing, .. } = Departures::of(plan, change, &[]);
+        let is_ending = |(slot, own): (&u32, &Vec<Outgoing<'_>>)| {
+            *slot < service.wanted
+                && service.slots.get(slot).is_some_and(|record| record.replicas.len() == own.len())
+                && own.iter().all(|leaving| leaving.departure == Departure::Soon)
+        };
+        let ending = outgoing.iter().filter(|own| is_ending(*own)).count();
+        let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
+        // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
+        let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
+        let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
+        let quota = plan.view.quotas.beside(service, &[], &[]);
+        let holder = Holder::of(service, rollout.target(), 0);
+        let room = |spec: &Spec| {
+            let allowed = ending.saturating_add(quota.places(holder, &spec.place) as usize);
+            fleet
+                .room_after(
+                    service.id,
+                    &plan.view.demand(service, spec),
+                    most as u32,
+                    &BTreeMap::new(),
+                    &outgoing,
+                )
+                .min(allowed)
+        };
+        let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
+        if room < most {
+            let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
+            empty.sort_by_key(|slot| !is_emptied(slot));
+            let without_room = empty.into_iter().skip(room.saturating_sub(ending));
+            vacant.extend(without_room.filter(|slot| !is_emptied(slot)));
+        }
+        slots.retain(|view| !vacant.contains(&view.slot));
+    }
+    let since = change.rollout.note_shortage(!vacant.is_empty(), plan.now);
+    change.pending.extend(&vacant);
+    let wait = |slot| Wait { what: WaitFor::Place { slot }, since, deadline: None };
+    vacant.into_iter().map(wait).collect()
+}

@@ -1,0 +1,241 @@
+//! The one place that decides whether a replica of a service may stop.
+//!
+//! Updates, rollbacks, drains, scaling and all the rest only ask, with a [`StopReason`]. [`Stops::decide`] is the rule:
+//!
+//! * A replica that is known not to serve may stop. So may any replica if the user has asked for the gap.
+//! * Any other replica stops only if another one serves. A replica whose state is unknown is protected as if it served, and
+//!   never counts as that other one.
+//! * A replica stops ahead of its successor only if the successor has a place and is prepared, and fewer than `update.parallel`
+//!   slots are down. If `parallel` covers all replicas, as it does for a single one, no other replica has to serve.
+//!
+//! A stop that is refused is a [`HeldStop`]. It is shown as a wait, and asked for again in the next step.
+
+use std::collections::BTreeMap;
+
+use super::slot::{Eviction, Preparation, ReplicaView, Serving, SlotView};
+use super::wait::{Override, WaitFor};
+
+/// Why a stop is asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StopReason {
+    /// The user has asked for it, gap included: `rm`, `service stop`, scaling to 0, `--force`, a copy of a volume, or the drain
+    /// of a `per_node` service's node.
+    Ordered,
+    /// Its node is drained, and its slot can't go to another one.
+    Pinned,
+    /// A `per_node` service leaves its node.
+    NodeUnsuited,
+    /// It has failed.
+    Failed,
+    /// Its slot is beyond the number of replicas.
+    Surplus,
+    /// Another replica takes its slot.
+    Superseded,
+    /// Its slot has a newer replica, and the service forbids that two run together.
+    Duplicate,
+    /// Its successor can start only once it has ended.
+    BeforeSuccessor,
+}
+
+/// Where a successor would have a place, counting the room that its predecessor frees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    /// On the predecessor's node.
+    SameNode,
+    /// Only on another node.
+    OtherNode,
+    /// On no node.
+    Nowhere,
+}
+
+/// Why a replica keeps running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HeldStop {
+    /// Nobody knows whether it serves, or whether its replacement does.
+    Unreported,
+    /// Too few other replicas serve.
+    TooFewServe,
+    /// It is surplus, and stands in for the remaining slots.
+    StandsIn,
+    /// Its slot has a second replica, whose end the successor would have to wait for.
+    SlotFull,
+    /// Its worker has not prepared the new version yet.
+    Unprepared,
+    /// Its successor would have no place.
+    NoPlace,
+    /// Its successor goes to another node, so it can start first after all.
+    SuccessorFirst,
+}
+
+/// What a service has declared about its availability.
+#[derive(Debug, Clone, Copy)]
+pub struct StopPolicy {
+    /// Number of replicas that it should have.
+    pub replicas: u32,
+    /// It has more than `parallel`, or had when the change began.
+    pub forbids_gap: bool,
+    /// `update.parallel`, at least 1.
+    pub parallel: u32,
+    /// A slot never runs two replicas, not even on two nodes: a singleton, a named volume, or `order: stop_first`.
+    pub is_exclusive: bool,
+}
+
+impl StopPolicy {
+    fn is_single(self) -> bool {
+        self.replicas == 1 && !self.forbids_gap
+    }
+}
+
+/// The stops of one service in one step.
+#[derive(Debug)]
+pub struct Stops {
+    pub(super) policy: StopPolicy,
+    /// Replicas that serve, and are not stopped by this step.
+    serving: u32,
+    /// The same by slot, for the few slots that have two replicas.
+    serving_in_pair: BTreeMap<u32, u32>,
+    /// Slots that count against `update.parallel`.
+    pub(crate) slots_down: u32,
+    /// A remaining slot serves, and will go on serving without the surplus ones.
+    pub(crate) remaining_stay_up: bool,
+    /// This step has given its target up, so what workers have prepared is of no use.
+    pub(super) has_new_target: bool,
+    /// The stops that are granted, by fence.
+    granted: BTreeMap<u64, StopReason>,
+    /// What the held stops wait for.
+    pub(crate) waits: Vec<WaitFor>,
+    /// Slots whose replicas are held because a successor would have no place.
+    pub(crate) unplaced: Vec<u32>,
+}
+
+impl Stops {
+    /// Begin a step. `slots` are all of the service's, the surplus ones too.
+    pub fn new(policy: StopPolicy, slots: &[SlotView]) -> Self {
+        let serving = |slot: &SlotView| {
+            slot.replicas.iter().filter(|replica| replica.serves()).count() as u32
+        };
+        let pairs = slots.iter().filter(|slot| slot.replicas.len() > 1);
+        Self {
+            policy,
+            serving: slots.iter().map(serving).sum(),
+            serving_in_pair: pairs.map(|slot| (slot.slot, serving(slot))).collect(),
+            slots_down: 0,
+            remaining_stay_up: false,
+            has_new_target: false,
+            granted: BTreeMap::new(),
+            waits: Vec::new(),
+            unplaced: Vec::new(),
+        }
+    }
+
+    /// The rule. `room` costs a search, so it is called last.
+    fn decide(
+        &self,
+        slot: u32,
+        replica: &ReplicaView,
+        reason: StopReason,
+        room: impl FnOnce() -> Room,
+    ) -> Result<(), HeldStop> {
+        let require = |is_met: bool, held: HeldStop| if is_met { Ok(()) } else { Err(held) };
+        let itself = u32::from(replica.serves());
+        let others_serving = self.serving - itself;
+        let slot_serves_on = self.serving_in_pair.get(&slot).is_some_and(|count| *count > itself);
+        if replica.serving() == Serving::No || slot_serves_on {
+            return Ok(());
+        }
+        let has_budget = self.slots_down < self.policy.parallel;
+        match reason {
+            StopReason::Ordered | StopReason::Duplicate => Ok(()),
+            StopReason::Pinned => require(replica.eviction != Eviction::Waits, HeldStop::NoPlace),
+            StopReason::NodeUnsuited => require(has_budget, HeldStop::TooFewServe),
+            StopReason::Surplus => require(self.remaining_stay_up, HeldStop::StandsIn),
+            StopReason::Superseded => Err(HeldStop::Unreported),
+            StopReason::Failed => {
+                require(replica.serves(), HeldStop::Unreported)?;
+                require(others_serving > 0, HeldStop::TooFewServe)
+            }
+            StopReason::BeforeSuccessor => {
+                require(replica.serves(), HeldStop::Unreported)?;
+                require(!self.serving_in_pair.contains_key(&slot), HeldStop::SlotFull)?;
+                let is_prepared = replica.successor == Preparation::Ready && !self.has_new_target;
+                require(is_prepared, HeldStop::Unprepared)?;
+                require(has_budget, HeldStop::TooFewServe)?;
+                require(others_serving > 0 || !self.policy.forbids_gap, HeldStop::TooFewServe)?;
+                match room() {
+                    Room::SameNode => Ok(()),
+                    Room::OtherNode => require(self.policy.is_exclusive, HeldStop::SuccessorFirst),
+                    Room::Nowhere => require(self.leaves_anyway(replica), HeldStop::NoPlace),
+                }
+            }
+        }
+    }
+
+    /// Whether a replica has to leave its node even if it has no other place. Scripts rely on the end of a plain drain.
+    fn leaves_anyway(&self, replica: &ReplicaView) -> bool {
+        match replica.eviction {
+            Eviction::Waits => false,
+            Eviction::PlainDrain => self.policy.is_exclusive && self.policy.is_single(),
+            Eviction::Shutdown => self.policy.is_exclusive,
+        }
+    }
+
+    /// Ask to stop a replica; return whether it stops.
+    pub fn request(&mut self, slot: u32, replica: &ReplicaView, reason: StopReason) -> bool {
+        self.request_with_room(slot, replica, reason, || Room::Nowhere).is_ok()
+    }
+
+    /// Ask to stop a replica, and say where its successor would have a place.
+    ///
+    /// # Errors
+    /// Why it keeps running.
+    pub fn request_with_room(
+        &mut self,
+        slot: u32,
+        replica: &ReplicaView,
+        reason: StopReason,
+        room: impl FnOnce() -> Room,
+    ) -> Result<(), HeldStop> {
+        if self.granted.contains_key(&replica.fence) {
+            return Ok(());
+        }
+        if let Err(held) = self.decide(slot, replica, reason, room) {
+            self.note_wait(slot, replica, reason, held);
+            return Err(held);
+        }
+        self.granted.insert(replica.fence, reason);
+        if replica.serves() {
+            self.serving -= 1;
+            self.serving_in_pair.entry(slot).and_modify(|count| *count -= 1);
+            let is_paced = matches!(reason, StopReason::BeforeSuccessor | StopReason::NodeUnsuited);
+            self.slots_down += u32::from(is_paced);
+        }
+        Ok(())
+    }
+
+    /// Return the stops that are granted, by fence.
+    pub fn granted(&self) -> &BTreeMap<u64, StopReason> {
+        &self.granted
+    }
+
+    /// Note what a held stop waits for, unless another wait says so: that for a place, a stop, a lost node or a replica's health.
+    fn note_wait(&mut self, slot: u32, replica: &ReplicaView, reason: StopReason, held: HeldStop) {
+        let node = replica.node;
+        let wait = match held {
+            HeldStop::NoPlace => return self.unplaced.push(slot),
+            HeldStop::SuccessorFirst | HeldStop::SlotFull => return,
+            _ if !replica.node_ready || reason == StopReason::Failed => return,
+            HeldStop::Unreported => WaitFor::Report { slot },
+            HeldStop::StandsIn => WaitFor::Remaining { slot },
+            HeldStop::Unprepared => WaitFor::Preparation { slot, node },
+            HeldStop::TooFewServe => {
+                let insist = match self.policy.replicas {
+                    _ if replica.leaves => Override::ForceDrain(node),
+                    replicas if replicas <= self.policy.parallel => Override::Restart,
+                    replicas => Override::Parallel(replicas),
+                };
+                WaitFor::OtherReplicas { slot, serving: self.serving, insist }
+            }
+        };
+        self.waits.push(wait);
+    }
+}

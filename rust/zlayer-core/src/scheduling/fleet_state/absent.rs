@@ -1,0 +1,49 @@
+//! What the leader makes of replicas whose workers are out of contact.
+
+use super::{FleetState, HEAR_MS};
+use crate::service::{Kind, ReplicaRecord, ServiceRecord, Spec};
+use crate::time::MonoMs;
+
+impl FleetState {
+    /// Whether what this leader knows of a replica may be out of date. An announced restart of the worker changes no replica.
+    pub(super) fn is_unreported(&self, replica: &ReplicaRecord, now: MonoMs) -> bool {
+        let node = replica.grant.node;
+        if self.awaited.get(&node).is_some_and(|(_, fence)| replica.fence <= *fence) {
+            return true;
+        }
+        if self.suspect.contains(&node) {
+            return !self.reachability.has_announced_restart(node);
+        }
+        // Not for ever: its report may have overtaken the entry that made it Suspect.
+        self.stale.get(&node).is_some_and(|since| now.since(*since) <= HEAR_MS)
+    }
+
+    /// Whether a service should have a replica in this slot. A `per_node` service does without a node that has been lost for
+    /// `disconnect.lost_after`, although the replica there stays assigned.
+    pub(crate) fn wants_slot(&self, service: &ServiceRecord, spec: &Spec, slot: u32) -> bool {
+        if spec.kind == Kind::Service {
+            return slot < service.wanted;
+        }
+        self.written_off.get(&slot.into()).is_none_or(|services| !services.contains(&service.id))
+    }
+
+    pub(super) fn write_off(&mut self, service: &ServiceRecord, now: MonoMs) {
+        let spec = service.spec(service.rollout.target()).ok();
+        let Some(spec) = spec.filter(|spec| spec.kind == Kind::PerNode) else { return };
+        for (node, loss) in &self.view.lost {
+            if loss.replace_at(spec).is_some_and(|at| now >= at) {
+                self.written_off.entry(*node).or_default().insert(service.id);
+            }
+        }
+    }
+
+    /// Return the number of replicas that a service should have now.
+    pub fn replicas_wanted(&self, service: &ServiceRecord) -> usize {
+        match service.spec(service.rollout.target()) {
+            Ok(spec) if spec.kind != Kind::Service => {
+                service.slots.keys().filter(|slot| self.wants_slot(service, spec, **slot)).count()
+            }
+            _ => service.wanted as usize,
+        }
+    }
+}
