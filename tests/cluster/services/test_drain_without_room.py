@@ -47,4 +47,4 @@ def test_other_replicas_keep_serving_and_hold_up_the_drain(zlayer_cluster):
     with pytest.raises(subprocess.CalledProcessError) as late:
         zlayer_cluster.zlayerd("node", "drain", "worker-1", "--deadline", "2s")
     assert late.value.returncode == 3
-    wait_healthy(zlayer_cluster, plain=1, several=2)
+    wait_healthy(zlayer_cluster, plain=1, several=3)

@@ -55,6 +55,8 @@ fn what_is_listed_as_down_before_and_after_is_what_goes_down() {
         (false, false, true, &["pinned.0"]),
         (true, false, false, &["first.0", "pinned.0", "plain.0", "single.0"]),
         (true, false, true, &["pinned.0"]),
+        (false, true, false, &[]),
+        (false, true, true, &[]),
     ] {
         let mut rig = Rig::at_level(7, &[8], 0);
         let (mut first, mut pinned) = (quick_service(1), quick_service(1));

@@ -4,10 +4,10 @@ use super::rig::{Rig, array, gang, job, quick_service};
 use crate::command::Command;
 use crate::event_record::EventKind;
 use crate::job::JobVerb;
-use crate::service::ServiceStep;
 use crate::service::StopCause::{
     self, Cancelled, Drain, ForcedDrain, GangBroken, NodeLost, NodeRemoved,
 };
+use crate::service::{ServiceStep, ServiceVerb};
 
 fn details(rig: &Rig) -> Vec<String> {
     let events = rig.state.events_after(0, usize::MAX).events.into_iter();
@@ -95,4 +95,34 @@ fn in_mode_static_a_record_loses_its_causes_while_a_node_is_older() {
     rig.apply("train", job(0, array(1)));
     rig.pass(200);
     assert!(!rig.state.services_after("").any(|service| service.has_causes()));
+}
+
+#[test]
+fn a_former_replica_and_its_event_say_why_it_ended() {
+    type Act = fn(&mut Rig);
+    let cases: [(&str, Act); 6] = [
+        ("update", |rig| rig.apply("web", quick_service(2))),
+        ("scale_down", |rig| rig.roll_out("web", 0, quick_service(1))),
+        ("service_stopped", |rig| rig.ask("web", ServiceVerb::Stop).unwrap()),
+        ("drain", |rig| rig.drain(1_000, true, false)),
+        ("forced_drain", |rig| rig.drain(1_000, true, true)),
+        ("replaced", |rig| rig.lose(1_000)),
+    ];
+    for (name, act) in cases {
+        let mut rig = Rig::at_level(7, &[4], 0);
+        let mut spec = quick_service(1);
+        if name == "replaced" {
+            spec.disconnect.lost_after_ms = 200;
+        }
+        rig.roll_out("web", 1, spec);
+        rig.add_node(4, Some(7));
+        act(&mut rig);
+        rig.pass(2_000);
+        let former = &rig.state.service("web").unwrap().former[0];
+        assert_eq!(former.stop_cause.map(StopCause::name), Some(name));
+        assert_eq!(former.stop_cause, StopCause::from_name(name));
+        let details = details(&rig);
+        let explained = details.iter().filter_map(|detail| Some(detail.split_once("; ")?.1));
+        assert_eq!(explained.collect::<Vec<_>>(), [format!("{name}: web.0 on worker-1000")]);
+    }
 }
