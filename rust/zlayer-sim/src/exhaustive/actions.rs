@@ -194,6 +194,9 @@ impl World {
             NodeStep::Unhealthy => machine.change_all(Life::Healthy, Life::Unhealthy),
             NodeStep::Back => machine.heal(now),
         }
+        self.past.has_failed |= !self.shape.stops_first()
+            && self.shape.is_tight()
+            && matches!(step, NodeStep::PowerOff | NodeStep::Unhealthy);
         if matches!(step, NodeStep::Cut | NodeStep::PowerOff | NodeStep::Drain)
             || step == NodeStep::DrainKeepServing && self.shape.has(Setting::PerNode)
         {

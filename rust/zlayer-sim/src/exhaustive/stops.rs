@@ -29,6 +29,10 @@ pub(super) struct Past {
     pub(super) untried: Option<u64>,
     /// Number of replicas when the present change began.
     pub(super) replicas_before: u32,
+    /// There have been more than `update.parallel` during the present rollback.
+    pub(super) had_more: bool,
+    /// A replica has failed on some machine, which is then no equally good place for a successor.
+    pub(super) has_failed: bool,
 }
 
 /// What is declared, and what really runs.
@@ -131,7 +135,8 @@ impl<'a> Facts<'a> {
             return Ok(Some(Gap::Move));
         }
         // Another slot may have the better claim to a free node.
-        let lacks_room = shape.is_tight() && (!has_other_place || self.replicas() > 1);
+        let lacks_room =
+            shape.is_tight() && (!has_other_place || past.has_failed || self.replicas() > 1);
         let must_stop_first = shape.stops_first() || lacks_room;
         require(
             must_stop_first && (is_outdated || !self.is_settled() && is_drained && !is_last),
@@ -162,7 +167,12 @@ impl<'a> Facts<'a> {
         let is_given = replicas.any(|(slot, other)| {
             slot == process.slot && other.fence > process.fence && other.grant.node != machine.node
         });
-        is_given && self.shape.stops_first() || self.judge_stop(past, machine, process).is_ok()
+        // A slot has room for two replicas. If both are lost, the newer makes way for the replacement.
+        let keeps_older = self.service.replicas().any(|(slot, other)| {
+            slot == process.slot && other.fence < process.fence && !other.stopping
+        });
+        is_given && (self.shape.stops_first() || keeps_older)
+            || self.judge_stop(past, machine, process).is_ok()
     }
 
     /// Check what a worker is about to stop.

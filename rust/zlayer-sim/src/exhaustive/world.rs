@@ -170,6 +170,9 @@ impl World {
         } else if self.facts().is_settled() {
             self.past.replicas_before = self.facts().replicas();
         }
+        let is_rollback = self.service.rollout.goes_back && !self.facts().is_settled();
+        self.past.had_more =
+            is_rollback && (self.past.had_more || replicas > self.shape.parallel());
         Ok(())
     }
 
