@@ -57,7 +57,7 @@ pub struct JobChange {
     /// The nodes that get no more tasks, by run.
     pub avoided: BTreeMap<u64, Vec<NodeId>>,
     /// Time until the next back-off ends, the schedule is due or a run expires, milliseconds.
-    pub look_in_ms: Option<u64>,
+    pub reconcile_in_ms: Option<u64>,
 }
 
 impl Change {

@@ -27,7 +27,7 @@ mod found_data;
 mod incidents;
 mod memory;
 mod needs;
-mod next_look;
+mod next_reconcile;
 mod obstacles;
 mod optional_keys;
 mod owners;

@@ -100,7 +100,7 @@ impl World {
         let waits = self.planner.memory(SERVICE).into_iter().flat_map(|memory| &memory.waits);
         let deadlines = waits.filter_map(|wait| wait.deadline).filter(|at| at.0 >= self.now);
         let deadline = deadlines.min().map_or(Ms::MAX, |at| at.0 + 1);
-        let look = self.planner.next_look().map(|look| look.0.max(deadline));
+        let look = self.planner.next_reconcile_at().map(|look| look.0.max(deadline));
         let changes = self.machines.iter().filter_map(|machine| machine.next_change(self.now));
         let next = changes.chain(look).chain(self.copy.map(|copy| copy.due)).min()?;
         Some(next.min(self.now + JUMP_MS))

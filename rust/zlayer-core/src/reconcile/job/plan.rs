@@ -84,8 +84,8 @@ pub fn reconcile_job(
         step.preempted = service.replicas_among(preempted).map(|(slot, _)| slot).collect();
     }
     let has_effect = concludes || step != empty;
-    let look_in_ms = times.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
-    change.job = Some(JobChange { step, has_effect, missing, avoided, look_in_ms });
+    let reconcile_in_ms = times.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
+    change.job = Some(JobChange { step, has_effect, missing, avoided, reconcile_in_ms });
     change
 }
 

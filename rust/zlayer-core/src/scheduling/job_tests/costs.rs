@@ -110,7 +110,7 @@ fn a_large_service_gathers_its_reports_and_holds_up_no_other() {
     report.replicas[0].restarts = 2;
     report.replicas[1].restarts = 1;
     assert_eq!(send(&mut rig, node, report), ["b"]);
-    assert_eq!(rig.planner.next_look(), Some(MonoMs(rig.now + 30)));
+    assert_eq!(rig.planner.next_reconcile_at(), Some(MonoMs(rig.now + 30)));
     rig.now += 30;
     assert_eq!(looks(&mut rig, usize::MAX), ["a"]);
 }
@@ -124,7 +124,7 @@ fn passes_with_little_room_take_the_services_in_turn() {
         // Each time, all three become due again.
         rig.commit(Command::SetCordoned { node_id, cordoned });
         order.extend(looks(&mut rig, 1));
-        assert!(rig.planner.next_look().is_some_and(|at| at.0 <= rig.now));
+        assert!(rig.planner.next_reconcile_at().is_some_and(|at| at.0 <= rig.now));
     }
     assert_eq!(order, ["a", "b", "c", "a"]);
 }

@@ -90,5 +90,5 @@ fn a_queue_that_does_not_fit_makes_no_entries() {
     let before = rig.entries;
     rig.pass(5_000);
     assert_eq!(rig.entries, before);
-    assert!(rig.planner.next_look().is_some_and(|at| at.0 > rig.now));
+    assert!(rig.planner.next_reconcile_at().is_some_and(|at| at.0 > rig.now));
 }

@@ -132,7 +132,7 @@ fn a_failing_version_ends_a_large_change_even_during_a_commit() {
 fn until_decision(rig: &mut Rig, longest_ms: u64) -> (u64, usize) {
     let (begin, mut looks) = (rig.now, 0);
     while rig.now - begin < longest_ms && decide(rig).is_none() {
-        rig.now = rig.planner.next_look().unwrap().0;
+        rig.now = rig.planner.next_reconcile_at().unwrap().0;
         looks += 1;
     }
     (rig.now - begin, looks)

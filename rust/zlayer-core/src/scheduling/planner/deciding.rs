@@ -13,7 +13,7 @@ use crate::rollout::{Phase, Preparation, WaitFor};
 use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::needs::{NeedsLook, mark_retried};
-use crate::scheduling::next_look::{next_look, pause_ms};
+use crate::scheduling::next_reconcile::{next_reconcile_at, pause_ms};
 use crate::scheduling::{optional_keys, project_rules};
 use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
 use crate::state::{State, service_refusal};
@@ -237,7 +237,7 @@ impl Planner {
                     _ => {}
                 }
             }
-            memory.look_at = next_look(&self.fleet, &service, &change, now);
+            memory.look_at = next_reconcile_at(&self.fleet, &service, &change, now);
             self.queue.set(&service, &change, memory, &self.fleet.view);
         }
         self.conclude(service, change, if_revision, request)

@@ -11,7 +11,7 @@ use crate::reconcile::QueuePosition;
 use crate::rollout::Rollout;
 use crate::scheduling::decision::Draft;
 use crate::scheduling::needs::watched;
-use crate::scheduling::next_look::pause_ms;
+use crate::scheduling::next_reconcile::pause_ms;
 use crate::state::State;
 use crate::time::MonoMs;
 
@@ -56,7 +56,7 @@ impl Planner {
     }
 
     /// As [`Planner::take_due`], but of the services only the first, until their weight reaches `room`.
-    /// [`Planner::next_look`] is then at once. Jobs are always taken: they get room in the order of the queue.
+    /// [`Planner::next_reconcile_at`] is then at once. Jobs are always taken: they get room in the order of the queue.
     pub fn take_some_due(&mut self, state: &State, now: MonoMs, mut room: usize) -> Vec<Draft> {
         let mut drafts = Vec::new();
         if self.must_load {
@@ -134,7 +134,7 @@ impl Planner {
     }
 
     /// When a service has to be looked at again though nothing changes.
-    pub fn next_look(&self) -> Option<MonoMs> {
+    pub fn next_reconcile_at(&self) -> Option<MonoMs> {
         let at_once = (!self.backlog.is_empty()).then_some(MonoMs(0));
         // These wait for the load, which waits for a commit.
         let held_up = [at_once, self.paused.next(), self.reserve_at];

@@ -3,7 +3,7 @@
 use super::Planner;
 use crate::reconcile::{PlanBug, Reservations};
 use crate::scheduling::fleet_state::FleetState;
-use crate::scheduling::next_look::ROOM_LOOK_MS;
+use crate::scheduling::next_reconcile::ROOM_LOOK_MS;
 use crate::scheduling::queue::{Listed, ProjectTotals, Queued, Round};
 use crate::sharing::{Account, Quotas};
 use crate::state::State;

@@ -222,7 +222,7 @@ impl SharedPlanner {
             let drafts = state.with_state(|state| planner.take_some_due(state, now, TURN_WEIGHT));
             // The log goes on meanwhile.
             let decisions = drafts.into_iter().filter_map(|draft| planner.decide(draft, now));
-            (decisions.collect(), notes, planner.next_look())
+            (decisions.collect(), notes, planner.next_reconcile_at())
         })
     }
 

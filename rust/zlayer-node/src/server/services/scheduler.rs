@@ -72,8 +72,8 @@ impl Scheduler {
             let passed = plan(services, move |services| {
                 services.planner.pass(&services.common.state, leader, services.common.clock.now())
             });
-            let (decisions, notes, next_look) = passed.await.unwrap_or_default();
-            due = next_look;
+            let (decisions, notes, next_reconcile_at) = passed.await.unwrap_or_default();
+            due = next_reconcile_at;
             for note in notes {
                 let log = Arc::clone(&services.common.log);
                 // The planner repeats one that is lost.

@@ -40,7 +40,7 @@ pub(super) fn pause_ms(service: &ServiceRecord, waits: usize) -> u64 {
 }
 
 /// Return when to look at a service again after this change; none if only a report, an event or a person can change anything.
-pub(super) fn next_look(
+pub(super) fn next_reconcile_at(
     fleet: &FleetState,
     service: &ServiceRecord,
     change: &Change,
