@@ -1,7 +1,6 @@
 //! How far the services of a release have come.
 
-use super::record::{ApplicationRecord, Part};
-use crate::qualified_name::local_name;
+use super::record::Part;
 use crate::rollout::Phase;
 use crate::service::{Intent, ServiceRecord};
 
@@ -27,6 +26,11 @@ impl Part {
         service.spec(service.declared()) == Ok(&*self.spec)
     }
 
+    /// Whether an operator has taken all replicas from its service, whose rollout then ends whether or not the version works.
+    pub(crate) fn is_suspended(&self, service: &ServiceRecord) -> bool {
+        service.intent == Intent::Stop || service.wanted == 0 && self.replicas > Some(0)
+    }
+
     /// Judge its service. This reads the record alone, so a new leader comes to the same result at any later time.
     pub fn progress(&self, service: Option<&ServiceRecord>) -> Progress {
         let Some(service) = service.filter(|one| one.intent != Intent::Remove) else {
@@ -41,13 +45,5 @@ impl Part {
             (None, Phase::Held(why)) => Progress::Failed(format!("is held, because {why}")),
             (None, Phase::Done | Phase::RolledBack) => Progress::Done,
         }
-    }
-}
-
-impl ApplicationRecord {
-    /// Whether an operator has stopped a member since the open release began.
-    pub(crate) fn is_stopped_midway(&self, member: &ServiceRecord) -> bool {
-        let before = self.before.get(local_name(&member.name)).and_then(Option::as_ref);
-        member.intent == Intent::Stop && before.is_none_or(|before| !before.was_stopped)
     }
 }

@@ -544,4 +544,7 @@ fn stopping_a_service_does_not_make_its_release_succeed() {
     rig.ask("api", ServiceVerb::Stop).unwrap();
     rig.pass(3_000);
     assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Rolling, "worker=1"));
+    rig.ask("api", ServiceVerb::Start).unwrap();
+    rig.pass(3_000);
+    assert_eq!((failure(shop(&rig)).returned_to, &*running(&rig)), (Some(1), "api=1 worker=1"));
 }

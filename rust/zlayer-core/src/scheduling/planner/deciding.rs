@@ -74,6 +74,7 @@ impl Planner {
             Some(known) => {
                 let mut service = ServiceRecord::clone(known);
                 let carried = service.carry_out(verb, state.stamp().max(self.time(now)), actor);
+                state.resume_release(known, &mut service);
                 carried.map(|()| service).map_err(|error| service_refusal(name, error))
             }
             None => state.new_service(name, Some(verb), actor),

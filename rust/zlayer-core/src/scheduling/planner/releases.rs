@@ -147,10 +147,12 @@ impl Planner {
         let (planted, mut is_done) = (self.fleet.view.planted, true);
         for part in release.parts.iter().filter(|part| part.decides()) {
             let service = state.member(app, &part.name).map(Arc::as_ref);
+            // A rollback leaves a stopped service stopped.
+            let is_unproven = release.rollback_of.is_none()
+                && service.is_some_and(|member| part.is_suspended(member));
             let how = match part.progress(service) {
                 Progress::Done if planted.is(PlanBug::ReleaseEndsEarly) => break,
-                // Without replicas, its rollout ends whether or not the version works.
-                Progress::Done if service.is_some_and(|member| app.is_stopped_midway(member)) => {
+                Progress::Done if is_unproven => {
                     is_done = false;
                     continue;
                 }

@@ -13,17 +13,13 @@ use crate::application::{
 use crate::command::{Outcome, Refusal};
 use crate::event_record::EventKind;
 use crate::labels::{NAME_RULE, is_name};
-use crate::level_range::FeatureLevel;
 use crate::qualified_name::{is_qualified, local_name, project_of, sibling};
-use crate::rollout::{HoldReason, OnFailure, Phase, Rollout};
+use crate::rollout::{HoldReason, OnFailure, Phase};
 use crate::service::{Intent, ServiceRecord, ServiceVerb, Spec, VersionNote};
 use crate::state::commands::services::refusal;
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
-
-/// Level from which on a release rolls a version out again when it gives it its first replicas.
-const FIRST_REPLICAS_LEVEL: FeatureLevel = 7;
 
 /// A service or job as a release leaves it, with what the release declares of it.
 struct Released {
@@ -226,15 +222,7 @@ impl State {
                 if proven.is_none() && service.rollout.is_held() {
                     service.rollout.resume();
                 }
-                // A rollout without replicas has shown nothing about its version. If that fails, the release is undone.
-                if self.feature_level >= FIRST_REPLICAS_LEVEL
-                    && !known.wants_replicas()
-                    && service.wants_replicas()
-                    && service.waiting.is_none()
-                    && !matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack)
-                {
-                    service.rollout = Rollout::new(None, service.rollout.target());
-                }
+                self.prove_first_replicas(known, &mut service);
             } else {
                 (service.id, next_id) = (next_id, next_id + 1);
                 app.before.insert(name.clone(), None);

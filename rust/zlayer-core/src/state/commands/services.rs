@@ -139,6 +139,7 @@ impl State {
                 let mut service = ServiceRecord::clone(known);
                 if let Some(verb) = verb {
                     service.carry_out(verb, self.now, actor).map_err(|e| refusal(name, e))?;
+                    self.resume_release(known, &mut service);
                 }
                 service
             }

@@ -3,15 +3,20 @@
 use std::sync::Arc;
 
 use crate::advice::{Advice, AdviceVerb};
-use crate::application::{ApplicationRecord, NewPart, ReleaseState};
+use crate::application::{ApplicationRecord, NewPart, Part, ReleaseState};
 use crate::command::Refusal;
 use crate::event_record::EventKind;
 use crate::job::{JobRecord, JobVerb};
+use crate::level_range::FeatureLevel;
 use crate::qualified_name::{local_name, sibling};
+use crate::rollout::{Phase, Rollout};
 use crate::service::{Intent, Kind, ServiceRecord, ServiceStep, ServiceVerb, Spec};
 use crate::state::commands::services::refusal;
 use crate::state::control_state::State;
 use crate::state::rules;
+
+/// Level from which on a version of a release is rolled out again when it gets its first replicas.
+const FIRST_REPLICAS_LEVEL: FeatureLevel = 7;
 
 impl State {
     /// Return a service or job of an application, by its name within the project. It may be on its way out.
@@ -150,6 +155,29 @@ impl State {
             service.carry_out(&ServiceVerb::Restart, self.now, &owner).map_err(refused)?;
         }
         Ok(service)
+    }
+
+    /// Roll a version out again when it gets replicas: a rollout without any has shown nothing. It has no version to return to,
+    /// because its failure undoes the release.
+    pub(super) fn prove_first_replicas(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
+        if self.feature_level >= FIRST_REPLICAS_LEVEL
+            && !known.wants_replicas()
+            && service.wants_replicas()
+            && service.waiting.is_none()
+            && !matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack)
+        {
+            service.rollout = Rollout::new(None, service.rollout.target());
+        }
+    }
+
+    /// Do the same after a verb for a single service, if a release waits for that service.
+    pub(crate) fn resume_release(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
+        let is_started = !known.wants_replicas() && service.wants_replicas();
+        let app = is_started.then(|| self.application_of(known)).flatten();
+        if app.and_then(|app| app.open()?.part(local_name(&known.name))).is_some_and(Part::decides)
+        {
+            self.prove_first_replicas(known, service);
+        }
     }
 
     /// Have a member stop, and be forgotten then.
