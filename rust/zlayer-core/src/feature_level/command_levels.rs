@@ -11,7 +11,9 @@ use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::needs::NeedsStep;
 use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
-use crate::service::{DISK_RECORDS_LEVEL, STOP_CAUSES_LEVEL, ServiceVerb, VOLUME_IDENTITY_LEVEL};
+use crate::service::{
+    DISK_RECORDS_LEVEL, STOP_CAUSES_LEVEL, ServiceStep, ServiceVerb, VOLUME_IDENTITY_LEVEL,
+};
 
 /// Level of [`Transition::closed_by_peer`].
 const CLOSED_BY_PEER_LEVEL: FeatureLevel = 6;
@@ -138,15 +140,10 @@ impl Command {
                 ("note_inventory", ANNOUNCED_FROM)
             }
             Self::NoteInventory { .. } => ("note_inventory", 2),
-            Self::ChangeService { verb, step, .. } => {
-                let of_job = step.job.iter().map(JobStep::min_level);
-                let of_job = of_job.chain(step.needs.iter().map(NeedsStep::min_level));
-                let of_job = of_job.chain(step.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL));
-                let records_stops = !step.causes.is_empty()
-                    || step.rollout.as_ref().is_some_and(|rollout| rollout.forbids_gap);
-                let of_job = of_job.chain(records_stops.then_some(STOP_CAUSES_LEVEL));
-                ("change_service", highest(verb.iter().map(ServiceVerb::min_level).chain(of_job)))
-            }
+            Self::ChangeService { verb, step, .. } => (
+                "change_service",
+                highest(verb.iter().map(ServiceVerb::min_level).chain([step.min_level()])),
+            ),
             Self::ChangeApplication { .. } => ("change_application", APPLICATIONS_LEVEL),
             Self::NoteDisks { .. } => ("note_disks", DISK_RECORDS_LEVEL),
             Self::RemoveVolume { .. } => ("remove_volume", 5),
@@ -159,5 +156,17 @@ impl Command {
             // Of the level of the command that it applies.
             Self::By { command, .. } => ("by", command.min_level()),
         }
+    }
+}
+
+impl ServiceStep {
+    fn min_level(&self) -> FeatureLevel {
+        let records_stops = !self.causes.is_empty()
+            || self.rollout.as_ref().is_some_and(|rollout| rollout.forbids_gap);
+        let levels = (self.job.iter().map(JobStep::min_level))
+            .chain(self.needs.iter().map(NeedsStep::min_level))
+            .chain(self.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL))
+            .chain(records_stops.then_some(STOP_CAUSES_LEVEL));
+        highest(levels)
     }
 }

@@ -39,8 +39,8 @@ impl Plan<'_> {
         if view.bars(slot, spec) || quota.places(Holder::of(service, version, 0), &demand) == 0 {
             return Room::Nowhere;
         }
-        let none = BTreeMap::new();
-        let avoid = if version == service.rollout.target() { &view.avoid } else { &none };
+        let no_failures = BTreeMap::new();
+        let avoid = if version == service.rollout.target() { &view.avoid } else { &no_failures };
         let fits_on =
             |fleet: &mut Fleet, node| fleet.fits_after(service.id, &demand, node, avoid, &freed);
         let bound_to = node_of(service, slot, spec, fleet, view);

@@ -62,7 +62,7 @@ impl FleetState {
         let shared = service.shared_keys();
         let mut found = shared.iter().chain([&service.name]).flat_map(|key| self.found_of(key));
         found.find(|(_, copy)| {
-            let shares = |replica: &ReplicaRecord| {
+            let runs_on_it = |replica: &ReplicaRecord| {
                 self.is_seen_healthy(replica)
                     && service.spec(replica.version).is_ok_and(|spec| spec.shares(&copy.name))
             };
@@ -71,7 +71,7 @@ impl FleetState {
             } else if copy.service == service.name {
                 self.runs_on(service, copy.slot, &copy.name)
             } else {
-                service.replicas().any(|(_, replica)| shares(replica))
+                service.replicas().any(|(_, replica)| runs_on_it(replica))
             }
         })
     }

@@ -47,7 +47,7 @@ impl Guard {
                     Action::SignalOrphans => events
                         .extend(self.signal_orphans(name).or_else(|| self.abandon_rest(now, name))),
                     Action::Kill => {
-                        events.extend(self.kill(name).or_else(|| self.abandon_rest(now, name)))
+                        events.extend(self.kill(name).or_else(|| self.abandon_rest(now, name)));
                     }
                     Action::Probe => events.extend(self.start_probe(now, name)),
                     Action::CancelProbe => self.cancel_probe(name),

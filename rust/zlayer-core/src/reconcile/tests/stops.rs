@@ -181,7 +181,7 @@ fn only_a_plain_drain_stops_a_single_replica_that_has_no_other_place() {
         world.view.keep_serving.insert(1_000);
         assert_eq!(world.stay_up(400), []);
         world.view.keep_serving.clear();
-        assert_eq!(Vec::from_iter(world.step().causes.into_values()), [StopCause::Drain]);
+        assert_eq!(world.step().causes.into_values().collect::<Vec<_>>(), [StopCause::Drain]);
     }
 }
 

@@ -250,7 +250,7 @@ impl World {
                 | WaitFor::Decision(_)
                 | WaitFor::FirstRun
                 | WaitFor::Preparation { .. } => {
-                    assert_eq!(wait.deadline, None)
+                    assert_eq!(wait.deadline, None);
                 }
                 // Only an update fails for a held stop.
                 WaitFor::OtherReplicas { .. } if wait.deadline.is_none() => {}
