@@ -17,6 +17,7 @@ use zlayer_core::verdict::{ClusterFacts, HealthState, NodeFacts, ServiceFacts, S
 use super::convergence::is_settled;
 use super::invariant::{CheckResult, Invariant, Moment};
 use crate::Ms;
+use crate::journal::EPOCH_MS;
 
 /// Time that a verdict may lag behind the truth. Derived: a slow daemon's 5 s twice, a lease with its grace, and a report's way.
 const DELAY_MS: Ms = 20_000;
@@ -94,7 +95,7 @@ impl Verdicts {
             healthy.extend(processes.map(|one| (one.service, one.slot)));
         }
         for service in services(moment).filter(|service| service.intent == Intent::Run) {
-            let (id, slots) = (service.id, wanted_slots(service));
+            let (id, slots) = (service.id, wanted_slots(moment, service));
             let serving = slots.iter().filter(|slot| healthy.contains(&(id, **slot))).count();
             let is_sound = |node: NodeId, fence: u64| {
                 let host = moment.hosts.get(&node).filter(|host| host.is_connected(moment.now));
@@ -178,7 +179,7 @@ impl Invariant for Verdicts {
             let is_ok = matches!(verdict.health, HealthState::Ok | HealthState::Stopped);
             let is_gone = matches!(verdict.health, HealthState::Down | HealthState::Unknown);
             let lacks = |slot| self.lasts(Truth::Short(service.id, slot), now);
-            let is_short = wanted_slots(service).into_iter().any(lacks);
+            let is_short = wanted_slots(moment, service).into_iter().any(lacks);
             check(name, &verdict, is_short && is_ok, "lacks a healthy process")?;
             check(name, &verdict, is(Truth::Outage) && !verdict.alarm, "has no healthy process")?;
             check(name, &verdict, is(Truth::Whole) && is_gone, "is healthy in all slots")?;
@@ -197,9 +198,17 @@ fn services<'a>(moment: &Moment<'a>) -> impl Iterator<Item = &'a ServiceRecord> 
     moment.state.services_after("").map(AsRef::as_ref).filter(|service| service.job.is_none())
 }
 
-fn wanted_slots(service: &ServiceRecord) -> Vec<u32> {
-    match service.spec(service.rollout.target()).map(|spec| spec.kind) {
-        Ok(Kind::Service) => (0..service.wanted).collect(),
-        _ => service.slots.keys().copied().collect(),
-    }
+/// A `per_node` service does without a node that has been lost for `disconnect.lost_after`.
+fn wanted_slots(moment: &Moment<'_>, service: &ServiceRecord) -> Vec<u32> {
+    let spec = service.spec(service.rollout.target()).ok();
+    let Some(spec) = spec.filter(|spec| spec.kind == Kind::PerNode) else {
+        return (0..service.wanted).collect();
+    };
+    let is_long_lost = |slot: &u32| {
+        moment.state.node((*slot).into()).is_some_and(|node| {
+            node.liveness == Liveness::Unreachable
+                && EPOCH_MS + moment.now >= node.since_ms.0 + spec.disconnect.lost_after_ms
+        })
+    };
+    service.slots.keys().copied().filter(|slot| !is_long_lost(slot)).collect()
 }
