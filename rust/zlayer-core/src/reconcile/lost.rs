@@ -4,6 +4,7 @@
 //! were empty. The replica stays assigned, because it may still be serving behind a broken link, and a returning worker stops
 //! whatever is not assigned. It is forgotten once its replacement serves, or, if the two must not run together, once that starts.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::{Departure, Fleet, Outgoing};
@@ -98,7 +99,7 @@ impl<'a> Plan<'a> {
     /// Forget those of the `due` replicas that this change leaves no reason to keep.
     pub(super) fn forget_replaced(
         &self,
-        due: &[(u32, &ReplicaRecord)],
+        mut due: Vec<(u32, &ReplicaRecord)>,
         fleet: &Fleet,
         stops: &mut Stops,
         change: &mut Change,
@@ -109,8 +110,9 @@ impl<'a> Plan<'a> {
         let holder = Holder::of(self.service, self.service.rollout.target(), 0);
         let is_at_quota = quota.places(holder, &self.spec.place) == 0;
         let mut forgotten: BTreeSet<u64> = change.give_up.iter().copied().collect();
-        // Of two lost replicas in one slot, the older is likelier to serve.
-        for &(slot, replica) in due.iter().rev() {
+        // Of two lost replicas in one slot, the older is likelier to serve, unless it is stopping.
+        due.sort_by_key(|(_, replica)| (!replica.stopping, Reverse(replica.fence)));
+        for (slot, replica) in due {
             let (node, view) = (replica.grant.node, self.replica(replica, fleet));
             let zone_of = |node: NodeId| fleet.zone_of(node, &self.spec.place);
             let collides = started.get(&slot).is_some_and(|new_node| {

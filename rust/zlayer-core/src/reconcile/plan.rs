@@ -79,7 +79,7 @@ fn decide(
             let plan = Plan { service: &rest, ..plan };
             advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
         });
-        plan.forget_replaced(&due, fleet, &mut stops, &mut change);
+        plan.forget_replaced(due, fleet, &mut stops, &mut change);
     }
 
     // What has ended by itself needs no stop. A singleton gets one: its worker may lose its memory, and start it again.
@@ -100,11 +100,12 @@ fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
         _ if service.intent != Intent::Run => 0,
         Kind::Service | Kind::Job => service.wanted,
         Kind::PerNode => {
-            let suits = |node: NodeId| fleet.suits(node, &spec.place);
             let nodes = slots.iter().map(|slot| NodeId::from(slot.slot));
-            let staying = nodes.filter(|node| suits(*node) && !view.draining.contains(node));
-            let has_any = !slots.is_empty() || service.former.iter().any(|old| suits(old.node));
-            (staying.count() as u32).max(has_any.into())
+            let nodes = nodes.chain(service.former.iter().map(|former| former.node));
+            let suited: BTreeSet<NodeId> =
+                nodes.filter(|node| fleet.suits(*node, &spec.place)).collect();
+            let staying = suited.difference(&view.draining).count() as u32;
+            staying.max((!slots.is_empty() || !suited.is_empty()).into())
         }
     }
 }

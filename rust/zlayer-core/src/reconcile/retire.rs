@@ -24,16 +24,20 @@ impl Plan<'_> {
     pub(super) fn stop_policy(&self, replicas: u32) -> StopPolicy {
         let Plan { service, spec, view, .. } = *self;
         let parallel = spec.update.parallel.max(1);
-        // A release lowers the number in an entry of its own: only the slots still show the former one.
-        let mut beyond = service
+        // A release lowers the number in an entry of its own, and a `per_node` service has none: the slots show the former one.
+        let mut live = service
             .slots
-            .range(parallel.max(service.wanted)..)
-            .flat_map(|(_, slot)| &slot.replicas);
+            .iter()
+            .filter(|(_, slot)| slot.replicas.iter().any(|replica| !replica.stopping));
+        let has_more_slots = match spec.kind {
+            Kind::PerNode => live.nth(parallel as usize).is_some(),
+            Kind::Service | Kind::Job => {
+                live.next_back().is_some_and(|(slot, _)| *slot >= parallel)
+            }
+        };
         let had_more = service.rollout.forbids_gap
             || view.replicas_before > parallel
-            || spec.kind == Kind::Service
-                && !service.rollout.goes_back
-                && beyond.any(|replica| !replica.stopping);
+            || has_more_slots && !service.rollout.goes_back;
         let forbids_gap =
             (replicas > parallel || had_more && self.changes_version()) && !spec.singleton;
         StopPolicy { replicas, forbids_gap, parallel, is_exclusive: self.is_exclusive() }

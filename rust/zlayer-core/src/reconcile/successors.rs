@@ -105,7 +105,7 @@ impl Plan<'_> {
         let Plan { service, spec, view, now } = *self;
         let node = replica.grant.node;
         let follows = |former: &FormerReplica| {
-            let slot = service.slots.get(&former.slot).filter(|_| former.node == node);
+            let slot = service.slots.get(&former.slot);
             slot.is_some_and(|slot| slot.replicas.iter().eq([replica]))
                 && former.fence < replica.fence
         };

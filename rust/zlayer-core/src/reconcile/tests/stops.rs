@@ -137,6 +137,18 @@ fn a_replica_on_a_returning_node_stops_once_its_replacement_serves() {
 }
 
 #[test]
+fn a_stopping_replica_on_a_lost_node_makes_room_before_one_that_may_serve() {
+    let mut world = settled(2, 1, spec());
+    world.update();
+    world.step();
+    let before = world.fences();
+    world.service.stop(before[0]).unwrap();
+    world.lose(1_000);
+    assert!((0..10).any(|_| !world.step().start.is_empty()));
+    assert_eq!((world.fences()[0], world.nodes()), (before[1], vec![1_000, 1_001]));
+}
+
+#[test]
 fn an_unreported_replica_is_protected_and_justifies_no_stop() {
     let mut world = settled(1, 1, spec());
     let fence = world.observe(0, Stage::Starting);
