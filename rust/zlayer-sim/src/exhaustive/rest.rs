@@ -23,8 +23,11 @@ pub(super) fn check(facts: Facts<'_>, past: &Past, was_resumed: bool) -> Checked
     if matches!(service.rollout.phase, Phase::Held(_)) && !was_resumed {
         return Ok(());
     }
-    // Scaling down during a rollback does not ask for a gap, so its last stop is held until the operator insists.
-    if past.had_more && facts.replicas() <= shape.parallel() && facts.serving().count() == 1 {
+    // Neither a lack of room nor scaling down during a rollback asks for a gap, so its last stop is held until the operator insists.
+    if past.had_more
+        && facts.replicas().min(shape.capacity()) <= shape.parallel()
+        && facts.serving().count() == 1
+    {
         return Ok(());
     }
     for machine in machines.iter().filter(|machine| machine.admission > Admission::Cordoned) {

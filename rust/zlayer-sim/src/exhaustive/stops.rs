@@ -127,10 +127,14 @@ impl<'a> Facts<'a> {
             .filter(|(slot, gap)| **slot != process.slot && **gap != Gap::Copy)
             .count() as u32;
         require(gaps < shape.parallel(), "takes down more slots than update.parallel")?;
-        if moves_stop_first && (is_plain_drain || has_other_place && (is_drained || !is_outdated)) {
+        let is_rebalanced = service.replica(process.fence).is_some_and(|(_, own)| own.leaving);
+        if moves_stop_first
+            && (is_plain_drain
+                || is_rebalanced && !is_last
+                || has_other_place && (is_drained || !is_outdated))
+        {
             let is_asked = self.replicas().min(past.replicas_before) <= shape.parallel();
             require(!is_last || is_asked, "stops the last serving replica")?;
-            let is_rebalanced = service.replica(process.fence).is_some_and(|(_, own)| own.leaving);
             require(is_drained || is_rebalanced, "stops a replica that nothing replaces")?;
             return Ok(Some(Gap::Move));
         }
