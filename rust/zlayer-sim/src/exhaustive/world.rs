@@ -171,8 +171,9 @@ impl World {
             self.past.replicas_before = self.facts().replicas();
         }
         let is_rollback = self.service.rollout.goes_back && !self.facts().is_settled();
-        self.past.had_more =
-            is_rollback && (self.past.had_more || replicas > self.shape.parallel());
+        self.past.had_more = is_rollback
+            && (self.past.had_more
+                || replicas.max(self.facts().replicas()) > self.shape.parallel());
         Ok(())
     }
 

@@ -96,7 +96,16 @@ impl Verdicts {
         }
         for service in services(moment).filter(|service| service.intent == Intent::Run) {
             let (id, slots) = (service.id, wanted_slots(moment, service));
-            let serving = slots.iter().filter(|slot| healthy.contains(&(id, **slot))).count();
+            // Surplus replicas serve until a wanted slot does.
+            let surplus = service.slots.iter().filter(|(slot, record)| {
+                (1..=**slot).contains(&service.wanted)
+                    && record.replicas.iter().any(|replica| !replica.stopping)
+            });
+            let serving = slots
+                .iter()
+                .chain(surplus.map(|(slot, _)| slot))
+                .filter(|slot| healthy.contains(&(id, **slot)))
+                .count();
             let is_sound = |node: NodeId, fence: u64| {
                 let host = moment.hosts.get(&node).filter(|host| host.is_connected(moment.now));
                 let process = host.and_then(|host| host.guard.processes.get(&fence));
