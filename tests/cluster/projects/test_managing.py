@@ -189,7 +189,7 @@ def test_a_project_is_whole_after_a_restore(site, tmp_path):
     assert kim.run("later", script, **keys) == ["kept later plum"]
     code, said = kim.cli("app", "rollback", "shop", "--wait")
     assert code == 0, said
-    assert "release 3 began, as a rollback to 1" in said
+    assert "release 1000003 began, as a rollback to 1" in said
     media = {"volumes": {"media": {"shared": True}}}
     tags = kim.run("reader", "cat $VOLUME_MEDIA/tags", **media)
     assert (tags[:2], tags[-1]) == (["one", "two"], "one")
