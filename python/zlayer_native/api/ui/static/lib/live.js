@@ -3,10 +3,9 @@
 // A browser opens at most six connections to a server, so a stream for each tab would soon block all
 // requests. The tab that holds a lock reads the stream, and passes each message on to the others.
 
-import { secret, server } from "./api.js";
+import { follow, secret, server } from "./api.js";
 import { project } from "./route.js";
 import { Store } from "./store.js";
-import { follow } from "./stream.js";
 
 /** The reading tab sends a message at least every eight seconds, unless it hangs. */
 const READER_SILENCE_MS = 12000;

@@ -1,6 +1,6 @@
 // One run of a job: a strip of its tasks, its failures and its output; and the job's other runs.
 
-import { path } from "../lib/api.js";
+import { path, request } from "../lib/api.js";
 import { bytes, capital, command, counted, dateTime, duration, number } from "../lib/format.js";
 import { now } from "../lib/live.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
@@ -11,10 +11,8 @@ import { Bar, Card, Count, Heading, Health, Loaded, Note, Notice, Reason, SameIn
 import { Cells } from "../parts/cells.js";
 import { Log } from "../parts/log.js";
 import { Needs } from "../parts/needs.js";
-import { PAGE_ROWS, Search, Table } from "../parts/table.js";
-import { EndedReplicas, replicaDetail } from "../parts/stops.js";
+import { EndedReplicas, PAGE_ROWS, Search, Table, replicaDetail } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
-import { jobActions } from "./job_actions.js";
 import { LeftFiles, OutputsTab } from "./job_outputs.js";
 import { Progress, runTime, taskParts } from "./jobs.js";
 import { Settings } from "./service_versions.js";
@@ -185,4 +183,45 @@ export function JobPage({ name, query }) {
       <${Tabs} label="Views of ${name}" tabs=${tabs} chosen=${tab} keep=${{ run }} />
       <${TABS.get(tab)[1]} job=${job} query=${query} />`}
     <//>`;
+}
+
+const post = (name, verb, body) => request(path`jobs/${name}/${verb}`, { method: "POST", body });
+
+const trigger = (name) => ({
+  verb: "Run now",
+  title: `Run ${name} now?`,
+  text: "This adds a run of the newest version, with all of its tasks.",
+  command: () => command("job", "trigger", name),
+  async run() {
+    const { run } = await post(name, "trigger", {});
+    go(link(["jobs", name]));
+    return `Added run ${run} of ${name}.`;
+  },
+});
+
+const cancel = (name, { run }) => ({
+  verb: "Cancel run",
+  title: `Cancel run ${run} of ${name}?`,
+  text: "Running tasks are stopped, and no more are started. Tasks that have succeeded stay done.",
+  isHarmful: true,
+  command: () => command("job", "cancel", name, "--run", run),
+  run: () => post(name, "cancel", { run }).then(() => `Cancelling run ${run} of ${name}.`),
+});
+
+const retry = (name, { run, count, succeeded }) => ({
+  verb: "Retry",
+  title: `Retry run ${run} of ${name}?`,
+  text: `This starts the ${counted(count - succeeded, "task")} that did not succeed again.`,
+  command: () => command("job", "retry", name, "--run", run),
+  run: () => post(name, "retry", { run }).then(() => `Retrying run ${run} of ${name}.`),
+});
+
+/** Return the actions that make sense for a job and the run that is shown. */
+function jobActions({ name, run, removing }) {
+  if (removing) return [];
+  return [
+    ["queued", "running"].includes(run?.state) && cancel(name, run),
+    ["failed", "cancelled"].includes(run?.state) && retry(name, run),
+    trigger(name),
+  ].filter(Boolean);
 }

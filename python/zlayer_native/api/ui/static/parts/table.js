@@ -3,6 +3,7 @@
 import { number } from "../lib/format.js";
 import { linkWith, replace, route, whole } from "../lib/route.js";
 import { html, useEffect, useRef, useState } from "../lib/view.js";
+import { Card, nodeLink } from "./basics.js";
 
 export const PAGE_ROWS = 50;
 /** Milliseconds after the last key until a filter applies. */
@@ -93,4 +94,20 @@ export function Choice({ name, label, choices, value = route.value.query[name] ?
   return html`<select aria-label=${label} onChange=${(event) => replace(linkWith({ [name]: event.target.value }))}>
     ${choices.map(([one, text]) => html`<option key=${one} value=${one} selected=${String(one) === String(value)}>${text}</option>`)}
   </select>`;
+}
+
+/** Return why a replica is being stopped, and what its node says of it. */
+export const replicaDetail = ({ stop_cause, detail }) => [stop_cause && `cause: ${stop_cause}`, detail].filter(Boolean).join("; ");
+
+/** The ended replicas that have a cause, the newest first. `subject` is the first column. */
+export function EndedReplicas({ replicas, subject }) {
+  const rows = replicas.filter(({ stop_cause }) => stop_cause).reverse();
+  const columns = [
+    subject,
+    { name: "Node", cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) },
+    { name: "Cause", kind: "text", cell: ({ stop_cause }) => stop_cause },
+  ];
+  return rows.length > 0 && html`<${Card} title="Ended earlier">
+    <${Table} label="Ended earlier" columns=${columns} rows=${rows} rowKey=${({ fence }) => fence} />
+  <//>`;
 }
