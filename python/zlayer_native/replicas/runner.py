@@ -332,21 +332,23 @@ class ServiceRunner:
         self._stopping &= statuses.keys()
         delayed = self._delays.delayed(plan, statuses)
         causes = {stop["fence"]: stop["cause"] for stop in plan.get("stop_causes", ())}
+        names = self._driver.live_names() if plan["stop"] else {}
         for fence in plan["stop"]:
             is_running = fence in statuses and statuses[fence]["state"] != "ended"
             if is_running and fence not in self._stopping and fence not in delayed:
                 cause = causes.get(fence, "unknown" if fence in assigned else "unassigned")
-                self._operations.begin(fence, "stopping it", partial(self._stop, fence, cause))
+                stop = partial(self._stop, fence, names.get(fence), cause)
+                self._operations.begin(fence, "stopping it", stop)
         await self._operations.settle()
         for fence, status in self._driver.statuses().items():
             if status["state"] == "ended" and fence not in assigned:
                 self._operations.begin(fence, "removing it", partial(self._driver.forget, fence))
         await self._operations.settle()
 
-    async def _stop(self, fence: int, cause: str) -> None:
+    async def _stop(self, fence: int, name: str | None, cause: str) -> None:
         await self._driver.stop(fence)
         self._stopping.add(fence)
-        _log.info("a replica is stopped", fence=fence, cause=cause)
+        _log.info("a replica is stopped", replica=name, fence=fence, cause=cause)
 
     async def _hold_lease(self, starting: list[NewReplica]) -> bool:
         """Tell the driver of the lease if a replica or a lane depends on it; return whether so."""

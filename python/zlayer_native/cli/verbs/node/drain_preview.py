@@ -48,7 +48,7 @@ class Preview:
             elif (
                 self.keep_serving and replica["reason"] != "volume"
             ):  # Volumes have their own note.
-                output.note(f"the drain waits for {subject}: {replica['text']}")
+                output.note(f"the drain waits for {subject}: {replica['text']} (--force stops it)")
         _note_omitted(preview)
         if any(replica["down"] for replica in preview["items"]):
             output.note("hint: `zlayerd node undrain` lets them start there again")
