@@ -31,12 +31,12 @@ impl Plan<'_> {
             (Intent::Stop, _) => StopCause::ServiceStopped,
             (_, StopReason::Failed) => StopCause::Failed,
             (_, StopReason::NodeUnsuited) => StopCause::NodeUnsuited,
+            _ if self.view.forced.contains(&node) => StopCause::ForcedDrain,
             _ if self.is_surplus(slot) => StopCause::ScaleDown,
             _ if self.loses_volume(slot, replica.version, node) => StopCause::VolumeCopy,
             _ if reason != StopReason::Ordered && !self.leaves(replica) => {
                 self.cause_of_replacement(replica.version, rollout)
             }
-            _ if self.view.forced.contains(&node) => StopCause::ForcedDrain,
             _ if self.view.shutting_down.contains(&node) => StopCause::WorkerShutdown,
             _ if self.view.draining.contains(&node) => StopCause::Drain,
             _ => StopCause::Rebalance,

@@ -16,6 +16,8 @@ use crate::time::MonoMs;
 /// Replicas that a preview lists. Chosen: it stays below the limit of a message between servers.
 const LISTED_MAX: usize = 1_000;
 
+const SURPLUS: &str = "it was kept after scaling down, until a remaining slot serves";
+
 /// A drain to preview. It may have begun or ended already.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -98,13 +100,15 @@ struct Displaced<'a> {
     spec: &'a Spec,
     /// Each with its node, and its replica unless that has ended.
     slots: Vec<(u32, NodeId, Option<&'a ReplicaRecord>)>,
+    /// They were kept after scaling down, and so get no successors.
+    is_surplus: bool,
 }
 
 impl Displaced<'_> {
     /// Whether a plain drain stops its replicas even if they have no other place.
     fn stops_regardless(&self) -> bool {
         let is_single = self.service.wanted == 1 && self.spec.update.order == Order::StopFirst;
-        self.spec.singleton || self.spec.is_pinned() || is_single
+        self.spec.singleton || self.spec.is_pinned() || is_single && !self.is_surplus
     }
 }
 
@@ -149,7 +153,8 @@ impl Planner {
         stranded.sort_by_key(|&(down, service, slot, ..)| (!down, &service.name, slot));
         let items =
             stranded.iter().take(LISTED_MAX).map(|&(down, service, slot, node_id, reason)| {
-                let (service, text) = (service.name.clone(), reason.text().to_owned());
+                let text = if slot < service.wanted { reason.text() } else { SURPLUS };
+                let (service, text) = (service.name.clone(), text.to_owned());
                 let node_name = self.fleet().names.of(node_id);
                 StrandedReplica { service, slot, node_id, node_name, down, reason, text }
             });
@@ -159,7 +164,7 @@ impl Planner {
         })
     }
 
-    /// Find the wanted slots that run only on closed nodes, and those that ran there last and wait for a place.
+    /// Find the slots that run only on closed nodes, and those that ran there last and wait for a place.
     fn displaced<'a>(&self, state: &'a State, closed: &BTreeSet<NodeId>) -> Vec<Displaced<'a>> {
         let mut assigned: BTreeMap<ServiceId, BTreeSet<u32>> = BTreeMap::new();
         for item in
@@ -200,9 +205,13 @@ impl Planner {
                     && lacks_room()
             });
             let slots = filled.chain(emptied.map(|former| (former.slot, former.node, None)));
-            let slots: Vec<_> = slots.filter(|(slot, ..)| *slot < service.wanted).collect();
-            if !slots.is_empty() {
-                displaced.push(Displaced { service, spec, slots });
+            let (wanted, mut surplus): (Vec<_>, Vec<_>) =
+                slots.partition(|(slot, ..)| *slot < service.wanted);
+            surplus.retain(|(.., replica)| replica.is_some_and(|replica| !replica.stopping));
+            for (slots, is_surplus) in [(wanted, false), (surplus, true)] {
+                if !slots.is_empty() {
+                    displaced.push(Displaced { service, spec, slots, is_surplus });
+                }
             }
         }
         displaced
@@ -210,8 +219,8 @@ impl Planner {
 
     /// Grant the slots new places in the trial; return how many get one.
     fn place_displaced(&self, group: &Displaced<'_>, trial: &mut Fleet, now: MonoMs) -> usize {
-        let Displaced { service, spec, slots } = group;
-        if spec.is_pinned() {
+        let Displaced { service, spec, slots, is_surplus } = group;
+        if *is_surplus || spec.is_pinned() {
             return 0;
         }
         // They count towards the limits of their zones only until they have left.

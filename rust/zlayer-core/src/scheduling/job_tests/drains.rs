@@ -6,7 +6,7 @@ use crate::placement::Affinity;
 use crate::record::NodeId;
 use crate::rollout::Order;
 use crate::scheduling::DrainQuery;
-use crate::service::Spec;
+use crate::service::{Spec, StopCause};
 
 fn singleton() -> Spec {
     Spec { singleton: true, ..quick_service(1) }
@@ -107,4 +107,19 @@ fn the_latest_drain_says_whether_to_keep_serving_unless_one_was_forced() {
     drain(&mut rig, true, false);
     assert!(matches!(drain(&mut rig, false, true), Outcome::Refused { .. }));
     assert!(matches!(drain(&mut Rig::at_level(6, &[1], 0), false, true), Outcome::Refused { .. }));
+}
+
+#[test]
+fn a_replica_that_was_kept_after_scaling_down_is_listed() {
+    let mut rig = Rig::at_level(7, &[8, 8, 8], 0);
+    rig.roll_out("web", 2, quick_service(1));
+    rig.lose(1_000);
+    rig.roll_out("web", 1, quick_service(1));
+    assert_eq!(listed(&mut rig, &plain(&[1_001]), false), ["web.1"]);
+    let forced = DrainQuery { force: true, ..plain(&[1_001]) };
+    assert_eq!(listed(&mut rig, &forced, true), ["web.1"]);
+    rig.drain(1_001, true, true);
+    rig.pass(400);
+    let former = &rig.state.service("web").unwrap().former[0];
+    assert_eq!((former.slot, former.stop_cause), (1, Some(StopCause::ForcedDrain)));
 }
