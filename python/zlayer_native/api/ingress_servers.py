@@ -1,4 +1,4 @@
-"""The servers that a running ingress is told to poll."""
+"""The servers that a running ingress polls."""
 
 from __future__ import annotations
 

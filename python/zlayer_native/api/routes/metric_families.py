@@ -87,8 +87,8 @@ def of_services(
         is_complete: whether these are all of them; None at a server that does not report any.
     """
     wanted = ((one["name"], one["wanted"] if one["intent"] == "run" else 0) for one in services)
-    ready = ((one["name"], ready_of(one)) for one in services)
-    held = ((one["name"], one["phase"] == "held") for one in services)
+    ready = ((service["name"], ready_of(service)) for service in services)
+    held = ((service["name"], service["phase"] == "held") for service in services)
     for name, text, series in (
         ("replicas_wanted", "replicas that a service should have", wanted),
         ("replicas_ready", "replicas of a service that serve: healthy, and in contact", ready),

@@ -91,9 +91,9 @@ def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None
 
 def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
     """Whether all later versions are restarts of this one for a new address of a needed service."""
-    later = [one for one in service.get("versions", ()) if one["version"] > version]
-    messages = [one.get("note", {}).get("message", "") for one in later]
-    return bool(later) and all(one.startswith("the address of ") for one in messages)
+    later = [record for record in service.get("versions", ()) if record["version"] > version]
+    messages = [record.get("note", {}).get("message", "") for record in later]
+    return bool(later) and all(message.startswith("the address of ") for message in messages)
 
 
 def awaited(service: Mapping[str, Any]) -> str:

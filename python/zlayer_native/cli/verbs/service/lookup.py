@@ -129,7 +129,7 @@ def _progress(service: dict[str, Any]) -> str:
     if (waiting := rollout.waiting(service)) and not waiting["failed"]:
         return f"{service['name']}: {waiting['text']}"
     phase = "waiting" if service["phase"] == "done" else service["phase"]
-    told = f"{service['name']}: {phase}, {ready_of(service)} of {service['wanted']} ready"
+    status_line = f"{service['name']}: {phase}, {ready_of(service)} of {service['wanted']} ready"
     # A node that has room explains nothing: the replica waits for its turn.
     if (
         service["pending"]
@@ -137,12 +137,12 @@ def _progress(service: dict[str, Any]) -> str:
         and service["reasons"][0]["reason"] != "not_chosen"
     ):
         reason = rollout.reason_text(service["reasons"][0])
-        return f"{told}, {service['pending']} without a node: {reason}"
+        return f"{status_line}, {service['pending']} without a node: {reason}"
     if preparing := rollout.preparations(service):
         more = f" (and {len(preparing) - 1} more)" if preparing[1:] else ""
-        return f"{told}, {preparing[0]}{more}"
+        return f"{status_line}, {preparing[0]}{more}"
     stopping = sum(replica["state"] == "stopping" for replica in service["replicas"])
-    return f"{told}, {stopping} stopping" if stopping and phase == "waiting" else told
+    return f"{status_line}, {stopping} stopping" if stopping and phase == "waiting" else status_line
 
 
 def _late(name: str, timeout: float, found: dict[str, Any] | None, trouble: str) -> ApiError:
