@@ -27,18 +27,23 @@ __all__ = [
     "drain_logs",
     "feature_levels",
     "fencing_deadlines",
+    "getxattr",
     "grants_allow",
     "guard_fields",
     "inherited_sockets",
     "inspect_backup",
     "is_optimised",
     "limits",
+    "listxattr",
     "log_test_event",
+    "memfd_create",
+    "pidfd_open",
     "recover_alone",
     "restore_backup",
     "resume_backup",
     "run_load",
     "schedule_instants",
+    "setxattr",
     "spec_keys",
     "start_logs",
     "stopped_members",
@@ -47,6 +52,21 @@ __all__ = [
 
 def bridge_schemas() -> str:
     """Return the JSON schemas that `make bridge` reads. Only a development build has this."""
+
+def memfd_create(name: str) -> int:
+    """Return the descriptor of a new file in memory. Child processes do not inherit it."""
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that refers to a process."""
+
+def getxattr(file: int | bytes, name: bytes) -> bytes:
+    """Return the value of an extended attribute."""
+
+def listxattr(file: int | bytes) -> bytes:
+    """Return the names of a file's extended attributes, each followed by a NUL byte."""
+
+def setxattr(file: int | bytes, name: bytes, value: bytes) -> None:
+    """Set an extended attribute."""
 
 def version() -> str:
     """Return the version of the core, equal to the package's."""

@@ -4,7 +4,7 @@
 //! *drain* empties a bounded queue after an eventfd woke the loop, and a long call goes through [`owner_process`]. Rust never
 //! calls a Python function.
 
-// PyO3's generated code and the buffer protocol are the `unsafe` of this crate.
+// PyO3's generated code, the buffer protocol and Python's descriptors are the `unsafe` of this crate.
 #![allow(unsafe_code)]
 
 mod advice;
@@ -22,6 +22,7 @@ mod selector;
 mod server;
 mod session;
 mod spec;
+mod syscalls;
 mod values;
 
 /// Module `zlayer_native._native`; its stub is `_native.pyi`.
@@ -54,6 +55,8 @@ mod _native {
     use crate::session::{ArtifactFetch, WorkerSession, inherited_sockets};
     #[pymodule_export]
     use crate::spec::{fencing_deadlines, guard_fields, spec_keys};
+    #[pymodule_export]
+    use crate::syscalls::{getxattr, listxattr, memfd_create, pidfd_open, setxattr};
 
     /// Return the JSON schemas of what crosses the bridge, for `tools/gen_bridge.py`. Only in development builds.
     #[cfg(feature = "as-in-tests")]

@@ -1,0 +1,97 @@
+//! System calls that some builds of Python lack. Twin of `_bridge/syscalls.py`.
+//!
+//! They go straight to the kernel, so the age and the kind of the C library do not matter.
+
+use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
+
+use pyo3::exceptions::PyOSError;
+use pyo3::prelude::*;
+use rustix::fs::{self, MemfdFlags, XattrFlags};
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags};
+
+/// Linux's limit for an attribute's value, and for the list of a file's attributes.
+const BYTES_MAX: usize = 65_536;
+
+/// A file, by its descriptor or by its path.
+#[derive(FromPyObject)]
+pub(crate) enum FileArgument {
+    Descriptor(RawFd),
+    Path(Vec<u8>),
+}
+
+/// Python chooses the subclass by the number.
+fn os_error(errno: Errno) -> PyErr {
+    let text = errno.to_string();
+    let reason = text.split(" (os error").next().unwrap_or_default().to_owned();
+    PyOSError::new_err((errno.raw_os_error(), reason))
+}
+
+fn borrowed<'call>(descriptor: RawFd) -> Result<BorrowedFd<'call>, Errno> {
+    if descriptor < 0 {
+        return Err(Errno::BADF);
+    }
+    // SAFETY: it is not -1, and the caller keeps it open for the one system call that uses it, as with Python's `os`.
+    Ok(unsafe { BorrowedFd::borrow_raw(descriptor) })
+}
+
+/// Return the descriptor of a new file in memory. Child processes do not inherit it.
+#[pyfunction]
+pub(crate) fn memfd_create(name: &str) -> PyResult<RawFd> {
+    fs::memfd_create(name, MemfdFlags::CLOEXEC).map(IntoRawFd::into_raw_fd).map_err(os_error)
+}
+
+/// Return a descriptor that refers to a process.
+#[pyfunction]
+pub(crate) fn pidfd_open(pid: i32) -> PyResult<RawFd> {
+    let pid = Pid::from_raw(pid.max(0)).ok_or_else(|| os_error(Errno::INVAL))?;
+    let opened = rustix::process::pidfd_open(pid, PidfdFlags::empty());
+    opened.map(IntoRawFd::into_raw_fd).map_err(os_error)
+}
+
+/// Return the value of an extended attribute.
+#[pyfunction]
+pub(crate) fn getxattr(py: Python<'_>, file: FileArgument, name: &[u8]) -> PyResult<Vec<u8>> {
+    read(py, move |buffer| match file {
+        FileArgument::Descriptor(descriptor) => fs::fgetxattr(borrowed(descriptor)?, name, buffer),
+        FileArgument::Path(path) => fs::getxattr(path, name, buffer),
+    })
+}
+
+/// Return the names of a file's extended attributes, each followed by a NUL byte.
+#[pyfunction]
+pub(crate) fn listxattr(py: Python<'_>, file: FileArgument) -> PyResult<Vec<u8>> {
+    read(py, move |buffer| match file {
+        FileArgument::Descriptor(descriptor) => fs::flistxattr(borrowed(descriptor)?, buffer),
+        FileArgument::Path(path) => fs::listxattr(path, buffer),
+    })
+}
+
+/// Set an extended attribute.
+#[pyfunction]
+pub(crate) fn setxattr(
+    py: Python<'_>,
+    file: FileArgument,
+    name: &[u8],
+    value: &[u8],
+) -> PyResult<()> {
+    let flags = XattrFlags::empty();
+    let written: Result<(), Errno> = py.detach(move || match file {
+        FileArgument::Descriptor(descriptor) => {
+            fs::fsetxattr(borrowed(descriptor)?, name, value, flags)
+        }
+        FileArgument::Path(path) => fs::setxattr(path, name, value, flags),
+    });
+    written.map_err(os_error)
+}
+
+/// Return what `call` writes into a buffer. It runs without the GIL: a file system may hang.
+fn read(
+    py: Python<'_>,
+    call: impl FnOnce(&mut [u8]) -> Result<usize, Errno> + Send,
+) -> PyResult<Vec<u8>> {
+    let mut buffer = vec![0_u8; BYTES_MAX];
+    let length = py.detach(|| call(&mut buffer)).map_err(os_error)?;
+    buffer.truncate(length);
+    Ok(buffer)
+}
