@@ -584,6 +584,8 @@ class Plan(TypedDict):
     Fences of all replicas that are assigned: what has ended and is none of them can be
     forgotten.
     """
+    address: NotRequired[str]
+    """The present IP address of this node, if it is known."""
     lanes: NotRequired[list[AssignedLane]]
     """The tasks of all assigned replicas of jobs."""
     stop_causes: NotRequired[list[CausedStop]]

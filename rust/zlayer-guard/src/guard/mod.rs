@@ -1,6 +1,7 @@
 //! The guard at work: one loop over everything that can happen.
 
 mod abandoned;
+mod address;
 mod callers;
 mod check;
 mod command;

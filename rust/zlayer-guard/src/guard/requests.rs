@@ -170,6 +170,10 @@ impl Guard {
                 let until = self.lease.until();
                 self.answer(token, id, until);
             }
+            Request::Address { ip } => {
+                self.change_address(now, &ip);
+                self.answer(token, id, ());
+            }
             Request::Logs(request) => self.logs(now, token, id, request)?,
             Request::Exec { replica, fence, argv, env, user } => {
                 self.exec(now, (token, id), (&replica, fence), &argv, env, user)?;

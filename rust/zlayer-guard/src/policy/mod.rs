@@ -1,5 +1,6 @@
 //! Decisions of the guard without I/O: time, chance and what happened come in as arguments.
 
+pub(crate) mod address;
 pub(crate) mod backoff;
 pub(crate) mod container;
 pub(crate) mod environment;

@@ -48,6 +48,8 @@ pub(crate) enum ReplicaEvent {
     Empty,
     /// A person or the cluster wants it stopped, within so many milliseconds.
     Stop { timeout_ms: u64 },
+    /// It listens on an address that the machine no longer has.
+    AddressLost { detail: String },
     /// A probe found this.
     Probed(Result<(), String>),
     /// A probe could not be started, for this reason.

@@ -242,6 +242,13 @@ impl Replica {
                 }
             }
             ReplicaEvent::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
+            // A task runs on: its next attempt would begin from the start.
+            ReplicaEvent::AddressLost { detail } => {
+                if self.lane.is_none() && matches!(self.phase, Phase::Running { .. }) {
+                    let timeout_ms = self.spec.stop.timeout_ms;
+                    self.begin_stop(now, Reason::Machine { detail }, timeout_ms, out);
+                }
+            }
             ReplicaEvent::Probed(result) => self.probed(now, result, out),
             ReplicaEvent::NotProbed(why) => {
                 self.health.iter_mut().for_each(|health| health.not_probed(&why));
@@ -484,7 +491,7 @@ impl Replica {
         };
         let delay = match &reason {
             _ if self.last_run => None,
-            // The program has not run, so its restart policy has no say.
+            // It is no fault of the program, so its restart policy has no say.
             Reason::Machine { .. } => Some(RETRY),
             _ if self.lane.is_none() && self.spec.restart.on.wants(&reason) => {
                 self.backoff.next(&self.spec.restart, ran_ms, chance)

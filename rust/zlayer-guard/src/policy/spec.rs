@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::address::NodeAddress;
 use super::backoff::RestartPolicy;
 use super::container::Container;
 use super::environment::Environment;
@@ -81,6 +82,9 @@ pub(crate) struct Spec {
     /// Further variables, whose values are not UTF-8. A container does not get them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) env_bytes: Vec<(String, Vec<u8>)>,
+    /// The node's address in its texts; without this, they never change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) address: Option<Box<NodeAddress>>,
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
     #[serde(default)]
     pub(crate) ports: BTreeMap<String, u16>,
@@ -124,7 +128,7 @@ pub(crate) struct Spec {
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
 /// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`; 5 brought `anchors`, `env_bytes`, `start_timeout_ms`, and `pids` of `limits`.
+/// and `hosts` of `container`; 5 brought `address`, `anchors`, `env_bytes`, `start_timeout_ms`, and `pids` of `limits`.
 pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;
@@ -181,6 +185,13 @@ impl Spec {
             spec.written.insert(name, shown);
         }
         spec
+    }
+
+    /// Return this spec with another address of the node; `None` if it has none, or would not be valid.
+    pub(crate) fn at_address(&self, ip: &str) -> Option<Self> {
+        let mut json = serde_json::to_value(self).ok()?;
+        self.address.as_ref()?.replace(&mut json, ip)?;
+        serde_json::from_value::<Self>(json).ok().filter(|moved| moved.check().is_ok())
     }
 
     /// Give its processes another user, as for a caller's command.

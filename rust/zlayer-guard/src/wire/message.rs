@@ -35,6 +35,8 @@ pub(crate) enum Request {
     Watch {},
     /// The worker holds its lease until this `CLOCK_BOOTTIME`.
     Lease { until_boot_ms: u64 },
+    /// The node has this IP address from now on.
+    Address { ip: String },
     /// A part of a replica's log.
     Logs(LogRequest),
     /// Append to a replica's log, also before its start.

@@ -63,6 +63,9 @@ pub struct PlanView<'a> {
     /// The tasks of all assigned replicas of jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     lanes: Vec<AssignedLane<'a>>,
+    /// The present IP address of this node, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    address: Option<&'a str>,
 }
 
 /// Which data a replica may start on.
@@ -265,6 +268,7 @@ impl Assignments {
             assigned: desired.items().map(|item| item.fence).collect(),
             stop_delays: stop_delays.collect(),
             lanes: lanes.collect(),
+            address,
         })
     }
 }

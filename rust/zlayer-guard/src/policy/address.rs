@@ -1,0 +1,25 @@
+//! The node's IP address in a replica's spec, which may change while the replica is assigned.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The address that a spec has, and where.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NodeAddress {
+    pub(crate) ip: String,
+    /// For each text that has it: its JSON pointer in the spec, and its parts around the address. The same digits elsewhere,
+    /// such as in the address of another service, are not the replica's own.
+    pub(crate) uses: Vec<(String, Vec<String>)>,
+}
+
+impl NodeAddress {
+    /// Write another address into the JSON of a spec; `None` if a use names no part of it.
+    pub(crate) fn replace(&self, spec: &mut Value, ip: &str) -> Option<()> {
+        for (pointer, parts) in &self.uses {
+            *spec.pointer_mut(pointer)? = Value::String(parts.join(ip));
+        }
+        *spec.pointer_mut("/address/ip")? = Value::String(ip.to_owned());
+        Some(())
+    }
+}
