@@ -6,10 +6,12 @@ use std::net::{IpAddr, UdpSocket};
 use super::Guard;
 use crate::policy::Now;
 use crate::policy::phase::ReplicaEvent;
+use crate::sys::listeners::Listeners;
 
 impl Guard {
     /// Give all later processes this address, and restart the replicas that listen on one that the machine has lost.
     pub(super) fn change_address(&mut self, now: Now, ip: &str) {
+        self.listeners = Listeners::default(); // The last reading may be a second old.
         let mut stranded = Vec::new();
         for (name, entry) in &mut self.replicas {
             let spec = &mut entry.replica.spec;
