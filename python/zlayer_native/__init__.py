@@ -97,6 +97,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import RolloutTimeout as RolloutTimeout
     from zlayer_native.errors import SecretInUse as SecretInUse
     from zlayer_native.errors import SecretNotFound as SecretNotFound
+    from zlayer_native.errors import ServerCopied as ServerCopied
     from zlayer_native.errors import ServerIdTaken as ServerIdTaken
     from zlayer_native.errors import ServerNotFound as ServerNotFound
     from zlayer_native.errors import ServerRemoved as ServerRemoved

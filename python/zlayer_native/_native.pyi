@@ -302,6 +302,8 @@ class ServerNode:
         """Return the revision of the newest event."""
     def stopped(self) -> str | None:
         """Return why the core ended for good, or None while it runs."""
+    def was_copied(self) -> bool:
+        """Return whether it ended because another machine runs with this server's id."""
     def was_removed(self) -> bool:
         """Return whether it ended because this server was removed from its cluster."""
     def status(self, project: str | None = None) -> bytes: ...

@@ -62,6 +62,7 @@
     ├── CoreError                         the Rust core could not start or do what was asked
     │   └── CoreStopped                   the core ended for good (fail-stop)
     │       ├── RemovedFromCluster        because this server was removed
+    │       ├── ServerCopied              because another machine runs as this server
     │       └── Closed                    because this program has closed it
     ├── ForkedProcess                     a handle was used in a forked child
     ├── LoadError                         the load swarm could not run
@@ -132,7 +133,7 @@ class WorkerRemoved(EnrollmentError):
 
 
 class IdentityInUse(EnrollmentError):
-    """Another process took over the session with a copy of this identity."""
+    """Another process has the session, with this identity or a copy of it."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, code="ABORTED")
@@ -435,6 +436,10 @@ class CoreStopped(CoreError):
 
 class RemovedFromCluster(CoreStopped):
     """The core stopped because this server was permanently removed from its cluster."""
+
+
+class ServerCopied(CoreStopped):
+    """The core stopped, or did not start, because another machine runs as this server."""
 
 
 class Closed(CoreStopped):

@@ -426,6 +426,7 @@ REFUSED: dict[str, tuple[type[Exception], Call]] = {
     "drain": (errors.NodeNotFound, lambda c: c.drain(99)),
     "preview_drain": (errors.NodeNotFound, lambda c: c.preview_drain(99)),
     "label": (errors.InvalidRequest, lambda c: c.label(DAEMON, {"no key": "x"})),
+    "choose": (errors.InvalidRequest, lambda c: c.choose_machine(DAEMON, "refused")),
     "rename": (errors.InvalidRequest, lambda c: c.rename(DAEMON, "no name")),
     "exec": (errors.ServiceNotFound, lambda c: c.exec("none", ["true"])),
     "exec slot": (errors.Refused, lambda c: c.exec("shout.7", ["true"])),

@@ -34,7 +34,14 @@ impl AssignedReplicas {
                 }
                 self.set(&delta.set, &BTreeSet::new());
             }
-            Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_) | Kind::Stream(_)) | None => {
+            Some(
+                Kind::Servers(_)
+                | Kind::Logs(_)
+                | Kind::Renewal(_)
+                | Kind::Stream(_)
+                | Kind::Beat(_),
+            )
+            | None => {
                 return None;
             }
         }

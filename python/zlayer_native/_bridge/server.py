@@ -15,7 +15,7 @@ from zlayer_native._bridge.requests import DRAIN_MAX, Requests
 from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._native import ServerNode
-from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster
+from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster, ServerCopied
 from zlayer_native.model.generated import (
     admin,
     applications,
@@ -339,7 +339,7 @@ class Server(Requests):
         stopped = self._node.stopped()
         if stopped is not None and not self.failed.done() and not self._progress.is_stopped:
             kind = RemovedFromCluster if self._node.was_removed() else CoreStopped
-            self.failed.set_result(kind(stopped))
+            self.failed.set_result((ServerCopied if self._node.was_copied() else kind)(stopped))
 
     async def wait_revision(self, after: int, timeout: float) -> int:
         """Wait until the newest event's revision is above `after`, at most `timeout` seconds.

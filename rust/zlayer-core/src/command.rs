@@ -14,6 +14,7 @@ use crate::desired::DesiredState;
 use crate::grant::Grant;
 use crate::incident::Incident;
 use crate::level_range::{FeatureLevel, LevelRange};
+use crate::machine::{Machine, MachineChoice};
 use crate::project::ProjectRecord;
 use crate::record::{
     Binding, CertificateRecord, Inventory, Labels, Liveness, NodeId, Profile, Reason, TokenRole,
@@ -474,6 +475,44 @@ pub enum Command {
         node_id: NodeId,
         /// What has happened.
         incident: Incident,
+    },
+    /// Records which machine is a node, unless the node has changed since that was decided. Answers `Done` in both cases.
+    ClaimNode {
+        /// Id of the node.
+        node_id: NodeId,
+        /// Its epoch at the decision.
+        epoch: u64,
+        /// Its machine at the decision.
+        holder: Option<Machine>,
+        /// Its machine from now on.
+        machine: Machine,
+    },
+    /// Records that a second machine has claimed a node, and is refused. Answers `Done`.
+    RefuseMachine {
+        /// Id of the node.
+        node_id: NodeId,
+        /// The second machine.
+        machine: Machine,
+        /// Its IP address.
+        address: String,
+    },
+    /// Settles which of two machines is a node. Answers `Done`.
+    ChooseMachine {
+        /// Id of the node.
+        node_id: NodeId,
+        /// The machine that is the node from now on.
+        choice: MachineChoice,
+    },
+    /// Renews a certificate that expired long ago, for one use of a token. Answers as `RenewCertificate`.
+    Readmit {
+        /// Id of the token.
+        jti: String,
+        /// Id of the node or client.
+        node_id: NodeId,
+        /// Hash of the expired certificate's key.
+        old_key_hash: String,
+        /// The new certificate.
+        certificate: CertificateRecord,
     },
     /// Records the admin secret of a server's machine, which is good at every server. Answers `Done`.
     NoteServerSecret {

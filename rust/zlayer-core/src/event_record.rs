@@ -79,7 +79,7 @@ pub enum EventKind {
     FeatureLevelHeld,
     /// The feature level may rise again. `node_id` is 0.
     FeatureLevelReleased,
-    /// A certificate was to be renewed a second time, with another key: the node's identity was copied.
+    /// A certificate was to be renewed a second time, with another key, or a second machine has claimed the node.
     IdentityCopied,
     /// An operator keeps new replicas from a node.
     Cordoned,
@@ -147,6 +147,10 @@ pub enum EventKind {
     StallEnded,
     /// A worker's guard has died, and its replicas with it.
     GuardDied,
+    /// A node with volumes has returned with another machine id.
+    MachineChanged,
+    /// An administrator has chosen between two machines that claimed a node.
+    MachineChosen,
 }
 
 impl EventKind {
@@ -182,6 +186,7 @@ impl EventKind {
             | Self::FeatureLevelHeld
             | Self::FeatureLevelReleased
             | Self::IdentityCopied
+            | Self::MachineChosen
             | Self::Conflict
             | Self::Cordoned
             | Self::Uncordoned
@@ -199,9 +204,11 @@ impl EventKind {
             | Self::ClientRemoved
             | Self::ClientRenamed
             | Self::ServiceChanged => EventClass::Audit,
-            Self::Enrolled | Self::ClientEnrolled | Self::ServerJoined | Self::InventoryChanged => {
-                EventClass::Membership
-            }
+            Self::Enrolled
+            | Self::ClientEnrolled
+            | Self::ServerJoined
+            | Self::InventoryChanged
+            | Self::MachineChanged => EventClass::Membership,
             Self::Joined
             | Self::Suspect
             | Self::Unreachable

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::container_support::ContainerSupport;
 use crate::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
+use crate::machine::{Machine, OtherMachine, Standing};
 use crate::time::UnixMs;
 
 /// Labels of a node, or the bounds of a token. Sorted, so that equal sets are equal bytes.
@@ -182,6 +183,7 @@ pub struct CertificateRecord {
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is true or not by itself")]
 pub struct NodeRecord {
     /// Id of the node.
     pub id: NodeId,
@@ -233,9 +235,23 @@ pub struct NodeRecord {
     /// What it may ask the cluster for, beyond its own session.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
+    /// The machine that is this node; none until its worker has named one. Of feature level 7, as the next two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<Machine>,
+    /// Another machine that has claimed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_machine: Option<Box<OtherMachine>>,
+    /// It has come back with a token, so it may have used several.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub readmitted: bool,
 }
 
 impl NodeRecord {
+    /// Return the second machine that has claimed it, until an administrator has chosen.
+    pub fn dispute(&self) -> Option<&OtherMachine> {
+        self.other_machine.as_deref().filter(|other| other.standing == Standing::Disputed)
+    }
+
     /// Return the labels that selectors see: the stored ones, and those that follow from its inventory.
     pub fn all_labels(&self) -> Cow<'_, Labels> {
         let mut labels = Cow::Borrowed(&self.labels);

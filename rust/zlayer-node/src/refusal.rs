@@ -59,10 +59,14 @@ pub enum SessionRefusal {
     Malformed = 15,
     /// The leader counts another session of the same process. Go on with that one, or open a new one.
     Replaced = 16,
+    /// Another machine is this node. Terminal.
+    Copied = 17,
+    /// The node may still run on another machine. Try again.
+    InDoubt = 18,
 }
 
 /// All reasons, by their number minus one.
-const ALL: [SessionRefusal; 16] = [
+const ALL: [SessionRefusal; 18] = [
     SessionRefusal::Removed,
     SessionRefusal::Unknown,
     SessionRefusal::CertificateExpired,
@@ -79,6 +83,8 @@ const ALL: [SessionRefusal; 16] = [
     SessionRefusal::TooLarge,
     SessionRefusal::Malformed,
     SessionRefusal::Replaced,
+    SessionRefusal::Copied,
+    SessionRefusal::InDoubt,
 ];
 
 impl SessionRefusal {
@@ -101,18 +107,24 @@ impl SessionRefusal {
             Self::TooLarge => "too_large",
             Self::Malformed => "malformed",
             Self::Replaced => "replaced",
+            Self::Copied => "identity_copied",
+            Self::InDoubt => "machine_in_doubt",
         }
     }
 
     const fn code(self) -> Code {
         match self {
-            Self::Removed | Self::Unknown | Self::WrongNode => Code::PermissionDenied,
+            Self::Removed | Self::Unknown | Self::WrongNode | Self::Copied => {
+                Code::PermissionDenied
+            }
             Self::CertificateExpired => Code::Unauthenticated,
             Self::Protocol | Self::TooLarge | Self::Malformed => Code::InvalidArgument,
             Self::Feature => Code::FailedPrecondition,
             Self::TooFast | Self::Full | Self::TooManyConnections => Code::ResourceExhausted,
             Self::Superseded => Code::Aborted,
-            Self::Stopping | Self::Aged | Self::NoLeader | Self::Replaced => Code::Unavailable,
+            Self::Stopping | Self::Aged | Self::NoLeader | Self::Replaced | Self::InDoubt => {
+                Code::Unavailable
+            }
         }
     }
 
@@ -136,6 +148,8 @@ impl SessionRefusal {
             Self::TooLarge => "the message is larger than the limit",
             Self::Malformed => "the message can't be decoded",
             Self::Replaced => "another session of this process has replaced this one",
+            Self::Copied => "another machine is this node",
+            Self::InDoubt => "this node may still run on another machine",
         }
     }
 
@@ -147,6 +161,7 @@ impl SessionRefusal {
             Self::Protocol
             | Self::TooFast
             | Self::Full
+            | Self::InDoubt
             | Self::Stopping
             | Self::TooManyConnections
             | Self::NoLeader => Some(RETRY_SOON_MS),
@@ -155,6 +170,7 @@ impl SessionRefusal {
             | Self::WrongNode
             | Self::Feature
             | Self::Superseded
+            | Self::Copied
             | Self::TooLarge
             | Self::Malformed => None,
         }

@@ -355,6 +355,11 @@ impl ServerNode {
         Ok(self.node.revision())
     }
 
+    fn was_copied(&self) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.was_copied())
+    }
+
     fn was_removed(&self) -> PyResult<bool> {
         self.owner.check()?;
         Ok(self.node.was_removed())

@@ -39,6 +39,7 @@ OTHERS = {
     "kv del": "values.delete",
     "kv ls": "values.items",
     "log-level": "set_log_level",
+    "node choose": "choose_machine",
     "node inspect": "node",
     "node ls": "nodes",
     "node prune": "prune_nodes",

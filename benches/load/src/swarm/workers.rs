@@ -160,6 +160,10 @@ impl Swarm {
             incarnation,
             version: env!("CARGO_PKG_VERSION").into(),
             inventory: self.options.replicas.then(inventory),
+            machine: Some(zlayer_wire::v1::Machine {
+                boot_id: "load".into(),
+                ..zlayer_wire::v1::Machine::default()
+            }),
             timing: Timing::default(),
         };
         let mut session = Prepared::from_parts(self.trust.clone(), worker.identity.clone(), config);

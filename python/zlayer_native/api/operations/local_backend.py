@@ -224,6 +224,8 @@ class LocalBackend:
                 await node.drain(node_id, on=body.pop("draining"), **body)
             case "labels":
                 await node.label(node_id, body["set"], body["unset"])
+            case "choose":
+                await node.choose_machine(node_id, body["machine"])
             case _:
                 await node.rename(node_id, body["name"])
 

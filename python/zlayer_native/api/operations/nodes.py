@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from zlayer_native._bridge.calls import Proposes
-from zlayer_native.model.generated.commands import Command, RemoveNode, SetDraining
+from zlayer_native.model.generated.commands import Command, MachineChoice, RemoveNode, SetDraining
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,10 @@ class NodeOperations:
     async def rename(self, node_id: int, name: str) -> None:
         """Change the name of a worker or a client."""
         await self._propose({"type": "set_name", "node_id": node_id, "name": name})
+
+    async def choose_machine(self, node_id: int, machine: MachineChoice) -> None:
+        """Settle which of two machines is a node."""
+        await self._propose({"type": "choose_machine", "node_id": node_id, "choice": machine})
 
     async def grant(self, node_id: int, add: list[str], remove: list[str]) -> None:
         """Add and remove grants of a worker or a client."""

@@ -121,6 +121,7 @@ def create_app(
         ApiRoute("PUT", f"{node}/cordon", Scope.OPERATE, nodes.cordon),
         ApiRoute("PUT", f"{node}/labels", Scope.OPERATE, nodes.label),
         ApiRoute("PUT", f"{node}/name", Scope.OPERATE, nodes.rename),
+        ApiRoute("POST", f"{node}/choose", Scope.ADMIN, nodes.choose_machine),
         ApiRoute("PUT", f"{node}/grants", Scope.ADMIN, nodes.grant),
         ApiRoute("GET", f"{cluster}/clients", Scope.READ, nodes.clients),
         _in_project("GET", f"{cluster}/events", Scope.READ, events.index, grant=read_events),

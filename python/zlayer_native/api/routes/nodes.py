@@ -22,6 +22,7 @@ from zlayer_native.api.operations.observing import observe
 from zlayer_native.api.security import access, actor
 from zlayer_native.errors import ConfigError, NodeNotFound
 from zlayer_native.model.generated.admin import DrainPreview, DrainQuery
+from zlayer_native.model.generated.commands import MachineChoice
 from zlayer_native.model.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native.model.scalars import labels
 
@@ -106,6 +107,20 @@ class Renamed(TypedDict):
 
     id: int
     name: str
+
+
+class MachineWanted(parsing.Body):
+    """One of two machines that have claimed a node."""
+
+    #: `current` is the node now; `refused` was refused last.
+    machine: MachineChoice
+
+
+class MachineChosen(TypedDict):
+    """The machine that was chosen."""
+
+    id: int
+    machine: MachineChoice
 
 
 class NodeRemoved(TypedDict):
@@ -254,6 +269,12 @@ class Nodes(Handlers):
         node_id = node_id_of(request)
         await self._as_caller(request).rename(node_id, body.name)
         return Json({"id": node_id, "name": body.name})
+
+    async def choose_machine(self, request: Request, body: MachineWanted) -> Json[MachineChosen]:
+        """Choose between two machines that have claimed a node. The other one is refused."""
+        node_id = node_id_of(request)
+        await self._as_caller(request).choose_machine(node_id, body.machine)
+        return Json({"id": node_id, "machine": body.machine})
 
     async def grant(self, request: Request, body: GrantsChange) -> Json[GrantsChanged]:
         """Add or remove grants (permissions) of a worker or a client."""

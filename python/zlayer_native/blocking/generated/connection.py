@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 import zlayer_native.client.library.connection as original
 from zlayer_native._public import public_blocking, undocumented
@@ -154,6 +154,10 @@ class Connection(ProcessBound):
     def rename(self, node_id: int | str, name: str) -> None:
         """Change the name of a worker or a client. Names need not be unique."""
         self._loop.run(self._inner.rename(node_id, name))
+
+    def choose_machine(self, node_id: int | str, machine: Literal["current", "refused"]) -> None:
+        """Choose between two machines that have claimed one node, such as a worker and its clone."""
+        self._loop.run(self._inner.choose_machine(node_id, machine))
 
     def exec(
         self,

@@ -85,6 +85,8 @@ class Kind(enum.StrEnum):
     STALLED = "stalled"
     STALL_ENDED = "stall_ended"
     GUARD_DIED = "guard_died"
+    MACHINE_CHANGED = "machine_changed"
+    MACHINE_CHOSEN = "machine_chosen"
 
 
 class Class(enum.StrEnum):
@@ -139,6 +141,7 @@ _STYLES = {
     "stalled": "yellow",
     "stall_ended": "green",
     "guard_died": "red",
+    "machine_changed": "yellow",
     "identity_copied": "red",
     "run_failed": "red",
     "run_missed": "yellow",

@@ -51,7 +51,7 @@ class ClusterBackend(ApplyBackend, Protocol):
         """Return a page of the nodes."""
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
-        """Set a node's `cordon`, `drain`, `labels` or `name`."""
+        """Set a node's `cordon`, `drain`, `labels` or `name`, or `choose` its machine."""
 
     async def preview_drain(self, **query: Any) -> Any:
         """Return the replicas that a drain finds no other place for."""

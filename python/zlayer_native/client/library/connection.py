@@ -6,7 +6,7 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
@@ -349,6 +349,16 @@ class Connection(ProcessBound):
         for an invalid name.
         """
         await self._backend.change_node(await self._id_of(node_id, True), "name", name=name)
+
+    async def choose_machine(
+        self, node_id: int | str, machine: Literal["current", "refused"]
+    ) -> None:
+        """Choose between two machines that have claimed one node, such as a worker and its clone.
+
+        `current` keeps the machine that is the node now. `refused` stops its worker and replicas,
+        and admits the other one. Raises as `cordon`, and `InvalidRequest` if there is no other.
+        """
+        await self._backend.change_node(await self._id_of(node_id), "choose", machine=machine)
 
     async def exec(
         self,

@@ -272,7 +272,9 @@ class RemoteBackend(HttpBackend):
         return int(found["id"])
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
-        await self.call(self.api.put, f"{NODES}/{int(node_id)}/{what}", body)
+        # A second choice of the refused machine would undo the first.
+        send = self.api.post if what == "choose" else self.api.put
+        await self.call(send, f"{NODES}/{int(node_id)}/{what}", body)
 
     async def preview_drain(self, **query: Any) -> Any:
         return await self.call(self.api.everywhere().post, DRAIN_PREVIEW, query)

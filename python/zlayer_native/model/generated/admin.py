@@ -379,6 +379,11 @@ class StreamQuery(TypedDict):
     """Number under which it waits."""
 
 
+class AdminRequestProbeSessionFields(TypedDict):
+    node_id: int
+    """Id of its node."""
+
+
 class AdminRequestArtifactsFields(TypedDict):
     pass
 
@@ -579,6 +584,15 @@ class AdminRequestOpenStream(TypedDict):
     open_stream: StreamQuery
 
 
+class AdminRequestProbeSession(TypedDict):
+    """
+    Ask a worker for a heartbeat, for another server. Answered by whether it has a session
+    here, and sent one.
+    """
+
+    probe_session: AdminRequestProbeSessionFields
+
+
 class AdminRequestArtifacts(TypedDict):
     """List the artifacts that are in use, as this server knows them. Answered by a document."""
 
@@ -648,6 +662,11 @@ class Member(TypedDict):
     """Whether the leadership can be transferred to it."""
     commit: NotRequired[str]
     """Commit that this version was built from; omitted if unknown."""
+    unreached_by: NotRequired[list[int]]
+    """
+    Ids of the servers that can't reach its Raft port, although the responding server can;
+    omitted if there are none.
+    """
     version: NotRequired[str]
     """Version of zlayer-native that the server runs; omitted if unknown."""
     view: NotRequired[MemberSight]
@@ -823,6 +842,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestServiceWatch
     | AdminRequestReadLogs
     | AdminRequestOpenStream
+    | AdminRequestProbeSession
     | AdminRequestArtifact
     | AdminRequestArtifacts
     | AdminRequestKeepCode

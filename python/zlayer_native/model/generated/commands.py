@@ -618,6 +618,26 @@ class DiskNote(TypedDict):
     """Its worker has reported to the leader, so the disk is known again after a restore."""
 
 
+class NodeMachine(TypedDict):
+    """
+    Where a worker runs, as hashes. They tell accidents apart, and prove nothing: a copy has
+    the node's key.
+    """
+
+    id: int
+    """Of the machine id, which a clone may have kept."""
+    boot: int
+    """Of the boot id."""
+    folder: int
+    """Of the data folder."""
+    address: int
+    """Of the IP addresses with which it claimed the node."""
+
+
+MachineChoice: TypeAlias = Literal["current", "refused"]
+"""One of two machines that have claimed a node."""
+
+
 CaStage: TypeAlias = Literal["trust", "sign"]
 """Where a rotation of the CA is."""
 
@@ -894,6 +914,62 @@ class NoteDisks(TypedDict):
     """What each of these nodes has."""
 
 
+class ClaimNode(TypedDict):
+    """
+    Records which machine is a node, unless the node has changed since that was decided.
+    Answers `Done` in both cases.
+    """
+
+    type: Literal["claim_node"]
+    node_id: int
+    """Id of the node."""
+    epoch: int
+    """Its epoch at the decision."""
+    machine: NodeMachine
+    """Its machine from now on."""
+    holder: NotRequired[NodeMachine | None]
+    """Its machine at the decision."""
+
+
+class RefuseMachine(TypedDict):
+    """Records that a second machine has claimed a node, and is refused. Answers `Done`."""
+
+    type: Literal["refuse_machine"]
+    node_id: int
+    """Id of the node."""
+    machine: NodeMachine
+    """The second machine."""
+    address: str
+    """Its IP address."""
+
+
+class ChooseMachine(TypedDict):
+    """Settles which of two machines is a node. Answers `Done`."""
+
+    type: Literal["choose_machine"]
+    node_id: int
+    """Id of the node."""
+    choice: MachineChoice
+    """The machine that is the node from now on."""
+
+
+class Readmit(TypedDict):
+    """
+    Renews a certificate that expired long ago, for one use of a token. Answers as
+    `RenewCertificate`.
+    """
+
+    type: Literal["readmit"]
+    jti: str
+    """Id of the token."""
+    node_id: int
+    """Id of the node or client."""
+    old_key_hash: str
+    """Hash of the expired certificate's key."""
+    certificate: CertificateRecord
+    """The new certificate."""
+
+
 class AdvanceCaRotation(TypedDict):
     """
     Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Answers
@@ -1090,6 +1166,10 @@ Command: TypeAlias = Union[
     RemoveSecret,
     NoteAccess,
     NoteIncident,
+    ClaimNode,
+    RefuseMachine,
+    ChooseMachine,
+    Readmit,
     NoteServerSecret,
     StartCaRotation,
     AdvanceCaRotation,

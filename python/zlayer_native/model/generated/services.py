@@ -247,6 +247,8 @@ AdviceVerb: TypeAlias = Literal[
     "project_owner_quota",
     "node_grant",
     "node_remove",
+    "node_choose_current",
+    "node_choose_refused",
     "status",
     "raft_peers",
     "raft_add",

@@ -32,6 +32,17 @@ class LogsAnswer(TypedDict):
     """Of a job's lane: index of the task of each record."""
 
 
+class MachineOptions(TypedDict):
+    """Tells a worker from a copy of it."""
+
+    machine_id: str
+    """Stays the same when the machine boots; may be empty."""
+    boot_id: str
+    """Changes each time that the machine boots."""
+    data_folder: str
+    """Differs between the identity's folder and a copy of it in the same boot."""
+
+
 class SessionTiming(TypedDict):
     """Waits and time limits of a session, in milliseconds."""
 
@@ -379,6 +390,8 @@ class SessionOptions(TypedDict):
     """Version of zlayer-native on this worker."""
     inventory: NotRequired[Inventory | None]
     """What this worker has for replicas of services; none if it runs none."""
+    machine: NotRequired[MachineOptions | None]
+    """Where this worker runs; without it, its session takes over from any other."""
     timing: NotRequired[SessionTiming]
     """Waits and time limits."""
 

@@ -364,6 +364,8 @@ EventKind: TypeAlias = Literal[
     "stalled",
     "stall_ended",
     "guard_died",
+    "machine_changed",
+    "machine_chosen",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 

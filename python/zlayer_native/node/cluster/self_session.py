@@ -15,8 +15,14 @@ from pathlib import Path
 from zlayer_native._bridge.server import Server
 from zlayer_native._bridge.session import Session
 from zlayer_native._bridge.version import VERSION
-from zlayer_native.errors import PASSING, IdentityError, NodeNotFound, RemovedFromCluster
-from zlayer_native.node.enroll.profile import inventory
+from zlayer_native.errors import (
+    PASSING,
+    IdentityError,
+    NodeNotFound,
+    RemovedFromCluster,
+    ServerCopied,
+)
+from zlayer_native.node.enroll.profile import fingerprint_of, inventory
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.keypair import KeyPair
@@ -72,8 +78,10 @@ async def run_self_session(
 
 
 def is_removed(core: Server) -> bool:
-    """Whether the core has ended because this server was removed from its cluster."""
-    return core.failed.done() and isinstance(core.failed.result(), RemovedFromCluster)
+    """Whether the core has ended because this server was removed from its cluster, or is a copy."""
+    return core.failed.done() and isinstance(
+        core.failed.result(), RemovedFromCluster | ServerCopied
+    )
 
 
 async def stop_replicas(folder: Path, node_id: int) -> None:
@@ -128,6 +136,8 @@ async def _keep_session(
     pair = await _first_certificate(authority, node_id, asyncio.sleep)
     gpus = FoundGpus() if services is None else await find_gpus()
     containers = "no_crun" if services is None else await find_support(folder.parent)
+    # Only where the log is shared can a copy of this server claim its node.
+    shares_log = any(peer["voter"] and peer["id"] != node_id for peer in core.members()["items"])
     session = Session.start(
         {
             "cluster_id": authority.cluster_id,
@@ -138,6 +148,7 @@ async def _keep_session(
             "ca_pem": authority.ca_pem,
             "incarnation": secrets.randbits(63) | 1,
             "version": VERSION,
+            "machine": fingerprint_of(folder.parent) if shares_log else None,
             "inventory": None
             if services is None
             else inventory(
@@ -156,7 +167,7 @@ async def _keep_session(
             session, folder, node_id, gpus, data_dir=folder.parent, services=services
         )
         exits.push_async_callback(runner.close)
-        works = [_handle_events(session, runner), _renew(session, authority, node_id, pair)]
+        works = [_handle_events(core, session, runner), _renew(session, authority, node_id, pair)]
         if services is not None:
             works.append(runner.run())
         if containers is None:
@@ -187,11 +198,13 @@ async def _test_again(session: Session, folder: Path) -> None:
     await asyncio.Event().wait()  # The end of any work ends the session.
 
 
-async def _handle_events(session: Session, runner: ServiceRunner) -> None:
+async def _handle_events(core: Server, session: Session, runner: ServiceRunner) -> None:
     while True:
         event = await session.next_event()
         if event["type"] == "assignments":
             runner.wake()
+        elif event["type"] == "refused" and event["superseded"] and not core.failed.done():
+            core.failed.set_result(ServerCopied(event["why"]))
         runner.take(event)
         _log.debug("own session", **{key: value for key, value in event.items() if key != "event"})
 

@@ -14,6 +14,7 @@ from zlayer_native._bridge.version import COMMIT
 from zlayer_native.errors import CoreError, CoreStopped, IdentityError, ZLayerError
 from zlayer_native.model.certificates import CA_LIFE
 from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.node.cluster.last_start import note_start, refuse_copy
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.authority_files import CA_KEY, is_there, read_whole
@@ -160,9 +161,11 @@ async def start_core(options: ServerOptions) -> Server:
 
     Raises:
         CoreError: as `Server.start`.
+        ServerCopied: another machine runs as this server.
     """
+    await refuse_copy(options)
     try:
-        return await Server.start(options)
+        core = await Server.start(options)
     except CoreError as error:
         raft = options.get("raft")
         listen = raft["listen"] if raft else ""
@@ -178,6 +181,8 @@ async def start_core(options: ServerOptions) -> Server:
                 " it; it must be a free port at an address of this machine"
             )
         raise
+    note_start(options, core.raft_address)
+    return core
 
 
 def use_cluster_clock(core: Server, authority: Authority) -> None:

@@ -183,6 +183,8 @@ class Config(Model):
         artifacts: limits of the artifacts that this server stores.
         ca: how the keys of the cluster's CA are kept on this server's disk.
         cluster: what kind of cluster this process is part of.
+        cluster_id: id of the cluster that this machine belongs to already. With it the daemon
+            refuses to start without its data, instead of founding a cluster or enrolling anew.
         config_version: version of the configuration format; a configuration with a newer version is
             rejected.
     """
@@ -200,6 +202,7 @@ class Config(Model):
     artifacts: ArtifactsConfig = ArtifactsConfig()
     ca: CaConfig = CaConfig()
     cluster: SerializeAsAny[ClusterMode] = SingleNode()
+    cluster_id: NameOrNull = None
     config_version: Annotated[int, whole(1, CONFIG_VERSION)] = CONFIG_VERSION
 
     @field_validator("cluster")

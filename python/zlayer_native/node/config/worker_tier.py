@@ -98,6 +98,7 @@ class WorkerTier(ClusterMode):
         worker_ca_dir: pathlib.Path | None = None
         token_max_ttl: int | None = None
         node_retention: int | None = None
+        renewal_grace: int | None = None
         servers: tuple[str, ...] = ()
         token_file: pathlib.Path | None = None
         identity_dir: pathlib.Path | None = None
@@ -158,6 +159,8 @@ class WorkerTierServer(WorkerTier):
         token_max_ttl: maximum lifetime of a join token created on this server, in seconds.
         node_retention: seconds after which the leader removes a worker that has been continuously
             Left or Unreachable; 0 keeps such workers. Use the same value on all servers.
+        renewal_grace: seconds after its certificate has expired in which a worker can come back
+            without a token. Use the same value on all servers.
         worker_ca_dir: directory of the cluster's CA and keys; `<data_dir>/cluster/` unless set.
     """
 
@@ -171,6 +174,7 @@ class WorkerTierServer(WorkerTier):
     worker_limits: WorkerLimits = WorkerLimits()
     token_max_ttl: Annotated[int, duration(1, _TOKEN_TTL_MAX)] = 86_400
     node_retention: Annotated[int, duration(0, _RETENTION_MAX)] = 0
+    renewal_grace: Annotated[int, duration(0, _RETENTION_MAX)] = 7 * 86_400
     worker_ca_dir: FilePath = Field(
         default_factory=lambda: default_data_dir() / "cluster",
         json_schema_extra={"default": "<data_dir>/cluster"},
@@ -230,6 +234,7 @@ class WorkerTierWorker(WorkerTier):
         worker_limits: ClassVar[WorkerLimits | None] = None
         token_max_ttl: ClassVar[int | None] = None
         node_retention: ClassVar[int | None] = None
+        renewal_grace: ClassVar[int | None] = None
         worker_ca_dir: ClassVar[pathlib.Path | None] = None
 
     @field_validator("servers", mode="wrap")

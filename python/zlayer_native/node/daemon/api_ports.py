@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, replace
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.config import Config
+from zlayer_native.node.daemon import notify
 from zlayer_native.node.daemon.addresses import Addresses
 from zlayer_native.node.daemon.http.handover import Handover
 from zlayer_native.node.daemon.http.issued_tls import IssuedTls
 from zlayer_native.node.daemon.http.listener import HttpListener
 from zlayer_native.node.daemon.http.placement import Placement, machine_addresses
+from zlayer_native.node.daemon.http.sockets import outward_addresses
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 
 #: Addresses of a machine that are offered to clients, which try one after the other.
 _OFFERED_MAX = 3
+#: Seconds between two tries to listen at `api_addr`.
+_RETRY_SECS = 2.0
+_ONLY_LOOPBACK = "its name stands for loopback on this machine"
 
 _log = get_logger("zlayer.server")
 
 
-@dataclass(frozen=True)
+@dataclass
 class ApiPorts:
     """The ports of the HTTP API. Made with `open`, before anything else runs.
 
@@ -31,12 +37,14 @@ class ApiPorts:
         listener: has the sockets.
         placement: the addresses that are in use.
         handover: brings connections from the core, in mode `static`.
+        why_closed: why the API does not listen at `api_addr` yet; empty if it does, or need not.
     """
 
     config: Config
     listener: HttpListener
     placement: Placement
     handover: Handover | None
+    why_closed: str = ""
 
     @classmethod
     def open(cls, config: Config) -> ApiPorts:
@@ -52,21 +60,26 @@ class ApiPorts:
         except ConfigError as error:
             _check_not_running(config)
             failure, wanted = error, replace(wanted, bind="")
+        why_closed = ""
         if wanted.extra:
+            host, _ = split(wanted.extra)
             try:
                 listener.add(wanted.extra)
+                if not is_loopback(host) and not outward_addresses(host):
+                    why_closed = _ONLY_LOOPBACK
             except OSError as error:
+                why_closed = error.strerror or str(error)
+            if why_closed:
                 _log.warning(
                     "the HTTP API can't listen at api_addr: correct it, or set http.bind to an"
-                    " address of this machine",
+                    " address of this machine; it keeps trying",
                     api_addr=wanted.extra,
-                    why=error.strerror or str(error),
+                    why=why_closed,
                 )
-                wanted = replace(wanted, extra="")
         else:
             _warn_if_elsewhere(config, wanted)
         if failure is not None:
-            if not wanted.listening:
+            if not (listener.address or wanted.shared):
                 raise failure
             _log.warning("commands on this machine need --addr", why=str(failure))
         handover = None
@@ -74,13 +87,43 @@ class ApiPorts:
             files.make_private_dir(config.data_dir / "run")
             handover = Handover(config.data_dir / "run")
             listener.add(wanted.shared, handover)
-        if wanted.is_open and "bind" not in config.http.model_fields_set:
+        if wanted.is_open and not why_closed and "bind" not in config.http.model_fields_set:
             _log.warning(
                 "the HTTP API is open to other machines at api_addr, with TLS and API tokens;"
                 " to keep it on this machine, set http.bind to 127.0.0.1:3669",
                 api_addr=wanted.api_addr,
             )
-        return cls(config, listener, wanted, handover)
+        return cls(config, listener, wanted, handover, why_closed)
+
+    def notes(self) -> list[str]:
+        """Return a line for operators while the API does not listen at `api_addr`."""
+        line = f"the HTTP API can't listen at {self.placement.extra}: {self.why_closed}"
+        return [line] if self.why_closed else []
+
+    async def keep_trying(self) -> None:
+        """Listen at `api_addr` as soon as that is possible."""
+        while self.why_closed:
+            notify.status(*self.notes())
+            await asyncio.sleep(_RETRY_SECS)
+            self.why_closed = await self._listen()
+            if not self.why_closed:
+                _log.info("the HTTP API listens at api_addr now", api_addr=self.placement.extra)
+                notify.status(f"the HTTP API listens at {self.placement.extra}")
+
+    async def _listen(self) -> str:
+        """Listen at those IP addresses of `api_addr` that can be used; return why none can."""
+        host, port = split(self.placement.extra)
+        try:
+            ips = [host] if is_loopback(host) else await asyncio.to_thread(outward_addresses, host)
+        except OSError as error:
+            return error.strerror or str(error)
+        failures = []
+        for ip in ips:
+            try:
+                self.listener.add(f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}")
+            except OSError as error:
+                failures.append(error.strerror or str(error))
+        return "" if len(failures) < len(ips) else next(iter(failures), _ONLY_LOOPBACK)
 
     @property
     def address(self) -> str:
@@ -102,7 +145,7 @@ class ApiPorts:
 
     def remote_urls(self, server: CoreCluster) -> list[str]:
         """Return the URLs of all servers for other machines; none if this one is not open."""
-        if not (self.placement.is_open or self.config.http.advertise):
+        if self.why_closed or not (self.placement.is_open or self.config.http.advertise):
             return []
         placement = self.placement
         listening = placement.api_addr if placement.is_at_api_addr else self.address

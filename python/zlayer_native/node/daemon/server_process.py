@@ -70,6 +70,7 @@ class ServerProcess:
         self._listed: Sequence[RaftPeer] = ()
         self._stopping = asyncio.Event()
         self._history: History | None = None
+        self._ports: ApiPorts | None = None
 
     @classmethod
     async def start(cls, config: Config) -> ServerProcess:
@@ -110,6 +111,7 @@ class ServerProcess:
             process = cls(config.data_dir, server, http, tokens)
             process._raft_addr = _raft_address(cluster, core)
             process._listed = listed_servers(cluster)
+            process._ports = ports
             remove_backups(config.data_dir / "run")
             options = ApiOptions(
                 hosts=ports.placement.hosts(config),
@@ -127,7 +129,7 @@ class ServerProcess:
                 certificates=lambda: shown_certificates(
                     server, http.certificate_not_after, is_http_issued=not config.http.cert_file
                 ),
-                peer_notes=lambda members: peer_notes(members, process._listed),
+                peer_notes=lambda members: peer_notes(members, process._listed) + ports.notes(),
                 mode=server.mode,
                 node_id=server.node_id,
                 is_tls=bool(config.http.cert_file),
@@ -190,6 +192,7 @@ class ServerProcess:
                 self._share_secret(),
                 self._feed_watchdog(),
                 self._record_history(),
+                self._open_api_addr(),
             ):
                 await asyncio.wait(awaited, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -215,6 +218,11 @@ class ServerProcess:
         if self._raft_addr or self._server.mode == "static":
             secret = AdminSecret(self._data_dir, self._tokens)
             await secret.share(self._core, self._server.node_id)
+
+    @restarted("the listener at api_addr")
+    async def _open_api_addr(self) -> None:
+        if self._ports is not None:
+            await self._ports.keep_trying()
 
     async def _record_history(self) -> None:
         if self._history is not None:

@@ -12,6 +12,7 @@ from typing import Any
 
 from zlayer_native.errors import ConfigError, IdentityError, TokenInvalid, ZLayerError
 from zlayer_native.model.reporting.origins import Path as KeyPath
+from zlayer_native.node.cluster.known_cluster import check_known_cluster
 from zlayer_native.node.cluster.server_runtime import check_authority
 from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer, WorkerTierWorker
 from zlayer_native.node.config.load import Resolved
@@ -48,6 +49,7 @@ def check_start(resolved: Resolved) -> None:
 def _checks(config: Config) -> Iterator[_Check]:
     cluster = config.cluster
     yield ("services", "user"), lambda: _check_user(config.services.user)
+    yield ("cluster_id",), lambda: check_known_cluster(config)
     if isinstance(cluster, WorkerTierWorker):
         yield from _worker(cluster)
         return

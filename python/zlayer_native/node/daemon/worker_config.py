@@ -142,6 +142,7 @@ def main() -> NoReturn:
 
 
 def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespace:
+    from zlayer_native.node.cluster.known_cluster import check_known_cluster
     from zlayer_native.node.config.display.plain import to_values
     from zlayer_native.node.daemon.settings import resolved
     from zlayer_native.node.identity.store import IdentityStore
@@ -162,6 +163,7 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespa
     if not is_start:
         # Plain data: the daemon may be of an earlier release, which lacks today's classes.
         return SimpleNamespace(values=to_values(config))
+    check_known_cluster(config)
     settings, identity = _with_piped_token(settings), None
     # What is wrong with it is said by the worker, which has the folder for itself.
     with files.judged_as_after_start(), contextlib.suppress(IdentityError):

@@ -60,7 +60,7 @@ OPTIONS = (
         ("--token-file",),
         "token_file",
         "FILE",
-        "File with the join token, - for standard input; first start only.",
+        "File with the join token, - for standard input; for the first start, or a long absence.",
     ),
     Option(
         ("--label",),

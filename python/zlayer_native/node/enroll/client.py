@@ -147,6 +147,7 @@ async def renew(
     servers: Sequence[str],
     store: IdentityStore,
     *,
+    token: str = "",
     retry: RetryPolicy | None = None,
     on_failure: OnFailure = lambda _: None,
 ) -> Identity:
@@ -154,6 +155,7 @@ async def renew(
 
     A new certificate that is not valid at this machine's time is saved only if the old one is not
     either: then this machine's clock decides nothing, and else the server's may be wrong.
+    `token` is for a certificate that expired beyond the cluster's grace.
 
     Raises:
         IdentityError: there is no identity, or its folder can't be used.
@@ -164,11 +166,15 @@ async def renew(
     old = store.load()
     if old is None:
         raise IdentityError(f"{store.folder}: there is no identity to renew")
+    if token:  # Another cluster's secret is not sent to this one.
+        check_expectation(decode(token), Expectation(cluster_id=old.cluster_id))
     trust = Trust(old.cluster_id, old.ca_pem)
 
     async def replace(stub: Stub, key: ec.EllipticCurvePrivateKey) -> Identity:
         challenge = await stub.Challenge(pb.ChallengeRequest())
-        response = await stub.Renew(_renew_request(old, key, challenge.nonce))
+        request = _renew_request(old, key, challenge.nonce)
+        request.bootstrap_token = token
+        response = await stub.Renew(request)
         identity = _identity(response.certificate_der, response.ca_der, key, trust)
         if identity.node_id != old.node_id:
             raise EnrollmentError(

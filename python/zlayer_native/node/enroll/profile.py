@@ -13,8 +13,9 @@ from typing import Any
 import psutil
 
 from zlayer_native.model.generated.inventory import ContainerSupport, Inventory
+from zlayer_native.model.generated.session import MachineOptions
 from zlayer_native.model.scalars.labels import is_name
-from zlayer_native.system.machine import cgroup
+from zlayer_native.system.machine import cgroup, fingerprint
 
 
 def describe(name: str | None, labels: Mapping[str, str], data_dir: Path) -> dict[str, Any]:
@@ -110,3 +111,12 @@ def disk_bytes(folder: Path) -> tuple[int, int, int]:
     except OSError:
         return 0, 0, 0
     return usage.total, usage.used, max(usage.free, 1) if usage.total else 0
+
+
+def fingerprint_of(folder: Path) -> MachineOptions:
+    """Return what tells the node that has its identity in `folder` from a copy of it."""
+    return {
+        "machine_id": fingerprint.machine_id(),
+        "boot_id": fingerprint.boot_id(),
+        "data_folder": fingerprint.folder_id(folder),
+    }

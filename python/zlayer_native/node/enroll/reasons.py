@@ -49,6 +49,7 @@ class Reason(StrEnum):
     FULL = "full"
     PROTOCOL = "protocol"
     REPLACED = "replaced"
+    MACHINE_IN_DOUBT = "machine_in_doubt"
     SUPERSEDED = "superseded"
     TOO_MANY_CONNECTIONS = "too_many_connections"
     UNKNOWN_NODE = "unknown_node"
@@ -79,6 +80,7 @@ PASSING = frozenset(
         Reason.OVERLOADED,
         Reason.PROTOCOL,
         Reason.REPLACED,
+        Reason.MACHINE_IN_DOUBT,
         Reason.RATE_LIMITED,
         Reason.STOPPING,
         Reason.TOO_MANY_CONNECTIONS,

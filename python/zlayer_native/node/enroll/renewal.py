@@ -1,22 +1,23 @@
 """Renewal of worker certificates on proof of the old key.
 
-A certificate that expired while the machine was off is renewed within a grace window; one of a
-removed node never. A certificate has one successor: a second key that asks for one proves that the
-identity was copied.
+A certificate that expired while the machine was off is renewed within a grace window, and later for
+one use of a token; one of a removed node never. A certificate has one successor: a second key that
+asks for one proves that the identity was copied.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from zlayer_native.errors import EnrollmentError, KeyInUse, KeyUnknown, NodeNotFound, ProofRefused
-from zlayer_native.model.generated.commands import RenewCertificate
+from zlayer_native.model.generated.commands import Readmit, RenewCertificate
 from zlayer_native.node.enroll.admission import certificate_record
 from zlayer_native.node.enroll.control_state import ControlState
 from zlayer_native.node.enroll.node_proof import NodeProofs
 from zlayer_native.node.enroll.rpc_status import IdentityCopied
+from zlayer_native.node.enroll.token_validator import TokenValidator
 from zlayer_native.node.identity import profiles, proof
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.certificate import WorkerCertificate
@@ -26,6 +27,8 @@ from zlayer_native.system.log import get_logger
 
 #: Feature level from which the servers know `note_certificate`.
 _NOTE_LEVEL = 3
+#: The same for `readmit`.
+_READMIT_LEVEL = 7
 
 _log = get_logger("zlayer_native.enroll.renewal")
 
@@ -38,6 +41,7 @@ class RenewalRequest:
     csr: bytes
     nonce: bytes
     signature: bytes
+    token: str = field(default="", repr=False)
 
 
 class CertificateRenewer:
@@ -56,6 +60,7 @@ class CertificateRenewer:
         self._authority = authority
         self._state = state
         self._proofs = proofs
+        self._tokens = TokenValidator(authority, state, now=now)
         self._life = life
         self._grace = grace
         self._now = now
@@ -66,7 +71,8 @@ class CertificateRenewer:
         Raises:
             ProofRefused: the certificate is not this cluster's, or the proof is invalid.
             EnrollmentError: code ABORTED for a stale nonce, FAILED_PRECONDITION for a certificate
-                that expired too long ago.
+                that expired too long ago, and comes without a token.
+            TokenInvalid, TokenUsedUp: its token does not admit it.
             RateLimited: this node renews too often.
             NodeNotFound: the node was removed.
             InvalidRequest: the CSR is invalid.
@@ -80,20 +86,28 @@ class CertificateRenewer:
         old = self._proofs.check(
             request.old_certificate, request.csr, request.nonce, request.signature, proof.RENEWAL
         )
-        self._check_age(old)
         public_key = check_csr(request.csr)
         hashed = key_hash(public_key)
         if hashed == old.key_hash or self._authority.is_own_key(hashed):
             raise KeyInUse("a renewal needs a new key", code="key_in_use")
         self._check_node(old.node_id)
+        jti = await self._token_if_needed(old, request.token, hashed)
         serial = profiles.new_serial()
         not_after = self._authority.worker_not_after(self._life)
-        renewal: RenewCertificate = {
+        renewal: RenewCertificate | Readmit = {
             "type": "renew_certificate",
             "node_id": old.node_id,
             "old_key_hash": old.key_hash,
             "certificate": certificate_record(serial, hashed, not_after),
         }
+        if jti is not None:
+            renewal = {
+                "type": "readmit",
+                "jti": jti,
+                "node_id": old.node_id,
+                "old_key_hash": old.key_hash,
+                "certificate": renewal["certificate"],
+            }
         try:
             outcome = await self._state.propose(renewal)
         except KeyUnknown:
@@ -123,14 +137,24 @@ class CertificateRenewer:
         _log.info("a certificate was renewed", node_id=old.node_id, serial=format(serial, "x"))
         return profiles.der(certificate)
 
-    def _check_age(self, old: WorkerCertificate) -> None:
-        now = datetime.fromtimestamp(self._now(), UTC)
-        if now > old.not_after + self._grace:
+    async def _token_if_needed(self, old: WorkerCertificate, line: str, hashed: str) -> str | None:
+        """Return the id of the checked token; None within the grace, where none is used."""
+        if datetime.fromtimestamp(self._now(), UTC) <= old.not_after + self._grace:
+            return None
+        if not line or self._state.feature_level() < _READMIT_LEVEL:
+            way = (
+                "finish the upgrade of the servers, or raise their cluster.renewal_grace"
+                if line
+                else "start it with a new token, and it comes back as the same node"
+            )
             raise EnrollmentError(
-                f"the certificate of node {old.node_id} expired too long ago;"
-                " enrol again with a token",
+                f"the certificate of node {old.node_id} expired too long ago; {way}",
                 code="FAILED_PRECONDITION",
             )
+        role = "client" if self._state.node(old.node_id) is None else "worker"
+        token, record = await self._tokens.validate(line, role)
+        self._tokens.check_key(token, record, hashed)
+        return token.jti
 
     def _check_node(self, node_id: int) -> None:
         if (node := self._state.node(node_id)) is not None:

@@ -62,7 +62,7 @@ class EnrollmentPolicy:
 
     Attributes:
         certificate_life: life of a worker's certificate.
-        renewal_grace: time after its end in which a certificate can be renewed.
+        renewal_grace: time after its end in which a certificate can be renewed without a token.
         requests_per_second: rate of all callers together, also the burst.
         in_flight_max: concurrent calls; the worker port forwards no more connections than that.
     """
@@ -266,6 +266,7 @@ class EnrollmentService:
                 csr=request.csr_der,
                 nonce=request.nonce,
                 signature=request.signature,
+                token=request.bootstrap_token,
             )
         )
         return pb.RenewResponse(certificate_der=certificate, ca_der=self._authority.ca_der_list)

@@ -86,7 +86,7 @@ class Settings:
         name: name of the node; None takes the host's name.
         is_host_name: `name` was not configured but made from the host's, and renames no node.
         labels: requested at enrolment, and whenever others are configured.
-        token: bootstrap token, used while there is no identity.
+        token: bootstrap token, used while there is no identity, or one that expired long ago.
         enrol_secs: how long to retry an enrolment while servers can't be reached; None retries for
             ever.
         leave_secs: how long to wait for the answer to the goodbye.
@@ -334,6 +334,7 @@ class Agent:
             "ca_pem": identity.ca_pem,
             "incarnation": SystemRandom().getrandbits(63) | 1,
             "version": BUILD,
+            "machine": machine.fingerprint_of(self._settings.identity_dir),
             "inventory": None
             if services is None
             else machine.inventory(

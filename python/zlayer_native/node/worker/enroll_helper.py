@@ -81,6 +81,7 @@ async def _renew(request: dict[str, Any], on_failure: OnFailure) -> dict[str, An
     await renew(
         request["servers"],
         IdentityStore(Path(request["identity_dir"])),
+        token=request.get("token", ""),
         retry=RetryPolicy(total_secs=request["total_secs"]),
         on_failure=on_failure,
     )

@@ -17,6 +17,7 @@ from zlayer_native.errors import (
     WorkerRemoved,
     ZLayerError,
 )
+from zlayer_native.node.enroll.reasons import Reason
 from zlayer_native.node.identity.store import Identity, IdentityStore
 from zlayer_native.node.worker.enroll_subprocess import FailureCallback
 from zlayer_native.node.worker.registrar import Registrar
@@ -48,7 +49,7 @@ class Enroller:
     Args:
         store: the identity folder.
         registrar: calls the Enrollment service.
-        token: bootstrap token; read only when there is no identity.
+        token: bootstrap token; read only when there is no identity, or one that expired long ago.
         machine: profile of this machine; see `machine.describe`.
         secs: how long to retry while servers can't be reached; None retries for ever.
         on_wait: called with the error of every failed round.
@@ -139,10 +140,31 @@ class Enroller:
         except WorkerRemoved as error:
             raise removed_error(self._store.folder, str(error)) from error
         except EnrollmentError as error:
-            if not error.retryable:
-                error.add_note(advice_to_enroll_anew(self._store.folder))
-            raise
+            if getattr(error, "reason", "") != Reason.CERTIFICATE_TOO_OLD:
+                if not error.retryable:
+                    error.add_note(advice_to_enroll_anew(self._store.folder))
+                raise
+            await self._come_back(error, secs, on_failure)
         return await self._load_new()
+
+    async def _come_back(
+        self, too_old: EnrollmentError, secs: float | None, on_failure: FailureCallback
+    ) -> None:
+        """Renew with the token. If that can't work, raise `too_old` with the cause."""
+        try:
+            if (token := self._token.read_now()) is not None:
+                await self._registrar.renew(secs, on_failure, token)
+                _log.info("the token has admitted this machine again, as the same node")
+                return
+        except ZLayerError as error:
+            if isinstance(error, EnrollmentError) and error.retryable:
+                raise
+            too_old.add_note(f"The token does not admit it: {error}")
+        too_old.add_note(
+            f"Keep {self._store.folder}. Make a token with `zlayerd token create`, and pass it with"
+            " --token-file (token_file)."
+        )
+        raise too_old
 
     async def _load_here(self) -> Identity | None:
         return self._store.load()
@@ -291,11 +313,11 @@ def removed_error(folder: Path, why: str) -> WorkerRemoved:
 
 
 def in_use_error(folder: Path, why: str) -> IdentityInUse:
-    """Return the error for a session that a copy of the identity took over, with advice."""
+    """Return the error for a node whose session another process has, with advice."""
     return IdentityInUse(
         f"{why.rstrip('.')}: another process has the identity in {folder}, or a copy of it."
-        " This one stops, and does not take the session back. If this machine is the copy, delete"
-        f" {folder} here and start with a new token"
+        " This one stops, and does not take the session back. If this machine is the copy, set its"
+        " data folder aside, and enrol it with a new token"
     )
 
 

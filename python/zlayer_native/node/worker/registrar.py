@@ -23,8 +23,8 @@ class Registrar(Protocol):
     ) -> dict[str, str]:
         """Redeem a token; return the granted labels."""
 
-    async def renew(self, secs: float | None, on_failure: FailureCallback) -> None:
-        """Replace the certificate."""
+    async def renew(self, secs: float | None, on_failure: FailureCallback, token: str = "") -> None:
+        """Replace the certificate; one that expired beyond the grace needs a token."""
 
     async def change_labels(
         self,
@@ -99,9 +99,9 @@ class SubprocessRegistrar:
         self.enrolled = Identity.of_json(done["identity"])
         return dict(done["labels"])
 
-    async def renew(self, secs: float | None, on_failure: FailureCallback) -> None:
+    async def renew(self, secs: float | None, on_failure: FailureCallback, token: str = "") -> None:
         """Implement `Registrar`."""
-        await self._call("renew", on_failure, total_secs=secs)
+        await self._call("renew", on_failure, total_secs=secs, token=token)
 
     async def change_labels(
         self,

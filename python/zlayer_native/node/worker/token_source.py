@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -35,6 +36,16 @@ class TokenSource:
             f"{identity_dir} holds no identity, and no token was given to join with: create one"
             " with `zlayerd token create` and pass it with --token-file (token_file)"
         )
+
+    def read_now(self) -> str | None:
+        """Return the token's line; None if there is none, or a pipe would be waited for.
+
+        Raises:
+            IdentityError: the file can't be read.
+        """
+        if self.line is not None:
+            return bare_token(self.line)
+        return read_token_file(self.file) if self.file and os.path.isfile(self.file) else None  # noqa: PTH113 - never raises
 
     def read_newer(self, line: str) -> str | None:
         """Return the line that the token file holds now; None unless it is another one."""

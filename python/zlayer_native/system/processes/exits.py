@@ -44,6 +44,7 @@ _BY_CLASS: tuple[tuple[type[errors.ZLayerError], int], ...] = (
     (errors.TokenInvalid, NOT_ALLOWED),
     (errors.TokenUsedUp, NOT_ALLOWED),
     (errors.RemovedFromCluster, NOT_ALLOWED),
+    (errors.ServerCopied, NOT_ALLOWED),
     (errors.CoreStopped, CORE_STOPPED),
     (errors.OutcomeUnknown, OUTCOME_UNKNOWN),
     (errors.NoLeader, UNREACHABLE),

@@ -109,6 +109,10 @@ verbs! {
     NodeGrant => Cluster, Admin, "node grant {subject} {argument}";
     /// Remove a node whose machine is off.
     NodeRemove => Cluster, Admin, "node remove {subject}";
+    /// Keep the current one of two machines that have claimed a node.
+    NodeChooseCurrent => Cluster, Admin, "node choose {subject} current";
+    /// Give a node to the machine that was refused.
+    NodeChooseRefused => Cluster, Admin, "node choose {subject} refused";
     /// Show the cluster's health.
     Status => Cluster, Member, "status";
     /// List the servers.

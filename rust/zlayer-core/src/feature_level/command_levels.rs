@@ -9,6 +9,7 @@ use crate::desired::DesiredState;
 use crate::incident::INCIDENTS_LEVEL;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
+use crate::machine::MACHINES_LEVEL;
 use crate::needs::NeedsStep;
 use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
 use crate::service::{
@@ -57,6 +58,7 @@ impl Command {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn type_and_level(&self) -> (&'static str, FeatureLevel) {
         match self {
             Self::CreateToken { grants, role, .. }
@@ -118,6 +120,10 @@ impl Command {
             Self::PutSecrets { .. } => ("put_secrets", 6),
             Self::RemoveSecret { .. } => ("remove_secret", 4),
             Self::NoteIncident { .. } => ("note_incident", INCIDENTS_LEVEL),
+            Self::ClaimNode { .. } => ("claim_node", MACHINES_LEVEL),
+            Self::RefuseMachine { .. } => ("refuse_machine", MACHINES_LEVEL),
+            Self::ChooseMachine { .. } => ("choose_machine", MACHINES_LEVEL),
+            Self::Readmit { .. } => ("readmit", 7),
             Self::NoteAccess { .. } => ("note_access", 5),
             Self::NoteServerSecret { .. } => ("note_server_secret", 3),
             Self::StartCaRotation { .. } => ("start_ca_rotation", 3),

@@ -183,6 +183,16 @@ impl State {
             Command::NoteIncident { node_id, incident } => {
                 Ok(self.note_incident(*node_id, *incident))
             }
+            Command::ClaimNode { node_id, epoch, holder, machine } => {
+                self.claim_node(*node_id, (*epoch, *holder), *machine)
+            }
+            Command::RefuseMachine { node_id, machine, address } => {
+                self.refuse_machine(*node_id, *machine, address)
+            }
+            Command::ChooseMachine { node_id, choice } => self.choose_machine(*node_id, *choice),
+            Command::Readmit { jti, node_id, old_key_hash, certificate } => {
+                self.readmit(jti, *node_id, old_key_hash, certificate)
+            }
             Command::NoteAccess { node_id, detail } => Ok(self.note_access(*node_id, detail)),
             Command::NoteServerSecret { id, hash } => self.note_server_secret(*id, hash),
             Command::StartCaRotation { previous, next, sealed_key, spread_ms } => {

@@ -11,6 +11,7 @@ pub(super) mod feature_level;
 pub(super) mod identity;
 mod job_secrets;
 pub(super) mod locks;
+mod machines;
 mod needs;
 pub(super) mod nodes;
 pub(super) mod projects;

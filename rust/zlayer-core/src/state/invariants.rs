@@ -81,8 +81,9 @@ impl State {
                     continue;
                 }
                 assert!(id < self.next_node_id, "token {jti} names {id}, which was never allotted");
-                assert!(ids.insert(id), "node {id} used two tokens");
-                if let Some(node) = self.identity(id) {
+                let is_first = ids.insert(id);
+                if let Some(node) = self.identity(id).filter(|node| !node.readmitted) {
+                    assert!(is_first, "node {id} used two tokens");
                     assert_eq!(&node.token_jti, jti, "{key} was redeemed with another token");
                 }
             }

@@ -16,6 +16,7 @@ mod identity;
 mod limits;
 mod liveness;
 mod locks;
+mod machines;
 mod peers;
 mod properties;
 mod restore;

@@ -222,6 +222,7 @@ impl Survey {
                 Liveness::Unreachable => "Unreachable",
                 _ if verdict.health == Unknown => "not connected to the leader",
                 _ if facts.stall.is_some() => STALLED,
+                _ if record.dispute().is_some() => "claimed by two machines",
                 _ => "with a full disk",
             };
             *self.node_alarms.entry(words).or_default() += 1;

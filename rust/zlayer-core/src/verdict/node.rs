@@ -3,6 +3,7 @@
 use super::disk::Disk;
 use super::health::HealthState::{self, Degraded, Down, Stopped, Unknown, Updating};
 use super::health::{Verdict, counted};
+use crate::advice::{Advice, AdviceVerb};
 use crate::incident::Stall;
 use crate::record::{Liveness, NodeRecord, Reason};
 
@@ -22,6 +23,22 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// Judge the node.
     pub fn verdict(&self, record: &NodeRecord) -> Verdict {
+        let own = self.of_current_machine(record);
+        let Some(refused) = record.dispute() else { return own };
+        let keep = Advice::new(AdviceVerb::NodeChooseCurrent, record.id);
+        let change = Advice::new(AdviceVerb::NodeChooseRefused, record.id);
+        let reason = format!(
+            "two machines have claimed it, and the one at {} is refused: run {keep} if that is \
+             the copy, or else {change}",
+            refused.address
+        );
+        Verdict::alarm(if own.health == Down { Down } else { Degraded }, reason)
+            .with_detail(Some(own.reason).filter(|reason| !reason.is_empty()))
+            .advising(keep)
+            .advising(change)
+    }
+
+    fn of_current_machine(&self, record: &NodeRecord) -> Verdict {
         let cause = || {
             let cause = match record.reason {
                 Reason::Enrolled => "it has enrolled, but never connected",

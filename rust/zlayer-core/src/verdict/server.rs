@@ -43,6 +43,8 @@ pub struct ServerFacts {
     pub is_log_full: bool,
     /// Its disk; none if it has not said.
     pub disk: Option<Disk>,
+    /// Ids of the servers that can't reach it.
+    pub unreached_by: Vec<NodeId>,
 }
 
 impl ServerFacts {
@@ -82,6 +84,11 @@ impl ServerFacts {
         } else if self.is_log_full {
             let why = "it refuses changes, because it can't save a snapshot";
             Some((why.to_owned(), format!("the log of server {id} is full")))
+        } else if !self.unreached_by.is_empty() {
+            let ids: Vec<_> = self.unreached_by.iter().map(ToString::to_string).collect();
+            let who = format!("server{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "));
+            let why = format!("{who} can't reach its Raft port: check its address and firewalls");
+            Some((why, format!("{who} can't reach server {id}")))
         } else if self.is_clock_wrong {
             Some(("its clock is wrong".to_owned(), format!("the clock of server {id} is wrong")))
         } else {

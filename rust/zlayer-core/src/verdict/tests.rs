@@ -55,7 +55,17 @@ fn node(id: u64, liveness: Liveness) -> NodeRecord {
 fn server(id: u64, contact: Contact) -> ServerFacts {
     let (name, disk) = (String::new(), None);
     let (is_clock_wrong, is_log_full) = (false, false);
-    ServerFacts { id, name, is_voter: true, contact, lag: 0, is_clock_wrong, is_log_full, disk }
+    ServerFacts {
+        id,
+        name,
+        is_voter: true,
+        contact,
+        lag: 0,
+        is_clock_wrong,
+        is_log_full,
+        disk,
+        unreached_by: Vec::new(),
+    }
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the fields of a job are options")]
@@ -166,6 +176,12 @@ fn a_server_that_the_leader_has_never_heard_of_is_down_and_can_not_lead() {
         (server(3, Contact::Heard(2_500)), Down, 0, "server 3 does not answer"),
         (server(3, Contact::Refused("no".into())), Down, 0, "server 3 does not answer"),
         (ServerFacts { disk: FULL, ..heard() }, Degraded, 1, "the disk of server 3 is full"),
+        (
+            ServerFacts { unreached_by: vec![2], ..heard() },
+            Degraded,
+            1,
+            "server 2 can't reach server 3",
+        ),
         (ServerFacts { lag: 50_000, ..heard() }, Degraded, 1, "server 3 is behind"),
         (
             ServerFacts { is_clock_wrong: true, ..heard() },

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use zlayer_core::record::NodeId;
+use zlayer_core::server_reach::ReachReport;
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::{Disk, Verdict};
 
@@ -41,6 +42,9 @@ pub(crate) struct Member {
     pub(crate) silent_ms: Option<u64>,
     /// Why the server refuses the leader's connection.
     pub(crate) refused: Option<String>,
+    /// Ids of the servers that can't reach its Raft port, although the responding server can; omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unreached_by: Vec<NodeId>,
     /// Version of zlayer-native that the server runs; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) version: String,
@@ -127,6 +131,9 @@ pub(crate) struct WallClock {
     pub(crate) disk: Option<Disk>,
     pub(crate) version: String,
     pub(crate) commit: String,
+    /// Only for other servers.
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    pub(crate) reach: ReachReport,
 }
 
 /// The servers and the CAs of the cluster that a backup was saved from.

@@ -115,6 +115,11 @@ pub enum AdminRequest {
     ReadLogs(LogsQuery),
     /// Ask a worker to bring a stream. Answered by whether its version can; null if it has no session.
     OpenStream(StreamQuery),
+    /// Ask a worker for a heartbeat, for another server. Answered by whether it has a session here, and sent one.
+    ProbeSession {
+        /// Id of its node.
+        node_id: u64,
+    },
     /// Find, fetch, admit or replicate an artifact. Answered by a document.
     Artifact(ArtifactRequest),
     /// List the artifacts that are in use, as this server knows them. Answered by a document.

@@ -106,6 +106,7 @@ impl AdminRequest {
             | Self::KeepCode(_)
             | Self::TakeCode { .. }
             | Self::Clock {}
+            | Self::ProbeSession { .. }
             | Self::Volumes(_)
             | Self::PreviewDrain(_)
             | Self::Snapshot { .. } => {

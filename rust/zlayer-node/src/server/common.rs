@@ -1,11 +1,13 @@
 //! What every part of a server needs: who it is, its clocks, the control log, and how it stops.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio_util::sync::CancellationToken;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::NodeId;
+use zlayer_core::server_reach::ServerReach;
 use zlayer_raft::{ControlLog, StateView};
 
 use super::check_clock::CheckClock;
@@ -38,6 +40,7 @@ pub(crate) struct Common {
     /// Cancelled when the server stops: nothing is accepted or proposed from then on.
     pub(crate) stopping: CancellationToken,
     failure: Arc<Failure>,
+    reach: Arc<Mutex<ServerReach>>,
 }
 
 /// Why the server stopped by itself.
@@ -46,6 +49,8 @@ struct Failure {
     reason: OnceLock<String>,
     /// Whether it was removed from the cluster.
     removed: AtomicBool,
+    /// Whether another machine is this server.
+    copied: AtomicBool,
 }
 
 impl Common {
@@ -57,8 +62,11 @@ impl Common {
     ) -> Self {
         let servers_software = Arc::<SoftwareTable>::default();
         servers_software.note(options.node_id, env!("CARGO_PKG_VERSION"), &options.commit);
+        let incarnation = RandomState::new().hash_one(options.node_id);
+        let reach = ServerReach::new(options.node_id, incarnation, cluster_clock.monotonic().now());
         Self {
             servers_software,
+            reach: Arc::new(Mutex::new(reach)),
             cluster_id: options.cluster_id.clone(),
             node_id: options.node_id,
             clock: cluster_clock.monotonic(),
@@ -95,6 +103,26 @@ impl Common {
     /// Whether the server stopped because it was removed from the cluster.
     pub(crate) fn was_removed(&self) -> bool {
         self.failure.removed.load(Ordering::Acquire)
+    }
+
+    /// Stop the server for good because another machine runs with its id.
+    pub(crate) fn fail_copied(&self) {
+        self.failure.copied.store(true, Ordering::Release);
+        self.fail(format!(
+            "another machine is server {}, and has run for longer: one of the two has a copy of the other's data folder. \
+             Set this machine's data folder aside, and add it as a new server",
+            self.node_id
+        ));
+    }
+
+    /// Whether the server stopped because another machine runs with its id.
+    pub(crate) fn was_copied(&self) -> bool {
+        self.failure.copied.load(Ordering::Acquire)
+    }
+
+    /// Lock what is known of the calls between the servers.
+    pub(crate) fn reach(&self) -> MutexGuard<'_, ServerReach> {
+        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Why the server stopped by itself, if it did.

@@ -179,6 +179,9 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::NoteUpload { .. }
         | Command::NoteDisks { .. }
         | Command::NoteIncident { .. }
+        | Command::ClaimNode { .. }
+        | Command::RefuseMachine { .. }
+        | Command::Readmit { .. }
         | Command::CreateApiToken { .. }
         | Command::StartCaRotation { .. }
         | Command::NoteServerCa { .. }
@@ -199,6 +202,7 @@ fn is_idempotent(command: &Command) -> bool {
         | Command::PutSecrets { .. }
         | Command::RemoveSecret { .. }
         | Command::NoteAccess { .. }
+        | Command::ChooseMachine { .. }
         | Command::AdvanceCaRotation { .. }
         | Command::CancelCaRotation {}
         | Command::RemoveVolume { .. }

@@ -435,6 +435,11 @@ impl ServerNode {
         self.shared().common.was_removed()
     }
 
+    /// Whether it stopped by itself because another machine runs with its id.
+    pub fn was_copied(&self) -> bool {
+        self.shared().common.was_copied()
+    }
+
     /// [`Within::status_json`] for the whole cluster.
     pub fn status_json(&self) -> Vec<u8> {
         self.within(Scope::All).status_json()

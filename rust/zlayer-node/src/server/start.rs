@@ -31,6 +31,7 @@ use super::lead::ticker::Ticker;
 use super::leases::engine::SharedLiveness;
 use super::port::shards::Shards;
 use super::relay::address_watch::AddressWatch;
+use super::relay::claim_relay::ClaimRelay;
 use super::relay::feed_filler::FeedFiller;
 use super::relay::forward::Forwarder;
 use super::relay::leader_relay::LeaderRelay;
@@ -261,6 +262,8 @@ fn begin_tasks(
         let retention = NodeRetention { sessions, keep_ms: options.node_retention_ms };
         supervision::supervise(control, &shared.common, "the retention of nodes", retention.run());
     }
+    let claims = ClaimRelay { forwarder: Arc::clone(forwarder) };
+    supervision::supervise(control, &shared.common, "the claims of machines", claims.run());
     let software = SoftwareRelay { forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the recording of versions", software.run());
     supervision::supervise(control, &shared.common, "the sync of feature levels", level_sync.run());

@@ -160,7 +160,14 @@ impl Assignments {
                 (true, snapshot.assignments, Vec::new(), snapshot.versions)
             }
             Some(Kind::Delta(delta)) => (false, delta.set, delta.removed, delta.versions),
-            Some(Kind::Servers(_) | Kind::Logs(_) | Kind::Renewal(_) | Kind::Stream(_)) | None => {
+            Some(
+                Kind::Servers(_)
+                | Kind::Logs(_)
+                | Kind::Renewal(_)
+                | Kind::Stream(_)
+                | Kind::Beat(_),
+            )
+            | None => {
                 return Ok(None);
             }
         };

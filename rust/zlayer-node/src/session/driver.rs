@@ -89,6 +89,7 @@ impl Prepared {
                 feature_level: zlayer_core::feature_level::MAX,
                 ..inventory_to_wire(inventory)
             }),
+            machine: options.machine.clone().map(Into::into),
             timing: options.timing,
         };
         Ok(Self::from_parts(trust, identity, config))
@@ -208,6 +209,7 @@ impl<O: Observer> Driver<O> {
             }
             Update::Event(LinkEvent::Assignments(event)) => match event.kind {
                 Some(Kind::Servers(list)) => Input::Told(id, list.addresses),
+                Some(Kind::Beat(_)) => Input::BeatAsked,
                 Some(Kind::Logs(request)) => {
                     return self.observer.event(SessionEvent::Logs {
                         id: request.id,

@@ -19,6 +19,8 @@ pub enum FailureKind {
     Removed,
     /// Another process took over; from a server without `replaced`, perhaps a hello of this one that was given up.
     Superseded,
+    /// Another machine is this node. Never retried.
+    Copied,
     /// The cluster refuses this worker for another reason that does not pass by itself. Retried slowly.
     Refused,
 }
@@ -46,6 +48,7 @@ impl Failure {
             Some(SessionRefusal::Aged | SessionRefusal::Replaced) => FailureKind::Aged,
             Some(SessionRefusal::Removed | SessionRefusal::Unknown) => FailureKind::Removed,
             Some(SessionRefusal::Superseded) => FailureKind::Superseded,
+            Some(SessionRefusal::Copied) => FailureKind::Copied,
             Some(
                 SessionRefusal::WrongNode
                 | SessionRefusal::Feature
@@ -58,6 +61,7 @@ impl Failure {
                 | SessionRefusal::Protocol
                 | SessionRefusal::TooFast
                 | SessionRefusal::Full
+                | SessionRefusal::InDoubt
                 | SessionRefusal::TooManyConnections
                 | SessionRefusal::NoLeader
                 | SessionRefusal::Stopping,
@@ -161,6 +165,8 @@ mod tests {
             (SessionRefusal::Feature, FailureKind::Refused),
             (SessionRefusal::TooFast, FailureKind::Lost),
             (SessionRefusal::Superseded, FailureKind::Superseded),
+            (SessionRefusal::Copied, FailureKind::Copied),
+            (SessionRefusal::InDoubt, FailureKind::Lost),
             (SessionRefusal::Full, FailureKind::Lost),
             (SessionRefusal::Stopping, FailureKind::Lost),
             (SessionRefusal::Aged, FailureKind::Aged),

@@ -47,7 +47,7 @@ pub use identity::{Identity, Trust};
 pub use link::Link;
 pub use link_event::LinkEvent;
 pub use logs_answer::LogsAnswer;
-pub use options::{SessionOptions, Timing, parse_server};
+pub use options::{MachineOptions, SessionOptions, Timing, parse_server};
 pub use protocol::SessionConfig;
 pub(crate) use servers::Servers;
 pub(crate) use whole_requests::WholeRequests;

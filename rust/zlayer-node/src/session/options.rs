@@ -36,9 +36,31 @@ pub struct SessionOptions {
     /// What this worker has for replicas of services; none if it runs none.
     #[serde(default)]
     pub inventory: Option<Inventory>,
+    /// Where this worker runs; without it, its session takes over from any other.
+    #[serde(default)]
+    pub machine: Option<MachineOptions>,
     /// Waits and time limits.
     #[serde(default)]
     pub timing: Timing,
+}
+
+/// Tells a worker from a copy of it.
+#[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct MachineOptions {
+    /// Stays the same when the machine boots; may be empty.
+    pub machine_id: String,
+    /// Changes each time that the machine boots.
+    pub boot_id: String,
+    /// Differs between the identity's folder and a copy of it in the same boot.
+    pub data_folder: String,
+}
+
+impl From<MachineOptions> for zlayer_wire::v1::Machine {
+    fn from(MachineOptions { machine_id, boot_id, data_folder }: MachineOptions) -> Self {
+        Self { machine_id, boot_id, data_folder }
+    }
 }
 
 // By hand, so that the key never gets into a log.

@@ -459,6 +459,7 @@ impl Fleet {
             incarnation: node_id,
             version: "0".into(),
             inventory,
+            machine: None,
             // A machine that does other things too answers late, which is no loss of a connection.
             timing: Timing { ack_timeout_ms: 8_000, ..Timing::default() },
         };

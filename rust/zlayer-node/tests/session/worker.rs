@@ -35,6 +35,7 @@ pub(crate) fn options(servers: &[String], ca: &Ca, leaf: &Leaf) -> SessionOption
         incarnation: 42,
         version: "0.1.0".into(),
         inventory: None,
+        machine: None,
         timing: timing(),
     }
 }

@@ -233,6 +233,23 @@ pub struct Hello {
     /// or NAT in between. Optional.
     #[prost(string, tag = "5")]
     pub local_address: ::prost::alloc::string::String,
+    /// Where the worker runs. With it, a copy of the worker can't take over a session that still answers, and the worker
+    /// has to answer a BeatRequest. Absent: this session takes over in any case. From feature level 7.
+    #[prost(message, optional, tag = "6")]
+    pub machine: ::core::option::Option<Machine>,
+}
+/// Tells a worker from a copy of it. The cluster keeps only hashes of these texts. Sent by the worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Machine {
+    /// Stays the same when the machine boots, such as a hash of /etc/machine-id. May be empty.
+    #[prost(string, tag = "1")]
+    pub machine_id: ::prost::alloc::string::String,
+    /// Changes each time that the machine boots.
+    #[prost(string, tag = "2")]
+    pub boot_id: ::prost::alloc::string::String,
+    /// Differs between the folder with the worker's identity and a copy of it in the same boot, such as its device and inode.
+    #[prost(string, tag = "3")]
+    pub data_folder: ::prost::alloc::string::String,
 }
 /// Resources that a worker offers to replicas. Sent by the worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -365,7 +382,7 @@ pub struct WatchAssignmentsResponse {
     #[prost(string, tag = "30")]
     pub source_address: ::prost::alloc::string::String,
     /// What changes. One is set.
-    #[prost(oneof = "watch_assignments_response::Kind", tags = "2, 3, 4, 6, 7, 8")]
+    #[prost(oneof = "watch_assignments_response::Kind", tags = "2, 3, 4, 6, 7, 8, 9")]
     pub kind: ::core::option::Option<watch_assignments_response::Kind>,
 }
 /// Nested message and enum types in `WatchAssignmentsResponse`.
@@ -393,8 +410,14 @@ pub mod watch_assignments_response {
         /// Requests a stream; the revision is unchanged. Sent only to workers of feature level 5 or later.
         #[prost(message, tag = "8")]
         Stream(super::StreamRequest),
+        /// Requests a heartbeat at once; the revision is unchanged. A worker whose Hello has no `machine` may ignore it.
+        #[prost(message, tag = "9")]
+        Beat(super::BeatRequest),
     }
 }
+/// Asks the worker to show that it still runs, because another machine claims its node. Set by the server.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeatRequest {}
 /// Asks the worker to renew its certificate. Set by the server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewalRequest {
@@ -947,6 +970,7 @@ pub mod control_plane_service_client {
         ///
         /// A later session of the same node takes over: the earlier one ends with ABORTED. To change certificates, open a
         /// session with the new certificate and the same incarnation, and close the earlier one after the first response.
+        /// Hello.machine keeps a copy of the worker from taking over.
         ///
         /// Errors: UNAUTHENTICATED (the certificate has expired), PERMISSION_DENIED (the node was removed or is unknown, or a
         /// request names another node), INVALID_ARGUMENT (no Hello in the first request, a Hello in a later request, a `seq`
@@ -1071,6 +1095,7 @@ pub mod control_plane_service_server {
         ///
         /// A later session of the same node takes over: the earlier one ends with ABORTED. To change certificates, open a
         /// session with the new certificate and the same incarnation, and close the earlier one after the first response.
+        /// Hello.machine keeps a copy of the worker from taking over.
         ///
         /// Errors: UNAUTHENTICATED (the certificate has expired), PERMISSION_DENIED (the node was removed or is unknown, or a
         /// request names another node), INVALID_ARGUMENT (no Hello in the first request, a Hello in a later request, a `seq`
@@ -3660,6 +3685,10 @@ pub struct RenewRequest {
     ///    "zlayer-renew-v1" || 0x00 || cluster id || 0x00 || SHA-256(old_certificate_der) || SHA-256(csr_der) || nonce
     #[prost(bytes = "vec", tag = "4")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
+    /// As RegisterRequest.bootstrap_token. It is read only if the old certificate expired too long ago to be renewed without
+    /// one, and is then used once. From feature level 7.
+    #[prost(string, tag = "5")]
+    pub bootstrap_token: ::prost::alloc::string::String,
 }
 /// The new certificate. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4302,7 +4331,7 @@ pub enum Reason {
     TokenUsedUp = 38,
     /// The token belongs to another cluster.
     WrongCluster = 39,
-    /// The certificate was already renewed with a different key.
+    /// The certificate was already renewed with a different key, or another machine is this node.
     IdentityCopied = 40,
     /// The connection has reached its maximum age.
     Age = 60,
@@ -4324,6 +4353,8 @@ pub enum Reason {
     WrongNodeId = 68,
     /// Another session of the same process has replaced this one.
     Replaced = 69,
+    /// The node may still run on another machine.
+    MachineInDoubt = 70,
     /// The identity lacks a grant.
     NotGranted = 80,
     /// Another holder has the lock.
@@ -4382,6 +4413,7 @@ impl Reason {
             Self::UnknownNode => "REASON_UNKNOWN_NODE",
             Self::WrongNodeId => "REASON_WRONG_NODE_ID",
             Self::Replaced => "REASON_REPLACED",
+            Self::MachineInDoubt => "REASON_MACHINE_IN_DOUBT",
             Self::NotGranted => "REASON_NOT_GRANTED",
             Self::LockHeld => "REASON_LOCK_HELD",
             Self::RevisionMismatch => "REASON_REVISION_MISMATCH",
@@ -4431,6 +4463,7 @@ impl Reason {
             "REASON_UNKNOWN_NODE" => Some(Self::UnknownNode),
             "REASON_WRONG_NODE_ID" => Some(Self::WrongNodeId),
             "REASON_REPLACED" => Some(Self::Replaced),
+            "REASON_MACHINE_IN_DOUBT" => Some(Self::MachineInDoubt),
             "REASON_NOT_GRANTED" => Some(Self::NotGranted),
             "REASON_LOCK_HELD" => Some(Self::LockHeld),
             "REASON_REVISION_MISMATCH" => Some(Self::RevisionMismatch),

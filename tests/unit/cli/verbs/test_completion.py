@@ -51,7 +51,7 @@ def test_bash_completes_every_verb(path: str) -> None:
 
 
 _NODE_VERBS = ["ls", "inspect", "remove", "prune", "drain", "undrain"]
-_NODE_VERBS += ["cordon", "uncordon", "label", "unlabel", "rename", "grant", "ungrant"]
+_NODE_VERBS += ["cordon", "uncordon", "label", "unlabel", "rename", "grant", "ungrant", "choose"]
 
 
 @pytest.mark.parametrize(

@@ -90,6 +90,7 @@ FIELDS: dict[str, tuple[type[ClusterMode], dict[str, Any]]] = {
             ),
             "token_max_ttl": 86_400,
             "node_retention": 0,
+            "renewal_grace": 604_800,
             "worker_ca_dir": Path("/srv/zl/cluster"),
         },
     ),

@@ -97,8 +97,10 @@ class FakeRegistrar:
         self._answer(on_failure)
         return {**machine["labels"], **self.labels}
 
-    async def renew(self, secs: float | None, on_failure: Callable[[ZLayerError], None]) -> None:
-        self.asked.append(("renew", None))
+    async def renew(
+        self, secs: float | None, on_failure: Callable[[ZLayerError], None], token: str = ""
+    ) -> None:
+        self.asked.append(("renew", token or None))
         self._answer(on_failure)
 
     async def change_labels(

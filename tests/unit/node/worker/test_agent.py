@@ -245,7 +245,7 @@ async def test_a_removed_node_ends_without_a_goodbye(running: Running):
 async def test_a_session_that_a_copy_took_over_ends_it_and_says_no_goodbye(running: Running):
     session = await running.connected()
     session.emit(type="refused", why="another session took over", removed=False, superseded=True)
-    with pytest.raises(IdentityInUse, match=f"delete {running.settings.identity_dir}"):
+    with pytest.raises(IdentityInUse, match=f"{running.settings.identity_dir}.*data folder aside"):
         await running.task
     assert session.goodbyes == []
     assert session.is_stopped

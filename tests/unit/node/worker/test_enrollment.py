@@ -21,6 +21,7 @@ from zlayer_native.errors import (
     WorkerRemoved,
     ZLayerError,
 )
+from zlayer_native.node.enroll.rpc_errors import CallRefused
 from zlayer_native.node.identity.store import Identity, IdentityStore
 from zlayer_native.node.worker.enrollment import Enroller
 from zlayer_native.node.worker.registrar import load_identity
@@ -261,6 +262,19 @@ async def test_one_beyond_its_grace_says_to_enrol_again_and_what_to_delete(
         await enroller.ensure_member(now() + LATER)
     assert any(f"delete {store.folder}" in note for note in refused.value.__notes__)
     assert store.load() is not None
+
+
+async def test_one_beyond_its_grace_comes_back_with_its_token(issuer: Issuer, store: IdentityStore):
+    store.save(issuer.identity())
+    too_old = CallRefused("expired too long ago", reason="certificate_too_old")
+    answers = (too_old, CallRefused("no uses left"), too_old, issuer.identity())
+    enroller, registrar = make_enroller(store, *answers, token=TokenSource(line="new"))
+    with pytest.raises(
+        EnrollmentError, match=f"(?s)too long ago.*no uses left.*Keep {store.folder}"
+    ):
+        await enroller.ensure_member(now() + LATER)
+    assert not (await enroller.ensure_member(now() + LATER)).is_new
+    assert registrar.asked == [("renew", None), ("renew", "new")] * 2
 
 
 async def test_a_removed_node_is_told_what_to_delete(issuer: Issuer, store: IdentityStore):

@@ -52,13 +52,14 @@ async def test_a_removed_node_is_told_what_to_delete():
     assert not removed.value.retryable
 
 
-async def test_a_worker_whose_identity_was_copied_is_told_which_folder_to_delete():
+async def test_a_worker_whose_identity_was_copied_is_told_to_set_its_folder_aside():
     session = FakeSession({})
     why = "another session of this node took over"
     session.emit(type="refused", why=why, removed=False, superseded=True)
     with pytest.raises(IdentityInUse, match=why) as ended:
         await SessionMonitor(FOLDER).run(session)
-    assert f"delete {FOLDER}" in str(ended.value)
+    assert f"identity in {FOLDER}" in str(ended.value)
+    assert "set its data folder aside" in str(ended.value)
     assert not ended.value.retryable
 
 

@@ -105,6 +105,7 @@ def server(
     for module in _RARELY_USED:
         defer_init(module)
 
+    from zlayer_native.node.cluster.known_cluster import check_known_cluster
     from zlayer_native.node.config import WorkerTierServer
     from zlayer_native.node.config.display.plain import to_values
     from zlayer_native.node.daemon.live_config import LiveConfig
@@ -129,6 +130,7 @@ def server(
     live = LiveConfig(found.config, config, lambda: read().config, to_values)
     check_raft(found.config, raft, knows_id=is_chosen(found, "cluster", "node_id"))
     cluster = supported(found.config)
+    check_known_cluster(found.config)
     if isinstance(cluster, WorkerTierServer):
         from zlayer_native.node.daemon import join_cluster
 
@@ -194,6 +196,7 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
 
 def _run(config: Config, live: LiveConfig[Config]) -> None:
     from zlayer_native.node.daemon import logs, loop, notify
+    from zlayer_native.node.daemon.late_addresses import wait_for_addresses
     from zlayer_native.node.daemon.server_process import ServerProcess
     from zlayer_native.system.processes import own_package
 
@@ -209,6 +212,8 @@ def _run(config: Config, live: LiveConfig[Config]) -> None:
             process.reload(http)
 
     async def work(stopping: asyncio.Event) -> None:
+        if not await wait_for_addresses(config, stopping):
+            return
         process = await ServerProcess.start(config)
         running.append(process)
         try:

@@ -21,6 +21,7 @@ from zlayer_native.cli.verbs.node.choice import (
     selector_of,
     states_of,
 )
+from zlayer_native.cli.verbs.node.choose import choose
 from zlayer_native.cli.verbs.node.grants import grant, ungrant
 from zlayer_native.cli.verbs.node.placement import cordon, drain, label, uncordon, undrain, unlabel
 from zlayer_native.cli.verbs.node.removal import prune, remove
@@ -286,5 +287,6 @@ def _of(used: float | None, whole: float | None) -> str:
 
 for _verb in (
     *(remove, prune, drain, undrain, cordon, uncordon, label, unlabel, rename, grant, ungrant),
+    choose,
 ):
     app.command()(_verb)

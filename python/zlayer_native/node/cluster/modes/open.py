@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from zlayer_native.errors import NotSupported
 from zlayer_native.node.cluster.base import Cluster
 from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.cluster.known_cluster import check_known_cluster
 from zlayer_native.node.cluster.modes.static_api import StaticApi
 from zlayer_native.node.config import (
     ClusterMode,
@@ -47,6 +48,7 @@ async def open_cluster(
         raise NotSupported(
             "a worker's configuration can't open a Cluster: use zlayer_native.Worker"
         )
+    check_known_cluster(whole)
     # Each mode brings what the others don't need: grpc, or the runner of replicas.
     match cluster:
         case SingleNode():

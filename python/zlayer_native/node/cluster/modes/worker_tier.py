@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from datetime import timedelta
 from typing import cast
 
 from zlayer_native._bridge.server import Server
@@ -26,7 +27,7 @@ from zlayer_native.node.config import Config, WorkerTierServer
 from zlayer_native.node.enroll.control_state import CoreControlState
 from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.enroll.serve import serve as serve_enrollment
-from zlayer_native.node.enroll.service import EnrollmentService, LeaseTerms
+from zlayer_native.node.enroll.service import EnrollmentPolicy, EnrollmentService, LeaseTerms
 from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.system.files import private_files as files
 
@@ -87,6 +88,7 @@ async def start_worker_tier(
             authority,
             CoreControlState(core),
             _lease_terms(core, cluster),
+            EnrollmentPolicy(renewal_grace=timedelta(seconds=cluster.renewal_grace)),
             now=core.cluster_time_s,
             raft_addresses=lambda: [item["raft_addr"] for item in core.members()["items"]],
         )

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import resource
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime
 from typing import cast
 
@@ -82,6 +82,7 @@ class HttpListener:
         self._config = config
         self._server: _Uvicorn | None = None
         self._acceptors: list[HttpAcceptor] = []
+        self._accept: Callable[[socket.socket | Handover], None] = lambda _: None
         self._tls: TlsFiles | IssuedTls | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         #: Admits connections and counts those that it turned away.
@@ -104,7 +105,7 @@ class HttpListener:
             ) from error
 
     def add(self, address: str, handover: Handover | None = None) -> None:
-        """Listen on another address too; call it before `start`.
+        """Listen on another address too.
 
         Args:
             address: `host:port`.
@@ -113,7 +114,12 @@ class HttpListener:
         Raises:
             OSError: the address can't be used.
         """
-        self._sockets += [handover] if handover else bind_all(*split(address))
+        added: list[socket.socket | Handover] = (
+            [handover] if handover else [*bind_all(*split(address))]
+        )
+        self._sockets += added
+        for listening in added:
+            self._accept(listening)
         self.address = self.address or address
 
     @property
@@ -167,7 +173,8 @@ class HttpListener:
             self._tls = issued
         self._server = _Uvicorn(config)
         state = self._server.server_state
-        for listening in self._sockets:
+
+        def accept(listening: socket.socket | Handover) -> None:
             if isinstance(listening, Handover):
                 listening.remove_others()
             acceptor = HttpAcceptor(
@@ -179,6 +186,10 @@ class HttpListener:
             )
             acceptor.start()
             self._acceptors.append(acceptor)
+
+        self._accept = accept
+        for listening in self._sockets:
+            accept(listening)
         self._tasks = {
             start(self._server.serve([]), "http"),
             start(self._sweep(state), "http deadlines"),

@@ -7,6 +7,8 @@ import errno
 import socket
 from typing import Any
 
+from zlayer_native.model.scalars.addresses import is_loopback
+
 _BACKLOG = 1024
 
 
@@ -31,6 +33,15 @@ def bind_all(host: str, port: int) -> list[socket.socket]:
             raise absent
         opened.pop_all()
     return bound
+
+
+def outward_addresses(host: str) -> list[str]:
+    """Return the IP addresses that a host stands for, other than loopback."""
+    found = socket.getaddrinfo(
+        host.encode() if host.isascii() else host, 0, type=socket.SOCK_STREAM
+    )
+    addresses = {str(address[0]) for *_, address in found}
+    return sorted(address for address in addresses if not is_loopback(address))
 
 
 def _listen(family: int, address: Any, has_others: bool) -> socket.socket:

@@ -95,6 +95,9 @@ impl State {
             copied_ms: None,
             inventory: None,
             grants,
+            machine: None,
+            other_machine: None,
+            readmitted: false,
         };
         if let Some(token) = self.tokens.get_mut(request.jti) {
             // In place unless a snapshot shares the record: a copy would cost as much as the token has uses.
@@ -170,6 +173,36 @@ impl State {
             }
             Some(_) => Ok(self.note_copy(node_id)),
         }
+    }
+
+    /// Renew a certificate for one use of a token. The node keeps its labels and grants.
+    pub(in crate::state) fn readmit(
+        &mut self,
+        jti: &str,
+        node_id: NodeId,
+        old_key_hash: &str,
+        certificate: &CertificateRecord,
+    ) -> Applied {
+        let role = if self.is_client(node_id) { TokenRole::Client } else { TokenRole::Worker };
+        let token = self.open_token(jti, &[role])?;
+        let is_repeated = token.uses.get(&certificate.key_hash) == Some(&node_id);
+        if !is_repeated && token.uses.contains_key(&certificate.key_hash) {
+            return Err(Refusal::KeyInUse);
+        }
+        if !is_repeated && token.uses.len() as u64 >= u64::from(token.uses_max) {
+            let uses_max = token.uses_max;
+            return Err(Refusal::TokenUsedUp { jti: token.jti.clone(), uses_max });
+        }
+        let outcome = self.renew_certificate(node_id, old_key_hash, certificate)?;
+        if outcome == Outcome::Done
+            && let Some(token) = self.tokens.get_mut(jti)
+            && let Some(node) = find(&mut self.nodes, &mut self.clients, node_id)
+        {
+            Arc::make_mut(token).uses.insert(certificate.key_hash.clone(), node_id);
+            Arc::make_mut(node).readmitted = true;
+            self.digest.fold(&(node_id, jti));
+        }
+        Ok(outcome)
     }
 
     /// Record a certificate of the cluster's own that is missing here, after a restore. Every certificate is recorded before

@@ -314,6 +314,9 @@ impl State {
             copied_ms: None,
             inventory: None,
             grants: Vec::new(),
+            machine: None,
+            other_machine: None,
+            readmitted: false,
         };
         self.digest.fold(&node);
         self.nodes.insert(id, Arc::new(node));

@@ -20,6 +20,7 @@ use crate::server::services::{
     application_queries, applications, drains, job_queries, news, queue_queries, scheduler,
     volume_queries,
 };
+use crate::server::session::claims::session_answers;
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
@@ -89,6 +90,10 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::OpenStream(query) => {
             return Ok(AdminResponse::document(&admin.sessions.ask_for_stream(query)));
         }
+        AdminRequest::ProbeSession { node_id } => {
+            let answers = session_answers(&admin.sessions.registry, node_id).await;
+            return Ok(AdminResponse::document(&answers));
+        }
         AdminRequest::Members {} if replicated.is_none() => {
             return Ok(AdminResponse::document(&local_document(admin)));
         }
@@ -137,11 +142,12 @@ pub(crate) async fn handle_admin_request(
     Ok(Outcome::Done.into())
 }
 
-/// This server's wall clock, disk and software.
+/// This server's wall clock, disk and software, and the servers that it reaches.
 fn wall_clock(admin: &Admin) -> WallClock {
     let (common, id) = (&admin.common, admin.common.node_id);
     let Software { version, commit } = common.servers_software.of(id);
-    WallClock { wall_ms: Clock::unix(), disk: common.disks.of(id), version, commit }
+    let reach = common.reach().report(common.clock.now());
+    WallClock { wall_ms: Clock::unix(), disk: common.disks.of(id), version, commit, reach }
 }
 
 /// Renew locks on the leader; answered once a quorum has confirmed the leader.

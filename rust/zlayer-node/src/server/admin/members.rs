@@ -137,6 +137,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             silent_ms,
             refused,
             view: sight,
+            unreached_by: Vec::new(),
             verdict: Verdict::ok(),
             can_lead: false,
         }
@@ -185,6 +186,7 @@ pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
         is_clock_wrong: admin.common.cluster_clock.is_wrong(id),
         is_log_full: id == admin.common.node_id && admin.common.log.health().is_full,
         disk: admin.common.disks.of(id),
+        unreached_by: admin.common.reach().unreached_by(id),
     }
 }
 
@@ -224,6 +226,7 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
         .iter()
         .map(|(id, peer)| {
             let seen = health.peers.iter().find(|seen| seen.id == *id);
+            let unreached_by = admin.common.reach().unreached_by(*id);
             let votes = members.voters.contains(id);
             let (name, worker_addr) = recorded.get(id).cloned().unwrap_or_default();
             let Software { version, commit } = admin.common.servers_software.of(*id);
@@ -242,6 +245,7 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
                 silent_ms: seen.and_then(|seen| seen.silent_ms),
                 refused: seen.and_then(|seen| seen.refused.clone()),
                 view: None,
+                unreached_by,
                 verdict: Verdict::ok(),
                 can_lead: false,
             }

@@ -1,14 +1,14 @@
 //! Asks the other servers for their wall clocks, over the round trip of a request, on every server. The answers have their
-//! disks and versions too.
+//! disks and versions too, and the calls show which servers reach each other.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, timeout};
 use zlayer_core::record::NodeId;
-use zlayer_core::time::UnixMs;
+use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_raft::{Replicated, Target};
 
 use crate::peers::PeerTransport;
@@ -19,7 +19,7 @@ use crate::server::control_request::ControlRequest;
 /// Time between two samples while the clocks agree. Chosen: a wrong clock is told of within seconds, for nothing.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Time between two samples while they do not.
+/// Time between two samples while they do not, or while a server may be out of another's reach.
 const UNSETTLED_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Longest wait for an answer. Chosen: a slower one says little.
@@ -35,20 +35,25 @@ pub(crate) struct ClockSync {
 impl ClockSync {
     /// Run until the server stops.
     pub(crate) async fn run(self) {
-        let stopping = self.common.stopping.clone();
-        let clock = Arc::clone(&self.common.cluster_clock);
+        self.common.stopping.run_until_cancelled(self.sample_regularly()).await;
+    }
+
+    async fn sample_regularly(&self) {
+        let mut checks = self.common.checks.every(UNSETTLED_INTERVAL);
+        let mut due = Instant::now();
         loop {
-            let members = self.replicated.members().peers;
-            let others = members.into_iter().filter(|(id, _)| *id != self.common.node_id);
-            let samples = join_all(others.map(|(id, peer)| self.sample(id, peer.raft_addr)));
-            tokio::select! {
-                () = stopping.cancelled() => return,
-                _ = samples => {}
+            checks.tick().await;
+            let mut others = self.replicated.members().peers;
+            others.remove(&self.common.node_id);
+            let ids: Vec<NodeId> = others.keys().copied().collect();
+            let are_reached = self.common.reach().settle(&ids);
+            if are_reached && self.common.cluster_clock.is_settled() && Instant::now() < due {
+                continue;
             }
-            let pause = if clock.is_settled() { SETTLED_INTERVAL } else { UNSETTLED_INTERVAL };
-            tokio::select! {
-                () = stopping.cancelled() => return,
-                () = sleep(pause) => {}
+            due = Instant::now() + SETTLED_INTERVAL;
+            join_all(others.into_iter().map(|(id, peer)| self.sample(id, peer.raft_addr))).await;
+            if self.common.reach().is_copy(self.common.clock.now()) {
+                return self.common.fail_copied();
             }
         }
     }
@@ -61,7 +66,11 @@ impl ClockSync {
         let target = Target { id, addr };
         let sent = self.common.clock.now();
         let answer = timeout(ANSWER_LIMIT, self.transport.forward(&target, Bytes::from(request)));
-        let Ok(Ok(answer)) = answer.await else { return };
+        let answer = match answer.await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(error)) => return self.note_failure(&target, sent, &error.to_string()),
+            Err(_) => return self.note_failure(&target, sent, "no answer in time"),
+        };
         let received = self.common.clock.now();
         let answer: Result<Result<AdminResponse, AdminError>, _> = serde_json::from_slice(&answer);
         if let Ok(Ok(AdminResponse::Document(document))) = answer
@@ -71,6 +80,17 @@ impl ClockSync {
             self.common.disks.note(id, serde_json::from_value(document["disk"].clone()).ok());
             let text = |key: &str| document[key].as_str().unwrap_or_default();
             self.common.servers_software.note(id, text("version"), text("commit"));
+            let report = serde_json::from_value(document["reach"].clone()).ok();
+            if self.common.reach().note_answer(id, received, report) {
+                tracing::info!(server = id, "another server can be reached again");
+            }
+        }
+    }
+
+    fn note_failure(&self, target: &Target, sent: MonoMs, why: &str) {
+        if self.common.reach().note_failure(target.id, sent, self.common.clock.now()) {
+            let (server, raft_addr) = (target.id, target.addr.as_str());
+            tracing::warn!(server, raft_addr, why, "can't reach another server");
         }
     }
 }

@@ -140,6 +140,12 @@ impl EventFollower {
             EventKind::Removed | EventKind::ClientRemoved => self.remove_node(node),
             EventKind::DrainStarted => self.set_draining(node, true),
             EventKind::DrainStopped => self.set_draining(node, false),
+            // The worker connects again at once, and its hello is judged by the new record.
+            EventKind::MachineChosen => {
+                self.sessions
+                    .registry
+                    .each_of(node, |connection| connection.end(SessionRefusal::Aged));
+            }
             // The leader has recorded the leaving that was reported here.
             EventKind::Left if !self.sessions.leases.engine.is_leader() => {
                 self.sessions.registry.each_of(node, Connection::note_left);
@@ -157,6 +163,7 @@ impl EventFollower {
             | EventKind::Stalled
             | EventKind::StallEnded
             | EventKind::GuardDied
+            | EventKind::MachineChanged
             | EventKind::ServerJoined
             | EventKind::ServerRemoved
             | EventKind::FeatureLevelHeld

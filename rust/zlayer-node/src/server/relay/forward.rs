@@ -169,7 +169,7 @@ impl Forwarder {
     }
 
     /// Carry out a request on one server, which may be this one.
-    async fn submit_to(
+    pub(super) async fn submit_to(
         &self,
         server: NodeId,
         request: ControlRequest,

@@ -1,6 +1,7 @@
 //! What servers do for one another: followers pass sessions, reports and requests on to the leader, and copy its feed of services.
 
 pub(super) mod address_watch;
+pub(super) mod claim_relay;
 pub(super) mod feed_filler;
 pub(super) mod follower_stream;
 pub(super) mod forward;

@@ -45,6 +45,8 @@ pub(crate) struct Connection {
     pub(crate) is_client: AtomicBool,
     /// Whether the node drains; sent to the worker in each ack.
     pub(crate) draining: AtomicBool,
+    /// Whether its worker is the node's recorded machine.
+    pub(crate) is_holder: AtomicBool,
     /// What its socket shares.
     pub(crate) socket: Arc<SocketState>,
     /// Number of the refusal that ends the connection; 0 while it goes on.
@@ -86,6 +88,8 @@ pub(crate) struct Connection {
 pub(crate) struct Extras {
     /// Requests for output or streams that its watch has not sent yet.
     requests: Mutex<VecDeque<Kind>>,
+    /// Number of reports since these were made.
+    reports: AtomicU32,
     /// Room for the transactions of its batches that are being carried out.
     pub(crate) batched: Semaphore,
     /// Fences of the locks that were acquired on it, and not released.
@@ -118,6 +122,7 @@ impl Connection {
             address,
             is_client: AtomicBool::new(identity.replica.is_some()),
             draining: AtomicBool::new(false),
+            is_holder: AtomicBool::new(false),
             socket,
             ending: AtomicU8::new(0),
             refused: AtomicU8::new(0),
@@ -143,6 +148,7 @@ impl Connection {
         self.extras.get_or_init(|| {
             Box::new(Extras {
                 requests: Mutex::default(),
+                reports: AtomicU32::new(0),
                 batched: Semaphore::new(BATCHED_MAX),
                 acquired: Mutex::default(),
             })
@@ -216,6 +222,23 @@ impl Connection {
             .store(window_ms.div_ceil(1_000).try_into().unwrap_or(0), Ordering::Relaxed);
         let end_secs = now.plus(window_ms).0.div_ceil(1_000).try_into().unwrap_or(u32::MAX);
         self.lease_end_secs.fetch_max(end_secs, Ordering::Relaxed);
+    }
+
+    /// Whether a report on it has had an answer.
+    pub(crate) fn was_answered(&self) -> bool {
+        self.next_beat.load(Ordering::Relaxed) != 0
+    }
+
+    /// Count a report, if anybody may look at the count.
+    pub(crate) fn note_report(&self) {
+        if let Some(extras) = self.extras.get() {
+            extras.reports.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Return a number that changes with each report from now on.
+    pub(crate) fn reports(&self) -> u32 {
+        self.extras().reports.load(Ordering::Relaxed)
     }
 
     /// What the worker was granted, for a new leader; nothing before the first answer.

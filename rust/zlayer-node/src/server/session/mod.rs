@@ -4,6 +4,7 @@ mod addresses;
 mod assignments;
 pub(super) mod byte_budget;
 pub(super) mod call;
+pub(super) mod claims;
 pub(super) mod connection;
 pub(super) mod freshness;
 mod host_watch;

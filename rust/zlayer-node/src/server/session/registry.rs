@@ -38,6 +38,14 @@ pub(crate) struct ObservedNode {
     pub(crate) resources: Option<Resources>,
 }
 
+impl Entry {
+    /// Return the newest connection with a session. One whose hello has had no answer comes last: it may be a copy's.
+    fn in_session(&self) -> Option<&Arc<Connection>> {
+        let open = self.connections.iter().filter(|connection| connection.session().is_some());
+        open.max_by_key(|connection| connection.was_answered())
+    }
+}
+
 impl Registry {
     fn nodes(&self) -> MutexGuard<'_, HashMap<NodeId, Entry>> {
         // No code leaves the map inconsistent under the lock, so a poisoned lock can be used.
@@ -64,7 +72,10 @@ impl Registry {
         entry.connections.reserve_exact(1);
         entry.connections.push(Arc::clone(connection));
         let surplus = entry.connections.len().saturating_sub(per_node_max);
-        for old in &entry.connections[..surplus] {
+        // Clones that start together must not push the original out.
+        let holder = entry.in_session().filter(|held| held.is_holder.load(Ordering::Relaxed));
+        let spared = holder.filter(|_| per_node_max > 1).map(|held| held.id);
+        for old in entry.connections.iter().filter(|old| Some(old.id) != spared).take(surplus) {
             old.end(SessionRefusal::TooManyConnections);
         }
         Arc::clone(&entry.usage)
@@ -114,9 +125,7 @@ impl Registry {
 
     /// The newest connection of a node that carries a session.
     pub(crate) fn in_session(&self, node_id: NodeId) -> Option<Arc<Connection>> {
-        let nodes = self.nodes();
-        let connections = &nodes.get(&node_id)?.connections;
-        connections.iter().rev().find(|connection| connection.session().is_some()).cloned()
+        self.nodes().get(&node_id)?.in_session().cloned()
     }
 
     /// End the connection that carries this session, if it is open.
@@ -150,7 +159,7 @@ impl Registry {
     pub(crate) fn observed(&self, node_id: NodeId) -> ObservedNode {
         let nodes = self.nodes();
         let Some(entry) = nodes.get(&node_id) else { return ObservedNode::default() };
-        let newest = entry.connections.iter().rev().find(|c| c.session().is_some());
+        let newest = entry.in_session();
         ObservedNode {
             address: newest.map(|connection| connection.address),
             resources: entry.usage.resources.read(),
@@ -173,6 +182,18 @@ mod tests {
             ([127, 0, 0, 1], 9).into(),
             Arc::default(),
         ))
+    }
+
+    #[test]
+    fn copies_of_a_worker_do_not_push_its_session_out() {
+        let registry = Registry::default();
+        let all = [1_000; 4].map(|node_id| connection(&registry, node_id));
+        assert!(all[0].take_session(SessionId(9)));
+        all[0].is_holder.store(true, Ordering::Relaxed);
+        for connection in &all {
+            registry.insert(connection, 2);
+        }
+        assert_eq!(all.map(|connection| connection.ending().is_some()), [false, true, true, false]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
+use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Handover, SessionId};
@@ -21,6 +22,7 @@ use zlayer_core::time::MonoMs;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::call::{self, Deadline, QUOTED_MAX};
+use super::claims::{Claim, Ruling};
 use super::connection::CallSource;
 use super::state::Sessions;
 use crate::compat::FirstRelease;
@@ -70,6 +72,10 @@ pub(crate) struct ReportStream<I = Streaming<ReportStatusRequest>> {
 enum SessionPhase {
     /// The first report has not come yet.
     Fresh,
+    /// The first report waits until it is known whether its machine is the node.
+    Claiming(Box<(ReportStatusRequest, oneshot::Receiver<Ruling>)>),
+    /// Its machine is the node.
+    Admitted,
     /// Reports renew the lease, here or at the leader. The incarnation is for a new lease after an expiry.
     Open { lease: Option<EngineLease>, incarnation: u64 },
     /// The worker is leaving; the report that said so is answered once that is durable.
@@ -130,6 +136,12 @@ impl<I> ReportStream<I> {
             return Err(SessionRefusal::TooFast.saying(text));
         }
         connection.socket.budget.note_report();
+        connection.note_report();
+        if let Some(claim) = self.new_claim(report) {
+            let ruling = self.sessions.claims.submit(claim);
+            self.phase = SessionPhase::Claiming(Box::new((report.clone(), ruling)));
+            return Ok(None);
+        }
         // A worker sends its next report after the answer to this one, so a late answer slows it down.
         if report.replicas.is_some() && report.hello.is_none() && !report.leaving {
             let hold_ms = reports.wait_ms(now, rate, burst / 2).min(HOLD_MAX_MS);
@@ -144,7 +156,7 @@ impl<I> ReportStream<I> {
         }
         self.seq = report.seq;
         let ack = match &self.phase {
-            SessionPhase::Fresh => self.open(report)?,
+            SessionPhase::Fresh | SessionPhase::Admitted => self.open(report)?,
             SessionPhase::Open { .. } if report.hello.is_some() => {
                 let text = "only the first report may have a hello";
                 return Err(SessionRefusal::Protocol.saying(text));
@@ -157,7 +169,9 @@ impl<I> ReportStream<I> {
                 }
             }
             // No report is read in these phases.
-            SessionPhase::Leaving | SessionPhase::Done => return Ok(None),
+            SessionPhase::Claiming(_) | SessionPhase::Leaving | SessionPhase::Done => {
+                return Ok(None);
+            }
         };
         if let Some(resources) = &report.resources {
             self.caller.usage.resources.note(resources);
@@ -188,6 +202,15 @@ impl<I> ReportStream<I> {
                 Ok(None)
             }
         }
+    }
+
+    /// Return the claim of a first report whose machine is not the recorded one.
+    fn new_claim(&self, report: &ReportStatusRequest) -> Option<Claim> {
+        let hello = report.hello.as_ref().filter(|_| matches!(self.phase, SessionPhase::Fresh))?;
+        let claim = Claim::of(hello, &self.caller.connection)?;
+        let holder =
+            self.sessions.common.state.with_state(|state| state.node(claim.node_id)?.machine);
+        holder.is_none_or(|holder| !holder.is_same(claim.machine)).then_some(claim)
     }
 
     /// Take the answer to the oldest report that waits, if it has come. The last one of a worker that leaves stays until
@@ -242,6 +265,7 @@ impl<I> ReportStream<I> {
                 return Err(why.into());
             }
         };
+        connection.is_holder.store(hello.machine.is_some(), Ordering::Relaxed);
         self.note_inventory(hello);
         self.note_software(hello);
         self.sessions.hosts.add(&connection);
@@ -429,7 +453,7 @@ impl<I> ReportStream<I> {
                 self.sessions.metrics.sessions_closed.add(1);
                 self.sessions.leases.session_ended(node, self.session, end, None);
             }
-            SessionPhase::Fresh => {}
+            SessionPhase::Fresh | SessionPhase::Claiming(_) | SessionPhase::Admitted => {}
             SessionPhase::Done => return,
         }
         self.caller.connection.release_session();
@@ -474,7 +498,18 @@ where
             if matches!(this.phase, SessionPhase::Leaving) || this.awaited.len() >= AWAITED_MAX {
                 return Poll::Pending;
             }
-            match ready!(Pin::new(&mut this.inbound).poll_next(cx)) {
+            let next = if let SessionPhase::Claiming(waiting) = &mut this.phase {
+                let ruling = ready!(Pin::new(&mut waiting.1).poll(cx));
+                let report = std::mem::take(&mut waiting.0);
+                if let Err(why) = ruling.unwrap_or_else(|_| Err(SessionRefusal::Stopping.into())) {
+                    return Poll::Ready(Some(Err(this.refuse(why))));
+                }
+                this.phase = SessionPhase::Admitted;
+                Some(Ok(report))
+            } else {
+                ready!(Pin::new(&mut this.inbound).poll_next(cx))
+            };
+            match next {
                 None => this.finish(false),
                 Some(Err(status)) => return Poll::Ready(Some(Err(this.fail(status)))),
                 Some(Ok(report)) => match this.answer(&report) {

@@ -8,6 +8,7 @@ use zlayer_wire::v1::StreamRequest;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 
 use super::addresses::Addresses;
+use super::claims::Claims;
 use super::connection::Connection;
 use super::freshness::Freshness;
 use super::host_watch::HostWatch;
@@ -39,6 +40,8 @@ pub(crate) struct Sessions {
     pub(crate) registry: Registry,
     /// Chooses the addresses of workers.
     pub(crate) addresses: Addresses,
+    /// Hellos that wait until it is known which machine is their node.
+    pub(crate) claims: Claims,
     /// Notices hosts that are gone.
     pub(crate) hosts: HostWatch,
     /// The servers that workers are told of.
@@ -77,6 +80,7 @@ impl Sessions {
             metrics,
             registry: Registry::default(),
             addresses: Addresses::default(),
+            claims: Claims::default(),
             hosts: HostWatch::default(),
             server_list: ServerList::new(options.node_id, worker_addr.to_owned()),
             local: LocalSessions::default(),

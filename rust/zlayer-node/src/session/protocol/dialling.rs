@@ -48,11 +48,16 @@ impl Protocol {
         let candidate = self.candidate.take()?;
         if candidate.has_sent_hello() {
             self.abandoned_hello_until = now.plus(ABANDONED_HELLO_MS);
-            if let Some(Primary { beat: Beat::Planned { at }, .. }) = &mut self.primary {
-                *at = now.plus(BEAT_MIN_MS).min(*at);
-            }
+            self.beat_soon(now);
         }
         Some(candidate)
+    }
+
+    /// Send the next heartbeat now, unless one is on its way.
+    pub(super) fn beat_soon(&mut self, now: MonoMs) {
+        if let Some(Primary { beat: Beat::Planned { at }, .. }) = &mut self.primary {
+            *at = now.plus(BEAT_MIN_MS).min(*at);
+        }
     }
 
     pub(super) fn advance_candidate(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
@@ -125,6 +130,7 @@ impl Protocol {
             inventory: self.config.inventory.clone(),
             // The driver knows the socket.
             local_address: String::new(),
+            machine: self.config.machine.clone(),
         };
         let replicas = self.replicas.1.clone().map(in_long_form);
         let hello = Some(hello);
@@ -200,7 +206,7 @@ impl Protocol {
             failure.kind,
             FailureKind::Removed | FailureKind::Refused | FailureKind::Superseded
         );
-        if refused && !self.announced {
+        if (refused && !self.announced) || failure.kind == FailureKind::Copied {
             return self.refused(now, failure, out);
         }
         let why = match server {

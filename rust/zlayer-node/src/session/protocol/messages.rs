@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zlayer_core::container_support::ContainerSupport;
 use zlayer_wire::v1::{
-    Inventory, ReplicaReport, ReportStatusRequest, ReportStatusResponse, Resources,
+    Inventory, Machine, ReplicaReport, ReportStatusRequest, ReportStatusResponse, Resources,
 };
 
 use crate::session::event::SessionEvent;
@@ -24,6 +24,8 @@ pub struct SessionConfig {
     pub version: String,
     /// What the worker has for replicas of services; none if it runs none.
     pub inventory: Option<Inventory>,
+    /// Where the worker runs; without it, the session takes over from any other.
+    pub machine: Option<Machine>,
     /// Waits and time limits.
     pub timing: Timing,
 }
@@ -47,6 +49,8 @@ pub(crate) enum Input {
     Assigned(LinkId, u64),
     /// The watch told where the servers are.
     Told(LinkId, Vec<String>),
+    /// The watch asked for a heartbeat.
+    BeatAsked,
     /// The watch of a link ended, the link goes on.
     WatchEnded(LinkId, Failure),
     /// New figures for the next report.

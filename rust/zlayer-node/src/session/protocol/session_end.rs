@@ -31,7 +31,10 @@ impl Protocol {
         match failure.kind {
             // The candidate's hello has superseded this session.
             FailureKind::Refused | FailureKind::Superseded if self.has_sent_hello() => {}
-            FailureKind::Removed | FailureKind::Refused | FailureKind::Superseded => {
+            FailureKind::Removed
+            | FailureKind::Refused
+            | FailureKind::Superseded
+            | FailureKind::Copied => {
                 self.refused(now, failure, out);
             }
             // The session goes on over a new connection to the same server, and the server knows it.
@@ -82,7 +85,7 @@ impl Protocol {
         self.announced = false;
         self.status.last_error = Some(failure.why.clone());
         let removed = failure.kind == FailureKind::Removed;
-        let superseded = failure.kind == FailureKind::Superseded;
+        let superseded = matches!(failure.kind, FailureKind::Superseded | FailureKind::Copied);
         out.push(Effect::Emit(SessionEvent::Refused { why: failure.why, removed, superseded }));
         if self.status.state == SessionState::Leaving {
             // The server does not count this worker any more: there is nothing to leave.

@@ -111,6 +111,7 @@ impl Protocol {
             Input::Ended(link, failure) => self.ended(now, link, self.classify(now, failure), out),
             Input::Acked(link, ack) => self.acked(now, link, &ack, out),
             Input::Assigned(link, revision) => self.assigned(link, revision, out),
+            Input::BeatAsked => self.beat_soon(now),
             Input::Told(link, servers) => self.told(now, link, &servers, out),
             Input::WatchEnded(link, failure) => {
                 self.watch_ended(now, link, self.classify(now, failure), out);
@@ -285,7 +286,10 @@ impl Protocol {
         match failure.kind {
             // The candidate's hello has superseded this session.
             FailureKind::Refused | FailureKind::Superseded if hello_sent => {}
-            FailureKind::Removed | FailureKind::Refused | FailureKind::Superseded => {
+            FailureKind::Removed
+            | FailureKind::Refused
+            | FailureKind::Superseded
+            | FailureKind::Copied => {
                 self.refused(now, failure, out);
             }
             // The report stream ends with the same status, or the connection with it.

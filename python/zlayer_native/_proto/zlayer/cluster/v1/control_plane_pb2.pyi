@@ -620,6 +620,7 @@ class Hello(_message.Message):
     REQUIRED_FEATURES_FIELD_NUMBER: _builtins.int
     INVENTORY_FIELD_NUMBER: _builtins.int
     LOCAL_ADDRESS_FIELD_NUMBER: _builtins.int
+    MACHINE_FIELD_NUMBER: _builtins.int
     incarnation: _builtins.int
     """Random and not 0, generated once per worker process. Distinguishes a restarted worker from a reconnected one."""
     version: _builtins.str
@@ -638,6 +639,12 @@ class Hello(_message.Message):
     def inventory(self) -> Global___Inventory:
         """Resources that the worker offers to replicas. Absent: the worker runs no replicas."""
 
+    @_builtins.property
+    def machine(self) -> Global___Machine:
+        """Where the worker runs. With it, a copy of the worker can't take over a session that still answers, and the worker
+        has to answer a BeatRequest. Absent: this session takes over in any case. From feature level 7.
+        """
+
     def __init__(
         self,
         *,
@@ -646,14 +653,45 @@ class Hello(_message.Message):
         required_features: _abc.Iterable[_builtins.str] | None = ...,
         inventory: Global___Inventory | None = ...,
         local_address: _builtins.str = ...,
+        machine: Global___Machine | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["inventory", b"inventory"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["inventory", b"inventory", "machine", b"machine"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "inventory", b"inventory", "local_address", b"local_address", "required_features", b"required_features", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "inventory", b"inventory", "local_address", b"local_address", "machine", b"machine", "required_features", b"required_features", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Hello: _TypeAlias = Hello  # noqa: Y015
+
+@_typing.final
+class Machine(_message.Message):
+    """Tells a worker from a copy of it. The cluster keeps only hashes of these texts. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MACHINE_ID_FIELD_NUMBER: _builtins.int
+    BOOT_ID_FIELD_NUMBER: _builtins.int
+    DATA_FOLDER_FIELD_NUMBER: _builtins.int
+    machine_id: _builtins.str
+    """Stays the same when the machine boots, such as a hash of /etc/machine-id. May be empty."""
+    boot_id: _builtins.str
+    """Changes each time that the machine boots."""
+    data_folder: _builtins.str
+    """Differs between the folder with the worker's identity and a copy of it in the same boot, such as its device and inode."""
+    def __init__(
+        self,
+        *,
+        machine_id: _builtins.str = ...,
+        boot_id: _builtins.str = ...,
+        data_folder: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "data_folder", b"data_folder", "machine_id", b"machine_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Machine: _TypeAlias = Machine  # noqa: Y015
 
 @_typing.final
 class Inventory(_message.Message):
@@ -897,6 +935,7 @@ class WatchAssignmentsResponse(_message.Message):
     LOGS_FIELD_NUMBER: _builtins.int
     RENEWAL_FIELD_NUMBER: _builtins.int
     STREAM_FIELD_NUMBER: _builtins.int
+    BEAT_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     SOURCE_ADDRESS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
@@ -935,6 +974,10 @@ class WatchAssignmentsResponse(_message.Message):
     def stream(self) -> Global___StreamRequest:
         """Requests a stream; the revision is unchanged. Sent only to workers of feature level 5 or later."""
 
+    @_builtins.property
+    def beat(self) -> Global___BeatRequest:
+        """Requests a heartbeat at once; the revision is unchanged. A worker whose Hello has no `machine` may ignore it."""
+
     def __init__(
         self,
         *,
@@ -945,18 +988,36 @@ class WatchAssignmentsResponse(_message.Message):
         logs: Global___LogRequest | None = ...,
         renewal: Global___RenewalRequest | None = ...,
         stream: Global___StreamRequest | None = ...,
+        beat: Global___BeatRequest | None = ...,
         more: _builtins.bool = ...,
         source_address: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "kind", b"kind", "logs", b"logs", "renewal", b"renewal", "servers", b"servers", "snapshot", b"snapshot", "stream", b"stream"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["beat", b"beat", "delta", b"delta", "kind", b"kind", "logs", b"logs", "renewal", b"renewal", "servers", b"servers", "snapshot", b"snapshot", "stream", b"stream"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "kind", b"kind", "logs", b"logs", "more", b"more", "renewal", b"renewal", "revision", b"revision", "servers", b"servers", "snapshot", b"snapshot", "source_address", b"source_address", "stream", b"stream"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["beat", b"beat", "delta", b"delta", "kind", b"kind", "logs", b"logs", "more", b"more", "renewal", b"renewal", "revision", b"revision", "servers", b"servers", "snapshot", b"snapshot", "source_address", b"source_address", "stream", b"stream"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["snapshot", "servers", "delta", "logs", "renewal", "stream"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["snapshot", "servers", "delta", "logs", "renewal", "stream", "beat"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___WatchAssignmentsResponse: _TypeAlias = WatchAssignmentsResponse  # noqa: Y015
+
+@_typing.final
+class BeatRequest(_message.Message):
+    """Asks the worker to show that it still runs, because another machine claims its node. Set by the server."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BeatRequest: _TypeAlias = BeatRequest  # noqa: Y015
 
 @_typing.final
 class RenewalRequest(_message.Message):

@@ -358,6 +358,7 @@ class RenewRequest(_message.Message):
     CSR_DER_FIELD_NUMBER: _builtins.int
     NONCE_FIELD_NUMBER: _builtins.int
     SIGNATURE_FIELD_NUMBER: _builtins.int
+    BOOTSTRAP_TOKEN_FIELD_NUMBER: _builtins.int
     old_certificate_der: _builtins.bytes
     """The certificate that is replaced, X.509, DER, as the cluster issued it."""
     csr_der: _builtins.bytes
@@ -369,6 +370,10 @@ class RenewRequest(_message.Message):
 
       "zlayer-renew-v1" || 0x00 || cluster id || 0x00 || SHA-256(old_certificate_der) || SHA-256(csr_der) || nonce
     """
+    bootstrap_token: _builtins.str
+    """As RegisterRequest.bootstrap_token. It is read only if the old certificate expired too long ago to be renewed without
+    one, and is then used once. From feature level 7.
+    """
     def __init__(
         self,
         *,
@@ -376,10 +381,11 @@ class RenewRequest(_message.Message):
         csr_der: _builtins.bytes = ...,
         nonce: _builtins.bytes = ...,
         signature: _builtins.bytes = ...,
+        bootstrap_token: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_der", b"csr_der", "nonce", b"nonce", "old_certificate_der", b"old_certificate_der", "signature", b"signature"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bootstrap_token", b"bootstrap_token", "csr_der", b"csr_der", "nonce", b"nonce", "old_certificate_der", b"old_certificate_der", "signature", b"signature"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -77,7 +77,7 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     REASON_WRONG_CLUSTER: _Reason.ValueType  # 39
     """The token belongs to another cluster."""
     REASON_IDENTITY_COPIED: _Reason.ValueType  # 40
-    """The certificate was already renewed with a different key."""
+    """The certificate was already renewed with a different key, or another machine is this node."""
     REASON_AGE: _Reason.ValueType  # 60
     """The connection has reached its maximum age."""
     REASON_CERTIFICATE_EXPIRED: _Reason.ValueType  # 61
@@ -98,6 +98,8 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     """The node id in a report differs from the one in the certificate."""
     REASON_REPLACED: _Reason.ValueType  # 69
     """Another session of the same process has replaced this one."""
+    REASON_MACHINE_IN_DOUBT: _Reason.ValueType  # 70
+    """The node may still run on another machine."""
     REASON_NOT_GRANTED: _Reason.ValueType  # 80
     """The identity lacks a grant."""
     REASON_LOCK_HELD: _Reason.ValueType  # 81
@@ -169,7 +171,7 @@ REASON_TOKEN_USED_UP: Reason.ValueType  # 38
 REASON_WRONG_CLUSTER: Reason.ValueType  # 39
 """The token belongs to another cluster."""
 REASON_IDENTITY_COPIED: Reason.ValueType  # 40
-"""The certificate was already renewed with a different key."""
+"""The certificate was already renewed with a different key, or another machine is this node."""
 REASON_AGE: Reason.ValueType  # 60
 """The connection has reached its maximum age."""
 REASON_CERTIFICATE_EXPIRED: Reason.ValueType  # 61
@@ -190,6 +192,8 @@ REASON_WRONG_NODE_ID: Reason.ValueType  # 68
 """The node id in a report differs from the one in the certificate."""
 REASON_REPLACED: Reason.ValueType  # 69
 """Another session of the same process has replaced this one."""
+REASON_MACHINE_IN_DOUBT: Reason.ValueType  # 70
+"""The node may still run on another machine."""
 REASON_NOT_GRANTED: Reason.ValueType  # 80
 """The identity lacks a grant."""
 REASON_LOCK_HELD: Reason.ValueType  # 81

@@ -44,6 +44,7 @@ impl Bench {
             incarnation: 7,
             version: "1.2.3".into(),
             inventory: None,
+            machine: None,
             timing,
         };
         let mut bench = Self {

@@ -356,6 +356,17 @@ fn one_that_another_process_superseded_does_not() {
 }
 
 #[test]
+fn a_copy_gives_up_even_while_it_changes_connections() {
+    let (mut bench, link, _) = Bench::connected(1, 1, 9_000);
+    bench.give(Input::Ended(link, failure(FailureKind::Aged)));
+    let (next, _) = bench.take_dial();
+    bench.give(Input::Ended(next, failure(FailureKind::Copied)));
+    assert_eq!(bench.state(), SessionState::Refused);
+    bench.take();
+    assert!(bench.sleep_until_asked(3_600_000).is_none());
+}
+
+#[test]
 fn a_hello_that_is_given_up_is_followed_by_a_beat() {
     let (mut bench, link) = given_up();
     bench.sleep(BEAT_MIN_MS);

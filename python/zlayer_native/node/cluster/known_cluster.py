@@ -1,0 +1,61 @@
+"""A machine whose configuration names its cluster starts only with that cluster's data."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from zlayer_native.errors import IdentityError
+from zlayer_native.node.config import Config, WorkerTierWorker
+from zlayer_native.node.identity.authority_files import is_there, read_cluster_id
+from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.system.files import private_files as files
+
+
+def check_known_cluster(config: Config) -> None:
+    """Check that the folders hold the data of the cluster that `cluster_id` names; change nothing.
+
+    Raises:
+        IdentityError: the data is missing, or is another cluster's.
+    """
+    cluster = config.cluster
+    if config.cluster_id is None:
+        return
+    with files.judged_as_after_start():
+        if isinstance(cluster, WorkerTierWorker):
+            _check_worker(config.cluster_id, cluster.identity_dir)
+        else:
+            ca_dir = getattr(cluster, "worker_ca_dir", None) or config.data_dir / "cluster"
+            _check_server(config.cluster_id, ca_dir, config.data_dir)
+
+
+def _check_server(cluster_id: str, ca_dir: Path, data_dir: Path) -> None:
+    if not is_there(ca_dir):
+        raise _missing(ca_dir, cluster_id)
+    _compare(ca_dir, read_cluster_id(ca_dir), cluster_id)
+    log = data_dir / "control"  # It may be on another disk than the CA.
+    if not files.exists(log) or not any(log.glob("*")):
+        raise _missing(log, cluster_id)
+
+
+def _check_worker(cluster_id: str, identity_dir: Path) -> None:
+    store = IdentityStore(identity_dir)
+    if not store.check():
+        raise _missing(identity_dir, cluster_id)
+    if (identity := store.peek()) is not None:
+        _compare(identity_dir, identity.cluster_id, cluster_id)
+
+
+def _missing(folder: Path, cluster_id: str) -> IdentityError:
+    return IdentityError(
+        f"{folder} holds no data of cluster {cluster_id}, which cluster_id names: mount its disk."
+        " If the data is lost for good, take cluster_id out of the configuration, and set this"
+        " machine up anew"
+    )
+
+
+def _compare(folder: Path, found: str, cluster_id: str) -> None:
+    if found != cluster_id:
+        raise IdentityError(
+            f"{folder} belongs to cluster {found}, but cluster_id is {cluster_id}: mount the right"
+            " disk, or correct the configuration"
+        )

@@ -1,0 +1,109 @@
+"""Where a server's data folder was last used, so that a copy of it finds the original."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import socket
+import ssl
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from zlayer_native.errors import IdentityError, ServerCopied
+from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.model.scalars.addresses import split
+from zlayer_native.node.identity.names import member_uri, server_name
+from zlayer_native.system.files import private_files as files
+from zlayer_native.system.machine import fingerprint
+
+_FILE = "run/last-start.json"
+#: Seconds for the original to answer. Chosen: a server that has moved starts that much later, once.
+_ANSWER_SECS = 3.0
+
+
+@dataclass(frozen=True)
+class LastStart:
+    """A start of a server.
+
+    Attributes:
+        place: the boot and the folder.
+        peer_addr: `host:port` at which other servers dialled it; empty if there could be none.
+        hosts: the hosts of the addresses that its core listened at.
+    """
+
+    place: str = ""
+    peer_addr: str = ""
+    hosts: list[str] = field(default_factory=list)
+
+    @classmethod
+    def read(cls, data_dir: Path) -> LastStart:
+        """Return the last start; an empty one if its file is missing or damaged."""
+        try:
+            kept = json.loads(files.read_private(data_dir / _FILE))
+            return cls(str(kept["place"]), str(kept["peer_addr"]), list(kept["hosts"]))
+        except (IdentityError, ValueError, KeyError, TypeError):
+            return cls()
+
+
+def note_start(options: ServerOptions, raft_address: str | None) -> None:
+    """Record a start that has succeeded, with its Raft port at `raft_address`."""
+    data_dir = Path(options["control_dir"]).parent
+    listening, peer_addr = [options["listen"], options.get("dns")], ""
+    if raft := options.get("raft"):
+        listening.append(raft["listen"])
+        peer_addr = raft["advertise"] or raft_address or ""
+    if static := options.get("static_cluster"):
+        listening.append(static["listen"])
+        own = (peer["api_addr"] for peer in static["peers"] if peer["id"] == options["node_id"])
+        peer_addr = next(own, "")
+    hosts = sorted({split(address)[0] for address in listening if address})
+    start = LastStart(_place(data_dir), peer_addr, hosts)
+    if start != LastStart.read(data_dir):
+        with contextlib.suppress(IdentityError):  # A full disk keeps no server from starting.
+            files.write_private(data_dir / _FILE, json.dumps(asdict(start)).encode())
+
+
+async def refuse_copy(options: ServerOptions) -> None:
+    """Check, before this server listens or votes, that it does not run elsewhere.
+
+    Raises:
+        ServerCopied: a server with this id answers where the folder was last used.
+    """
+    data_dir = Path(options["control_dir"]).parent
+    last = LastStart.read(data_dir)
+    if (
+        last.peer_addr
+        and last.place != _place(data_dir)
+        and await _runs_at(last.peer_addr, options)
+    ):
+        raise ServerCopied(
+            f"another machine is server {options['node_id']}, at {last.peer_addr}, and {data_dir}"
+            " is a copy of its data folder. Set the folder aside, and add this machine as a new"
+            " server. To move the server, stop it there, and copy its folder again"
+        )
+
+
+def _place(data_dir: Path) -> str:
+    return f"{fingerprint.boot_id()} {fingerprint.folder_id(data_dir)}"
+
+
+async def _runs_at(address: str, options: ServerOptions) -> bool:
+    """Whether a certificate of this very server is shown at an address."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(cadata=options["ca_pem"])
+    context.set_alpn_protocols(["h2"])
+    cluster_id = options["cluster_id"]
+    try:
+        names = await asyncio.to_thread(_names_at, address, context, server_name(cluster_id))
+    except (OSError, ValueError):
+        return False
+    return ("URI", member_uri(cluster_id, "server", options["node_id"])) in names
+
+
+def _names_at(address: str, context: ssl.SSLContext, name: str) -> tuple[object, ...]:
+    with (
+        socket.create_connection(split(address), _ANSWER_SECS) as plain,
+        context.wrap_socket(plain, server_hostname=name) as secured,
+    ):
+        return tuple((secured.getpeercert() or {}).get("subjectAltName", ()))

@@ -1,0 +1,85 @@
+"""A server's wait for addresses that its machine does not have yet, as early in a boot."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import socket
+
+from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
+from zlayer_native.node.cluster.last_start import LastStart
+from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer
+from zlayer_native.node.daemon import notify
+from zlayer_native.node.daemon.http.placement import Placement
+from zlayer_native.node.daemon.http.sockets import bind_all, outward_addresses
+from zlayer_native.system.log import RepeatFilter, get_logger
+from zlayer_native.system.time_limits import time_limit
+
+_RETRY_SECS = 0.5
+#: Seconds that systemd is asked for at each try. Chosen: longer than a name lookup that fails.
+_STILL_STARTING_SECS = 120.0
+
+_log = get_logger("zlayer.server")
+
+
+async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
+    """Wait until the machine has the addresses to listen at; return False if stopped before.
+
+    An address that the server has never used may be a mistake. Without `cluster_id` it is not
+    waited for, so that the start fails.
+    """
+    used, repeats = LastStart.read(config.data_dir).hosts, RepeatFilter()
+    for address in _needed(config):
+        host, _ = split(address)
+        if is_loopback(host) or is_wildcard(host):
+            continue
+        while (config.cluster_id or host in used) and (why := await asyncio.to_thread(_lack, host)):
+            text = f"waiting for the address {address}: {why}; if it has changed, correct it"
+            notify.still_starting(_STILL_STARTING_SECS)
+            notify.status(text)
+            if repeats.due(text) is not None:
+                _log.warning(text)
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(_RETRY_SECS):
+                    await stopping.wait()
+                return False
+        with contextlib.suppress(OSError):  # The start says why.
+            if not await asyncio.to_thread(outward_addresses, host):
+                _log.warning(
+                    "no other machine reaches this port, because its name stands for loopback"
+                    " here: correct /etc/hosts, or configure an IP address",
+                    address=address,
+                )
+    return True
+
+
+def _needed(config: Config) -> list[str]:
+    """Return the addresses without which the server does not start."""
+    cluster, placement = config.cluster, Placement.of(config)
+    addresses = [placement.bind, config.dns.bind]
+    if isinstance(cluster, Static):
+        addresses.append(placement.shared or placement.api_addr)
+    if isinstance(cluster, WorkerTierServer | Raft):
+        own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+        addresses.append(cluster.raft_bind or own.raft_addr)
+    if isinstance(cluster, WorkerTierServer):
+        addresses.append(cluster.worker_grpc_addr)
+    return [address for address in addresses if address]
+
+
+def _lack(host: str) -> str:
+    """Return why the machine has none of a host's addresses; empty if waiting would not help."""
+    why = ""
+    try:
+        addresses = outward_addresses(host)
+    except socket.gaierror as error:
+        return f"its name can't be resolved ({error.strerror})"
+    for address in addresses:
+        try:
+            bind_all(address, 0)[0].close()
+        except OSError as error:
+            why = "this machine does not have it" if error.errno == errno.EADDRNOTAVAIL else why
+        else:
+            return ""
+    return why

@@ -1,0 +1,200 @@
+//! Which machine is a node, when copies of a worker's data folder claim it too.
+//!
+//! The node's record names the machine. So every server knows it, also after a change of leader.
+
+use serde::{Deserialize, Serialize};
+
+use crate::level_range::FeatureLevel;
+
+/// Level from which the log records the machines of nodes.
+pub const MACHINES_LEVEL: FeatureLevel = 7;
+
+/// Where a worker runs, as hashes. They tell accidents apart, and prove nothing: a copy has the node's key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "NodeMachine"))]
+#[serde(deny_unknown_fields)]
+pub struct Machine {
+    /// Of the machine id, which a clone may have kept.
+    pub id: u32,
+    /// Of the boot id.
+    pub boot: u32,
+    /// Of the data folder.
+    pub folder: u32,
+    /// Of the IP addresses with which it claimed the node.
+    pub address: u32,
+}
+
+impl Machine {
+    /// Hash the texts. The hashes are stored, so the function (FNV-1a) must stay.
+    pub fn new(id: &str, boot: &str, folder: &str, address: &str) -> Self {
+        let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        let [id, boot, folder, address] =
+            [id, boot, folder, address].map(|text| text.bytes().fold(0x811C_9DC5, step));
+        Self { id, boot, folder, address }
+    }
+
+    /// Whether both are one folder in one boot. The folder's lock lets only one worker run there.
+    pub fn is_same(self, other: Self) -> bool {
+        (self.boot, self.folder) == (other.boot, other.folder)
+    }
+
+    /// Whether both have one machine id and address, which two running machines hardly have.
+    fn shares_host(self, other: Self) -> bool {
+        (self.id, self.address) == (other.id, other.address)
+    }
+
+    /// Whether this is more like `other` than like `holder`, also after a reboot.
+    fn is_rather(self, other: Self, holder: Self) -> bool {
+        let is_like = |known: Self| self.shares_host(known) && self.folder == known.folder;
+        self.is_same(other)
+            || (self.id == other.id && self.id != holder.id)
+            || (is_like(other) && !is_like(holder))
+    }
+}
+
+/// The last machine that has claimed a node, other than its present one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OtherMachine {
+    /// Where its worker ran.
+    pub machine: Machine,
+    /// Its IP address, for people; may be empty.
+    pub address: String,
+    /// What has become of its claim.
+    pub standing: Standing,
+}
+
+/// What has become of another machine's claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Standing {
+    /// It had the node and its volumes before. If it returns, its disk was probably copied, not moved.
+    Former,
+    /// It is refused, and an administrator has to choose.
+    Disputed,
+    /// It is refused, because an administrator has chosen.
+    Rejected,
+}
+
+/// One of two machines that have claimed a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum MachineChoice {
+    /// The machine that is the node now.
+    Current,
+    /// The machine that was refused last.
+    Refused,
+}
+
+/// What is known of the session that a node had before a claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HolderSession {
+    /// The node is not `Ready`, or the claim is of that very process.
+    Gone,
+    /// The node is `Ready`, and its worker has not been asked.
+    Unasked,
+    /// The node is `Ready`, but its worker has not answered.
+    Silent,
+    /// Its worker has answered.
+    Answers,
+}
+
+/// What to do about a machine that claims a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClaimStep {
+    /// Open its session.
+    Admit,
+    /// Refuse it for good.
+    Refuse,
+    /// Record it as the node's machine.
+    Record,
+    /// Record it as refused.
+    Dispute,
+    /// Ask the node's worker whether it still runs.
+    Ask,
+}
+
+/// Decide on the claim of `claimant`, given the machines in the node's record.
+pub fn judge_claim(
+    claimant: Machine,
+    holder: Option<Machine>,
+    other: Option<&OtherMachine>,
+    session: HolderSession,
+) -> ClaimStep {
+    let Some(holder) = holder else { return ClaimStep::Record };
+    if claimant.is_same(holder) {
+        return ClaimStep::Admit;
+    }
+    if let Some(refused) = other.filter(|other| other.standing != Standing::Former) {
+        if claimant.is_rather(refused.machine, holder) {
+            return ClaimStep::Refuse;
+        }
+        // Where there is one clone there may be more, so the node stays where it is until somebody has chosen.
+        let is_holder = claimant.shares_host(holder) || claimant.is_rather(holder, refused.machine);
+        if refused.standing == Standing::Disputed && !is_holder {
+            return ClaimStep::Dispute;
+        }
+    }
+    let has_rebooted = claimant.shares_host(holder) && claimant.boot != holder.boot;
+    match session {
+        HolderSession::Answers => ClaimStep::Dispute,
+        HolderSession::Gone => ClaimStep::Record,
+        HolderSession::Silent if has_rebooted => ClaimStep::Record,
+        // A silent worker may be on its way to another server. If it is not, its node soon ceases to be `Ready`.
+        HolderSession::Silent | HolderSession::Unasked => ClaimStep::Ask,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ClaimStep::{Admit, Ask, Dispute, Record, Refuse};
+    use super::HolderSession::{Answers, Gone, Silent, Unasked};
+    use super::*;
+
+    const HOLDER: Machine = Machine { id: 1, boot: 1, folder: 1, address: 1 };
+    const COPY: Machine = Machine { folder: 2, ..HOLDER };
+    const CLONE: Machine = Machine { boot: 2, address: 2, ..HOLDER };
+    const CLONE_WITH_OWN_ID: Machine = Machine { id: 2, ..CLONE };
+
+    fn rebooted(machine: Machine) -> Machine {
+        Machine { boot: 9, ..machine }
+    }
+
+    #[test]
+    fn only_a_restart_or_a_reboot_gets_past_a_worker_that_may_still_run() {
+        for (claimant, steps) in [
+            (Machine { address: 7, ..HOLDER }, [Admit; 4]),
+            (rebooted(HOLDER), [Record, Ask, Record, Dispute]),
+            (COPY, [Record, Ask, Ask, Dispute]),
+            (CLONE, [Record, Ask, Ask, Dispute]),
+            (CLONE_WITH_OWN_ID, [Record, Ask, Ask, Dispute]),
+        ] {
+            let judge = |session| judge_claim(claimant, Some(HOLDER), None, session);
+            assert_eq!([Gone, Unasked, Silent, Answers].map(judge), steps, "{claimant:?}");
+            assert_eq!(judge_claim(claimant, None, None, Unasked), Record);
+        }
+    }
+
+    #[test]
+    fn a_refused_machine_stays_out_while_the_holder_reboots() {
+        for machine in [COPY, CLONE, CLONE_WITH_OWN_ID] {
+            for (standing, of_third) in
+                [(Standing::Disputed, Dispute), (Standing::Rejected, Record)]
+            {
+                let refused = OtherMachine { machine, address: String::new(), standing };
+                let judge = |claimant| judge_claim(claimant, Some(HOLDER), Some(&refused), Gone);
+                assert_eq!([machine, rebooted(machine)].map(judge), [Refuse; 2], "{machine:?}");
+                assert_eq!([HOLDER, rebooted(HOLDER)].map(judge), [Admit, Record], "{machine:?}");
+                let third = Machine { id: 3, boot: 3, folder: 1, address: 3 };
+                assert_eq!(judge(third), of_third);
+            }
+        }
+    }
+
+    #[test]
+    fn the_stored_hashes_stay_the_same() {
+        let Machine { id, boot, folder, .. } = Machine::new("", "a", "foobar", "");
+        assert_eq!([id, boot, folder], [0x811C_9DC5, 0xE40C_292C, 0xBF9C_F968]);
+    }
+}

@@ -1,0 +1,225 @@
+//! Which servers reach each other. Each one calls all the others, and answers with the results of its own calls.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::NodeId;
+use crate::time::MonoMs;
+
+/// Time after which calls count as failing, or as working again, milliseconds. Chosen: longer than a call and the pause after it.
+const STEADY_MS: u64 = 3_000;
+
+/// Calls in a row that have to fail. Chosen: a pause of the caller fails one.
+const FAILURES_MIN: u32 = 3;
+
+/// Answers of another process that prove it to run beside this one. Derived: a predecessor may have given the first, and one
+/// that was on its way.
+const SIGHTINGS_MIN: u32 = 3;
+
+/// The process of a server, when it answered a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sighting {
+    /// Random number of the process.
+    pub incarnation: u64,
+    /// For how long it had run, milliseconds.
+    pub uptime_ms: u64,
+}
+
+/// A server's answer to a call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReachReport {
+    /// The process that answers.
+    pub own: Sighting,
+    /// The processes that answered its latest calls.
+    pub reached: Vec<(NodeId, Sighting)>,
+    /// The servers that it can't reach.
+    pub unreached: Vec<NodeId>,
+}
+
+/// The latest calls to one server that all had the same result.
+#[derive(Debug, Default)]
+struct Calls {
+    first: MonoMs,
+    last: MonoMs,
+    /// Their number if they failed, or else 0.
+    failures: u32,
+    /// The latest answer; none from a release before 0.4.0.
+    report: Option<ReachReport>,
+    /// Another process that the server reaches under this one's id, and how often it has.
+    twin: Option<(Sighting, u32)>,
+}
+
+impl Calls {
+    fn is_failing(&self) -> bool {
+        self.failures >= FAILURES_MIN && self.last.since(self.first) >= STEADY_MS
+    }
+
+    /// Whether they had worked for a while at that time.
+    fn worked_at(&self, at: MonoMs) -> bool {
+        self.failures == 0 && at.since(self.first) >= STEADY_MS
+    }
+
+    fn unreached(&self) -> &[NodeId] {
+        self.report.as_ref().map(|report| report.unreached.as_slice()).unwrap_or_default()
+    }
+}
+
+/// What one server knows of the calls between all.
+#[derive(Debug)]
+pub struct ServerReach {
+    own: NodeId,
+    incarnation: u64,
+    started: MonoMs,
+    calls: BTreeMap<NodeId, Calls>,
+}
+
+impl ServerReach {
+    /// Begin for the process `incarnation` of the server `own`.
+    pub fn new(own: NodeId, incarnation: u64, started: MonoMs) -> Self {
+        Self { own, incarnation, started, calls: BTreeMap::new() }
+    }
+
+    /// Forget the servers that are not among `others`. Return whether all is known to be well, so that calls can be rare.
+    pub fn settle(&mut self, others: &[NodeId]) -> bool {
+        self.calls.retain(|id, _| others.contains(id));
+        // The other server needs as long to find that its own calls fail.
+        let is_well = |calls: &Calls| {
+            let is_old = calls.last.since(calls.first) >= 3 * STEADY_MS;
+            is_old && calls.failures == 0 && calls.unreached().is_empty()
+        };
+        self.calls.len() == others.len() && self.calls.values().all(is_well)
+    }
+
+    /// Note a call that failed. Return whether the server counts as unreached from now on.
+    pub fn note_failure(&mut self, id: NodeId, sent: MonoMs, now: MonoMs) -> bool {
+        let calls = self.calls.entry(id).or_default();
+        if calls.failures == 0 {
+            *calls = Calls { first: sent, ..Calls::default() };
+        }
+        let was_failing = calls.is_failing();
+        (calls.last, calls.failures) = (now, calls.failures.saturating_add(1));
+        calls.is_failing() && !was_failing
+    }
+
+    /// Note an answer. Return whether the server counted as unreached until now.
+    pub fn note_answer(&mut self, id: NodeId, now: MonoMs, report: Option<ReachReport>) -> bool {
+        let before = self.calls.remove(&id);
+        let was_failing = before.as_ref().is_some_and(Calls::is_failing);
+        let process = |report: Option<&ReachReport>| report.map(|report| report.own.incarnation);
+        let (first, known_twin) = before
+            .filter(|calls| calls.failures == 0)
+            .filter(|calls| process(calls.report.as_ref()) == process(report.as_ref()))
+            .map_or((now, None), |calls| (calls.first, calls.twin));
+        let twin = (report.iter().flat_map(|report| &report.reached))
+            .find(|(server, seen)| *server == self.own && seen.incarnation != self.incarnation)
+            .map(|&(_, seen)| match known_twin {
+                Some((known, count)) if known.incarnation == seen.incarnation => {
+                    (seen, count + u32::from(seen != known))
+                }
+                _ => (seen, 1),
+            });
+        self.calls.insert(id, Calls { first, last: now, failures: 0, report, twin });
+        was_failing
+    }
+
+    /// Return this server's answer to a call.
+    pub fn report(&self, now: MonoMs) -> ReachReport {
+        let all = || self.calls.iter();
+        ReachReport {
+            own: Sighting { incarnation: self.incarnation, uptime_ms: now.since(self.started) },
+            reached: all()
+                .filter_map(|(id, calls)| Some((*id, calls.report.as_ref()?.own)))
+                .collect(),
+            unreached: all().filter(|(_, calls)| calls.is_failing()).map(|(id, _)| *id).collect(),
+        }
+    }
+
+    /// Return the other servers that can't reach `id`, although it runs. What they said while it was down does not count.
+    pub fn unreached_by(&self, id: NodeId) -> Vec<NodeId> {
+        let ran_at = |at| id == self.own || self.calls.get(&id).is_some_and(|to| to.worked_at(at));
+        let misses = |calls: &Calls| {
+            calls.unreached().contains(&id) && calls.worked_at(calls.last) && ran_at(calls.last)
+        };
+        self.calls.iter().filter(|(_, calls)| misses(calls)).map(|(caller, _)| *caller).collect()
+    }
+
+    /// Whether another server reaches an older process under this one's id. Of two processes, only one can find that.
+    pub fn is_copy(&self, now: MonoMs) -> bool {
+        let mut twins = self.calls.values().filter_map(|calls| calls.twin);
+        twins
+            .any(|(twin, count)| count >= SIGHTINGS_MIN && twin.uptime_ms > now.since(self.started))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The servers 1 to 3, and perhaps further processes, which nobody calls.
+    struct Servers(Vec<ServerReach>, MonoMs);
+
+    impl Servers {
+        fn new() -> Self {
+            Self((1..=3).map(|id| ServerReach::new(id, id, MonoMs(0))).collect(), MonoMs(0))
+        }
+
+        /// Have all call each other once a second. Calls along the `cut` paths fail.
+        fn run(&mut self, seconds: u64, cut: &[(NodeId, NodeId)]) {
+            for _ in 0..seconds {
+                self.1 = self.1.plus(1_000);
+                let reports = [0, 1, 2].map(|index| self.0[index].report(self.1));
+                for caller in &mut self.0 {
+                    for (id, report) in (1..).zip(&reports) {
+                        if cut.contains(&(caller.own, id)) {
+                            caller.note_failure(id, self.1, self.1);
+                        } else if id != caller.own {
+                            caller.note_answer(id, self.1, Some(report.clone()));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_path_that_is_closed_one_way_is_known_while_it_lasts() {
+        for (from, to) in [(2, 1), (2, 3)] {
+            let mut servers = Servers::new();
+            servers.run(2, &[(from, to)]);
+            assert!(servers.0[0].unreached_by(to).is_empty());
+            servers.run(10, &[(from, to)]);
+            assert_eq!(servers.0[0].unreached_by(to), [from]);
+            assert!(!servers.0[0].settle(&[2, 3]));
+            servers.run(2, &[]);
+            assert!(servers.0[0].unreached_by(to).is_empty() && servers.0[0].settle(&[2, 3]));
+        }
+    }
+
+    #[test]
+    fn a_server_that_has_restarted_is_neither_unreached_nor_a_copy() {
+        for down_secs in [0, 10] {
+            let mut servers = Servers::new();
+            servers.run(60, &[]);
+            servers.run(down_secs, &[(1, 3), (2, 3)]);
+            servers.0[2] = ServerReach::new(3, 33, servers.1);
+            for _ in 0..10 {
+                servers.run(1, &[]);
+                assert!(servers.0.iter().all(|server| server.unreached_by(3).is_empty()));
+                assert!(!servers.0[2].is_copy(servers.1));
+            }
+        }
+    }
+
+    #[test]
+    fn of_two_machines_with_one_id_the_newcomer_yields() {
+        let mut servers = Servers::new();
+        servers.run(60, &[]);
+        servers.0.push(ServerReach::new(3, 33, servers.1));
+        servers.run(3, &[]);
+        assert!(servers.0[3].is_copy(servers.1) && !servers.0[2].is_copy(servers.1));
+        servers.0.swap(2, 3);
+        servers.run(10, &[]);
+        assert!(!servers.0[3].is_copy(servers.1), "the older one stays, whomever the others reach");
+    }
+}

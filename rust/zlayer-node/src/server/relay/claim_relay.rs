@@ -1,0 +1,178 @@
+//! Judges the claims of machines by the rules of [`zlayer_core::machine`], and brings the results into the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use zlayer_core::advice::{Advice, AdviceVerb};
+use zlayer_core::command::Command;
+use zlayer_core::machine::{ClaimStep, HolderSession, MACHINES_LEVEL, judge_claim};
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::state::State;
+
+use super::forward::Forwarder;
+use crate::refusal::SessionRefusal;
+use crate::requests::{AdminRequest, AdminResponse};
+use crate::server::control_request::ControlRequest;
+use crate::server::session::claims::{BEAT_LIMIT, Claim, Ruling};
+
+/// Time after which a worker is told to try again. Derived: less than it waits for the answer to a hello.
+const RULING_LIMIT: Duration = Duration::from_secs(4);
+
+/// Time before a step that has decided nothing is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Time between two checks whether the feature level has risen.
+const LEVEL_CHECK: Duration = Duration::from_millis(500);
+
+/// Claims from before that which are recorded at each check. Chosen: a small share of the proposals that a leader lets wait.
+const DEFERRED_MAX: usize = 256;
+
+/// The task.
+pub(crate) struct ClaimRelay {
+    pub(crate) forwarder: Arc<Forwarder>,
+}
+
+impl ClaimRelay {
+    /// Run until the server stops.
+    pub(crate) async fn run(self) {
+        self.forwarder.admin.common.stopping.run_until_cancelled(self.serve()).await;
+    }
+
+    async fn serve(&self) {
+        let sessions = &self.forwarder.admin.sessions;
+        let mut checks = sessions.common.checks.every(LEVEL_CHECK);
+        let (mut judging, mut recording) = (FuturesUnordered::new(), FuturesUnordered::new());
+        // Admitted while the log could not record machines.
+        let mut deferred = BTreeMap::<NodeId, Claim>::new();
+        loop {
+            let unrecorded: Option<Claim> = tokio::select! {
+                claims = sessions.claims.take() => {
+                    for (claim, reply) in claims {
+                        judging.push(self.answer(claim, reply));
+                    }
+                    None
+                }
+                () = checks.tick(), if !deferred.is_empty() && recording.is_empty() => {
+                    while self.has_level()
+                        && recording.len() < DEFERRED_MAX
+                        && let Some((_, claim)) = deferred.pop_first()
+                    {
+                        recording.push(self.record_first(claim));
+                    }
+                    None
+                }
+                Some(claim) = judging.next() => claim,
+                Some(claim) = recording.next() => claim,
+            };
+            deferred.extend(unrecorded.map(|claim| (claim.node_id, claim)));
+        }
+    }
+
+    fn has_level(&self) -> bool {
+        self.forwarder.admin.common.state.with_state(State::feature_level) >= MACHINES_LEVEL
+    }
+
+    /// Record the machine of a node that has none. Return the claim if that has to be tried again.
+    async fn record_first(&self, claim: Claim) -> Option<Claim> {
+        let Claim { node_id, machine, .. } = claim;
+        let command = Command::ClaimNode { node_id, epoch: 0, holder: None, machine };
+        (!self.propose(command).await).then_some(claim)
+    }
+
+    /// Return whether the command was applied.
+    async fn propose(&self, command: Command) -> bool {
+        Box::pin(self.forwarder.submit(ControlRequest::Command(command))).await.is_ok()
+    }
+
+    /// Rule on a claim, while its connection lasts. Return it if it was admitted without a record.
+    async fn answer(&self, claim: Claim, mut reply: oneshot::Sender<Ruling>) -> Option<Claim> {
+        let (node_id, mut session) = (claim.node_id, HolderSession::Unasked);
+        let judged = tokio::select! {
+            () = reply.closed() => return None,
+            judged = timeout(RULING_LIMIT, self.judge(claim, &mut session)) => judged,
+        };
+        let ruling = judged.unwrap_or_else(|_| {
+            Err(if session == HolderSession::Unasked {
+                SessionRefusal::NoLeader.saying("no leader has recorded this machine yet")
+            } else {
+                let text = format!("node {node_id} may still run on another machine");
+                SessionRefusal::InDoubt.saying(text)
+            })
+        });
+        let state = &self.forwarder.admin.common.state;
+        let is_unrecorded =
+            ruling.is_ok() && state.with_state(|state| state.node(node_id)?.machine).is_none();
+        // Fails only if the connection has just ended.
+        let _ = reply.send(ruling);
+        is_unrecorded.then_some(claim)
+    }
+
+    /// Take steps until the node's record decides. `session` is what the node's worker did when it was last asked.
+    async fn judge(&self, claim: Claim, session: &mut HolderSession) -> Ruling {
+        let Claim { node_id, incarnation, machine, address } = claim;
+        let sessions = &self.forwarder.admin.sessions;
+        let mut last_step = None;
+        loop {
+            sessions.freshness.confirm().await;
+            let judged = sessions.common.state.with_state(|state| {
+                let node =
+                    state.node(node_id).filter(|_| state.feature_level() >= MACHINES_LEVEL)?;
+                let is_held = node.liveness == Liveness::Ready && node.incarnation != incarnation;
+                let known = if is_held { *session } else { HolderSession::Gone };
+                let step = judge_claim(machine, node.machine, node.other_machine.as_deref(), known);
+                Some((step, node.epoch, node.machine))
+            });
+            // The leader refuses the session of a node that it does not know.
+            let Some((step, epoch, holder)) = judged else { return Ok(()) };
+            if last_step.replace(step) == Some(step) {
+                last_step = None;
+                sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+            match step {
+                ClaimStep::Admit => return Ok(()),
+                ClaimStep::Refuse => {
+                    let choose = Advice::new(AdviceVerb::NodeChooseRefused, node_id);
+                    return Err(SessionRefusal::Copied.saying(format!(
+                        "another machine is node {node_id} (if that one is the copy, run {choose})"
+                    )));
+                }
+                ClaimStep::Record => {
+                    self.propose(Command::ClaimNode { node_id, epoch, holder, machine }).await;
+                }
+                ClaimStep::Dispute => {
+                    let address = address.to_string();
+                    self.propose(Command::RefuseMachine { node_id, machine, address }).await;
+                }
+                ClaimStep::Ask => {
+                    let asked = timeout(BEAT_LIMIT, self.ask_holder(node_id)).await;
+                    *session = asked.unwrap_or(HolderSession::Silent);
+                }
+            }
+        }
+    }
+
+    /// Have every server ask the node's worker for a heartbeat. A server that is down does not delay another's answer.
+    async fn ask_holder(&self, node_id: NodeId) -> HolderSession {
+        let servers: Vec<NodeId> = match &self.forwarder.others {
+            Some((replicated, _)) => replicated.members().peers.into_keys().collect(),
+            None => vec![self.forwarder.admin.common.node_id],
+        };
+        let mut answers = FuturesUnordered::new();
+        for server in servers {
+            let request = ControlRequest::Admin(AdminRequest::ProbeSession { node_id });
+            answers.push(self.forwarder.submit_to(server, request));
+        }
+        while let Some(answer) = answers.next().await {
+            if answer == Ok(AdminResponse::document(&true)) {
+                return HolderSession::Answers;
+            }
+        }
+        HolderSession::Silent
+    }
+}

@@ -1,0 +1,87 @@
+//! Hellos from another machine than the node's recorded one. They wait here, before anything of them is used.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep};
+use zlayer_core::machine::Machine;
+use zlayer_core::record::NodeId;
+use zlayer_wire::v1::watch_assignments_response::Kind;
+use zlayer_wire::v1::{BeatRequest, Hello};
+
+use super::connection::Connection;
+use super::registry::Registry;
+use crate::refusal::Refused;
+
+/// Time for a worker to send a heartbeat that it is asked for. Chosen: a machine that has rebooted behind a proxy waits as long.
+pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
+
+/// Time between two looks for that heartbeat.
+const BEAT_CHECK: Duration = Duration::from_millis(10);
+
+/// A machine that says that it is a node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Claim {
+    pub(crate) node_id: NodeId,
+    pub(crate) incarnation: u64,
+    pub(crate) machine: Machine,
+    pub(crate) address: IpAddr,
+}
+
+impl Claim {
+    /// Read the claim of a hello; none if it names no machine.
+    pub(crate) fn of(hello: &Hello, connection: &Connection) -> Option<Self> {
+        let named = hello.machine.as_ref()?;
+        if named.boot_id.is_empty() && named.data_folder.is_empty() {
+            return None;
+        }
+        let source = connection.address.ip().to_canonical();
+        let address = hello.local_address.parse::<SocketAddr>().map_or(source, |own| own.ip());
+        // Machines behind one proxy share the source, and containers on different hosts their own address.
+        let both = format!("{address} {source}");
+        let machine = Machine::new(&named.machine_id, &named.boot_id, &named.data_folder, &both);
+        Some(Self { node_id: connection.node_id, incarnation: hello.incarnation, machine, address })
+    }
+}
+
+/// Whether the session of a claim may be opened.
+pub(crate) type Ruling = Result<(), Refused>;
+
+/// The claims that nobody works on yet. Bounded by the rate of each node's reports.
+#[derive(Default)]
+pub(crate) struct Claims {
+    waiting: Mutex<Vec<(Claim, oneshot::Sender<Ruling>)>>,
+    notify: Notify,
+}
+
+impl Claims {
+    /// Have a claim judged.
+    pub(crate) fn submit(&self, claim: Claim) -> oneshot::Receiver<Ruling> {
+        let (reply, ruling) = oneshot::channel();
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((claim, reply));
+        self.notify.notify_one();
+        ruling
+    }
+
+    /// Wait for claims, and take them.
+    pub(crate) async fn take(&self) -> Vec<(Claim, oneshot::Sender<Ruling>)> {
+        self.notify.notified().await;
+        std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// Whether a node has a session here whose worker answers. TCP can't tell: a proxy answers for a host that is gone.
+pub(crate) async fn session_answers(registry: &Registry, node_id: NodeId) -> bool {
+    let Some(connection) = registry.in_session(node_id).filter(|found| found.was_answered()) else {
+        return false;
+    };
+    let (before, limit) = (connection.reports(), Instant::now() + BEAT_LIMIT);
+    connection.ask(Kind::Beat(BeatRequest {}));
+    while connection.reports() == before && connection.session().is_some() && Instant::now() < limit
+    {
+        sleep(BEAT_CHECK).await;
+    }
+    connection.reports() != before && connection.session().is_some()
+}
