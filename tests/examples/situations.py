@@ -97,9 +97,9 @@ SITUATIONS = {
         ),
     ],
     "docs/guides/servers.md": [
-        Situation([_SERVER_TOKEN], [_voters(2)], {"--raft 10.0.0.4:3671": f"{_place(2)} &"}),
         Situation([*_join(2), *_join(3), "kill -9 $!"], [_voters(2)], {"remove": "remove --yes"}),
         Situation(_join(2), [_voters(2)]),
+        Situation([_SERVER_TOKEN], [_voters(2)], {"--raft 10.0.0.4:3671": f"{_place(2)} &"}),
         Situation(
             [*_join(2), "kill $!; wait $!"],
             [_voters(2), "zlayerd raft peers | grep 127.0.0.1:3691", "zlayerd kv put new yes"],

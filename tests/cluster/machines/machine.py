@@ -27,7 +27,7 @@ for address in 10.0.0.1 10.0.0.2; do ip address add $address/32 dev lo; done
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/systemd/system /run/bin /run/home
 cp -a /etc /run/etc
-rm -rf /run/etc/zlayer /run/etc/systemd/system/*
+rm -rf /run/etc/fstab /run/etc/environment /run/etc/zlayer /run/etc/systemd/system/*
 sed -i '/^zlayer/d' /run/etc/passwd /run/etc/group /run/etc/shadow /run/etc/gshadow
 mount --bind /run/etc /etc
 mount --bind {var_lib} /var/lib

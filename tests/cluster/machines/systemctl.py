@@ -80,6 +80,9 @@ def supervise(unit: str) -> None:
                     write(unit, "status", note["STATUS"])
                 if "READY" in note:
                     write(unit, "state", "active")
+                if "EXTEND_TIMEOUT_USEC" in note:
+                    write(unit, "extended", note["EXTEND_TIMEOUT_USEC"])
+        write(unit, "exit", daemon.returncode)
 
 
 def start(unit: str) -> int:
@@ -89,6 +92,7 @@ def start(unit: str) -> int:
         return spawn(unit).wait()
     if not read(unit, "pid"):
         write(unit, "status", "")
+        write(unit, "exit", "")
         write(unit, "state", "activating")
         if os.fork() == 0:
             os.setsid()
@@ -122,6 +126,8 @@ def main(verb: str, unit: str) -> int:
             print(f"ActiveState={read(unit, 'state') or 'inactive'}")
             print(f"MainPID={read(unit, 'pid') or 0}\nStatusText={read(unit, 'status')}")
             print(f"UnitFileState={'enabled' if is_enabled else 'disabled'}")
+            if code := read(unit, "exit"):
+                print(f"ExecMainCode={os.CLD_EXITED}\nExecMainStatus={code}")
         case "enable":
             link(unit).parent.mkdir(exist_ok=True)
             link(unit).unlink(missing_ok=True)

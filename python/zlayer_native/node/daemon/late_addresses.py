@@ -17,8 +17,6 @@ from zlayer_native.system.log import RepeatFilter, get_logger
 from zlayer_native.system.time_limits import time_limit
 
 _RETRY_SECS = 0.5
-#: Seconds that systemd is asked for at each try. Chosen: longer than a name lookup that fails.
-_STILL_STARTING_SECS = 120.0
 
 _log = get_logger("zlayer.server")
 
@@ -36,7 +34,7 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
             continue
         while (config.cluster_id or host in used) and (why := await asyncio.to_thread(_lack, host)):
             text = f"waiting for the address {address}: {why}; if it has changed, correct it"
-            notify.still_starting(_STILL_STARTING_SECS)
+            # No more time is asked of systemd: the boot and this machine's worker wait for a start.
             notify.status(text)
             if repeats.due(text) is not None:
                 _log.warning(text)

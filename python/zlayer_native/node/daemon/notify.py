@@ -32,6 +32,11 @@ def still_starting(seconds: float) -> None:
     _send(EXTEND_TIMEOUT_USEC=str(int(seconds * 1_000_000)))
 
 
+def still_stopping(seconds: float) -> None:
+    """Ask for at least `seconds` more to stop, from now."""
+    _send(EXTEND_TIMEOUT_USEC=str(int(seconds * 1_000_000)))
+
+
 def watchdog_secs() -> float | None:
     """Return the seconds within which systemd awaits a sign of life; None where it awaits none."""
     value, pid = os.environ.get("WATCHDOG_USEC", ""), os.environ.get("WATCHDOG_PID", "")

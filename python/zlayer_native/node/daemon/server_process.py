@@ -34,7 +34,7 @@ from zlayer_native.node.config import (
     RaftPeer,
     WorkerTierServer,
 )
-from zlayer_native.node.daemon import logs, notify
+from zlayer_native.node.daemon import logs, notify, stop_time
 from zlayer_native.node.daemon.addresses import Addresses
 from zlayer_native.node.daemon.admin_token import AdminSecret, api_tokens
 from zlayer_native.node.daemon.api_ports import ApiPorts
@@ -252,7 +252,8 @@ class ServerProcess:
         self._stopping.set()
         Addresses.withdraw(self._data_dir)
         await self._http.stop()
-        await self._server.close()
+        async with background_tasks(stop_time.extend_stop(self._data_dir / "services")):
+            await self._server.close()
 
 
 def supported(config: Config) -> ClusterMode:

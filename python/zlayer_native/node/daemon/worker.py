@@ -37,7 +37,7 @@ def run_worker(arguments: Sequence[str]) -> None:
 
 
 def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
-    from zlayer_native.node.daemon import logs, loop, notify
+    from zlayer_native.node.daemon import logs, loop, notify, stop_time
     from zlayer_native.node.identity.hardening import forbid_core_dumps
     from zlayer_native.node.worker.agent import Agent
     from zlayer_native.node.worker.registrar import SubprocessRegistrar, load_identity
@@ -77,7 +77,9 @@ def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
         if keeping.is_set():
             agent.keep_replicas()
         membership.cancel()
-        await asyncio.wait({membership})
+        guard_folder = config.settings.data_dir / "worker" / "services"
+        async with background_tasks(stop_time.extend_stop(guard_folder)):
+            await asyncio.wait({membership})
         if not membership.cancelled():
             membership.result()
 

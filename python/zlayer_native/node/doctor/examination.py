@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import pwd
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 
@@ -14,8 +14,10 @@ from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.daemon import Daemon, account, installed
 from zlayer_native.node.setup.folders import data_dir_of, is_shared
+from zlayer_native.node.setup.mounts import missing_mount
+from zlayer_native.node.setup.proxy import proxy_in, shell_proxy
 from zlayer_native.node.setup.unit_text import UNIT_NAMES
-from zlayer_native.node.setup.units import program
+from zlayer_native.node.setup.units import program, runs_replicas
 from zlayer_native.replicas.checks.installation import check_installation, check_restart
 from zlayer_native.replicas.checks.node import check_replicas, useradd
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
@@ -23,6 +25,11 @@ from zlayer_native.replicas.checks.subject import Check, Subject, command, faile
 _CHECK_DAEMON = "zlayer_native.node.doctor.membership:check_daemon"
 #: Of `check_replicas`, those that say nothing without a daemon.
 _OF_DAEMONS = ("replica-account", "hard-limits")
+_NEEDED = ("addresses", "servers", "peers", "packets", "executables")
+_JOIN_AGAIN = {
+    "worker": "zlayerd setup worker --token-file FILE",
+    "server": "zlayerd setup server --as-new --advertise IP --server HOST:3670 --token-file FILE",
+}
 
 
 def examine(config: Path | None = None) -> dict[str, list[Check]]:
@@ -56,11 +63,33 @@ def examine_unit(role: str) -> list[Check]:
             return []
     except ConfigError as error:
         return [failed("unit", str(error))]
-    checks = list(_of_unit(daemon))
+    with contextlib.suppress(ConfigError):  # The check of the configuration reports it.
+        if point := missing_mount(folder := data_dir_of(daemon)):
+            # The advice of other checks would be about the empty folder below the mount.
+            fix = f"{command('mount', point)} && systemctl restart {daemon.unit}"
+            return [failed("mount", f"{folder} is on {point}, which is not mounted", fix)]
+    checks = [*_of_unit(daemon), *_proxy(daemon)]
     if not (shared := _shared_folder(daemon)):
         return checks
     # A change of owner would take the files from the other daemon.
     return [*(one for one in checks if one["name"] != shared["name"]), shared]
+
+
+def obstacles(checks: Iterable[Check]) -> list[Check]:
+    """Return the failed checks that keep other machines from using a daemon that runs."""
+    return [check for check in checks if check["status"] == "failed" and check["name"] in _NEEDED]
+
+
+def _proxy(daemon: Daemon) -> Iterator[Check]:
+    with contextlib.suppress(ConfigError):
+        # Only root can read the daemon's variables.
+        if os.geteuid() != 0 or not runs_replicas(daemon.resolve().config):
+            return
+        if proxy_in(daemon.env):
+            yield passed("proxy", "downloads go through the proxy of the unit")
+        elif shell_proxy():
+            why = f"this shell has a proxy and {daemon.unit} has none, so its downloads may fail"
+            yield warned("proxy", why, command("zlayerd", "setup", daemon.role, "--proxy"))
 
 
 def _shared_folder(daemon: Daemon) -> Check | None:
@@ -117,9 +146,15 @@ def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
     if not os.access(daemon.program[0], os.X_OK) and os.geteuid() == 0:
         return failed("unit", f"{unit} starts {daemon.program[0]}, which is gone", setup)
     if not state.is_active:
-        last = [f"; its log ends with: {line}" for line in systemctl.last_log_lines(unit)[-1:]]
-        fix = f"systemctl enable {unit} && systemctl restart {unit}"
-        return failed("unit", f"{unit} is {state.state}{''.join(last)}", fix)
+        detail = f"{unit} is {state.state}"
+        if state.pid and state.status:
+            detail += f": {state.status}"
+        elif last := systemctl.last_error(unit):
+            detail += f"; its log says: {last}"
+        if state.is_refused:  # Another start would end the same way.
+            again = f"To join again, run `{_JOIN_AGAIN[daemon.role]}` with a new token."
+            return failed("unit", f"{detail}\n{again}")
+        return failed("unit", detail, f"systemctl enable {unit} && systemctl restart {unit}")
     if not state.is_enabled:
         detail = f"{unit} is not enabled, so it will not start at the next boot"
         return failed("unit", detail, f"systemctl enable {unit}")
@@ -127,4 +162,6 @@ def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
         return warned("unit", f"{unit} was changed, and systemd has not read it again", setup)
     if program(daemon.program) != list(daemon.program):
         return warned("unit", f"{unit} runs {daemon.program[0]}, which is not this installation")
+    if "RequiresMountsFor=" not in Path(daemon.files[0]).read_text(errors="replace"):
+        return warned("unit", f"{unit} does not wait for its disks at a boot", setup)
     return passed("unit", f"{unit} is enabled and runs")

@@ -14,14 +14,18 @@ from cryptography import x509
 
 from zlayer_native.errors import ApiError, ConfigError, IdentityError
 from zlayer_native.node.config import Config, WorkerTierWorker
+from zlayer_native.node.config.load import Resolved
 from zlayer_native.node.daemon.start_checks import check_start
+from zlayer_native.node.doctor.network import check_addresses, check_packets, check_peers
 from zlayer_native.node.enroll.dial import Trust
 from zlayer_native.node.enroll.retry import ClockSkew
 from zlayer_native.node.identity.authority_files import CA_PEM
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.setup.daemon import Daemon
 from zlayer_native.node.setup.joining import reach
-from zlayer_native.node.setup.readiness import local_api, server_status
+from zlayer_native.node.setup.probes import why_closed
+from zlayer_native.node.setup.readiness import known_servers, local_api, server_status
+from zlayer_native.node.setup.server_addresses import own_peer
 from zlayer_native.node.setup.state import keys_folder, read_state
 from zlayer_native.node.setup.units import runs_replicas
 from zlayer_native.node.worker.server_list import ServerList
@@ -31,7 +35,10 @@ from zlayer_native.system.files import private_files as files
 
 #: Milliseconds from the cluster's time at which a server's clock is wrong, as for `zlayerd clock`.
 _SKEW_MS = 5000
-_WORKER_RENEWS = "a start renews it for seven days, and later the machine must enrol again"
+_WORKER_RENEWS = (
+    "a start renews it within cluster.renewal_grace; after that, run `zlayerd setup worker"
+    " --token-file FILE` with a new token"
+)
 _SET_CLOCK = "timedatectl set-ntp true"
 
 
@@ -62,8 +69,29 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
         except ConfigError as error:
             checks.insert(0, failed("configuration", str(error)))
     if isinstance(config.cluster, WorkerTierWorker):
+        checks += await check_addresses(subject, config, None)
         return checks + await _of_worker(subject, config.cluster)
+    checks += await _of_server_network(subject, found)
     return checks + await asyncio.to_thread(_of_server, subject, config)
+
+
+async def _of_server_network(subject: Subject, found: Resolved) -> list[Check]:
+    config = found.config
+    try:
+        state = read_state("server", keys_folder(config))
+        trust = Trust(state.cluster_id, (state.folder / CA_PEM).read_text())
+    except (OSError, IdentityError):
+        return []  # Another check has reported it.
+    own = own_peer(found, state)
+    checks = await check_addresses(subject, config, own)
+    if own is None:
+        return checks
+    members = await asyncio.to_thread(known_servers, config)
+    checks += await check_peers(own.id, members)
+    ports = [member["worker_addr"] for member in members if member["id"] != own.id]
+    return checks + await check_packets(
+        [at for at in ports if at and not await why_closed(at)], trust
+    )
 
 
 async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]:
@@ -78,16 +106,19 @@ async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]
         why = "this machine has not joined: run `zlayerd setup worker --token-file FILE`"
         return [failed("certificate", why)]
     servers = ServerList(cluster.identity_dir).with_configured(cluster.servers)
-    errors = await reach(servers, Trust(identity.cluster_id, identity.ca_pem))
+    trust = Trust(identity.cluster_id, identity.ca_pem)
+    errors = await reach(servers, trust)
+    answering = [server for server, error in zip(servers, errors, strict=True) if error is None]
     skews = [str(error) for error in errors if isinstance(error, ClockSkew)]
     problems = [str(error) for error in errors if error and not isinstance(error, ClockSkew)]
     if not problems:
         reached = passed("servers", f"{', '.join(servers)} can be reached")
     else:
         why = f"{'; '.join(problems)}: start the server, or open its worker port to this machine"
+        why += "; if it has moved or is gone, run `zlayerd setup worker --server HOST:3670`"
         reached = (failed if len(problems) == len(servers) else warned)("servers", why)
     certificates = [(cluster.identity_dir / "cert.pem", subject.and_restart())]
-    return [reached, *_of_dates(certificates, skews)]
+    return [reached, *await check_packets(answering, trust), *_of_dates(certificates, skews)]
 
 
 def _of_server(subject: Subject, config: Config) -> list[Check]:
@@ -95,7 +126,7 @@ def _of_server(subject: Subject, config: Config) -> list[Check]:
     if subject.pid or not subject.unit:
         try:
             is_ready, status = server_status(config)
-            way_out = "start the other servers, or open their Raft ports to this machine"
+            way_out = "start the other servers, or open the servers' Raft ports to each other"
             checks.append(
                 passed("servers", f"it has a leader: {status}")
                 if is_ready

@@ -211,8 +211,20 @@ def _environment(settings: Sequence[tuple[str, str]]) -> dict[str, str]:
         if key in lists:
             lists[key] = [*lists[key], value] if value else []
     pairs = [word for line in lists["Environment"] for word in _words(line)]
+    variables = dict(pair.partition("=")[::2] for pair in pairs)
     for file in lists["EnvironmentFile"]:
-        with contextlib.suppress(OSError):
-            lines = map(str.strip, Path(file.removeprefix("-")).read_text().splitlines())
-            pairs += [" ".join(shlex.split(line)) for line in lines if re.match(r"\w+=", line)]
-    return dict(pair.partition("=")[::2] for pair in pairs)
+        variables |= variables_in(Path(file.removeprefix("-")))
+    return variables
+
+
+def variables_in(file: Path) -> dict[str, str]:
+    """Return the variables of a file with lines `NAME=VALUE`; none if it can't be read.
+
+    Raises:
+        ValueError: a quote is not closed.
+    """
+    with contextlib.suppress(OSError):
+        lines = map(str.strip, file.read_text().splitlines())
+        pairs = (" ".join(shlex.split(line)) for line in lines if re.match(r"\w+=", line))
+        return dict(pair.partition("=")[::2] for pair in pairs)
+    return {}

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from zlayer_native.client.http import ca_data
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.target import parse_address
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.addresses import is_loopback, split
 from zlayer_native.node.cluster.bootstrap import reachable
@@ -15,6 +16,7 @@ from zlayer_native.node.config import Config, WorkerTierServer
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.folders import SERVER_DIR
 from zlayer_native.node.setup.links import make_public_folder
+from zlayer_native.node.setup.readiness import local_ca
 from zlayer_native.node.setup.steps import JOIN_TOKEN
 from zlayer_native.node.setup.target import Target
 from zlayer_native.replicas.checks.subject import command
@@ -59,6 +61,10 @@ def invitation(api: Api, config: Config) -> Iterator[str]:
     local = local if config.data_dir != SERVER_DIR else {}
     if api.url != "http://127.0.0.1:3669":
         local["ZLAYER_ADDR"] = api.url
+    if not parse_address(api.url).is_loopback:
+        local["ZLAYER_TOKEN_FILE"] = str(config.data_dir / "admin.token")
+    if ca := local_ca(config, api.url):
+        local["ZLAYER_CACERT"] = str(ca)
     if local:
         yield "Commands on this machine need:"
         yield "  " + command("export", *(f"{name}={value}" for name, value in local.items()))

@@ -21,6 +21,7 @@ from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.daemon import Daemon
+from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_closed
 from zlayer_native.node.worker.enrollment import Enroller
 from zlayer_native.node.worker.error_codec import decode_error, encode_error
 from zlayer_native.node.worker.guard_folder import GuardFolder
@@ -48,11 +49,16 @@ def check_token(line: str, role: str, servers: Sequence[str]) -> None:
             f" {datetime.now(UTC):%F %T}: create another one with `zlayerd token create`",
             code="token_invalid",
         )
-    trust = Trust(token.claims.cluster_id, "".join(profiles.pem(ca).decode() for ca in token.cas))
+    trust = _trust_of(line)
     errors = [error for error in asyncio.run(reach(servers, trust)) if error is not None]
     if len(errors) == len(servers):
         errors[0].add_note("hint: --server is the worker port of a server, usually HOST:3670")
         raise errors[0]
+
+
+def _trust_of(line: str) -> Trust:
+    token = decode(line)
+    return Trust(token.claims.cluster_id, "".join(profiles.pem(ca).decode() for ca in token.cas))
 
 
 async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | None]:
@@ -64,6 +70,9 @@ async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | 
                 await check_server(normal_address(server), trust)
         except TimeoutError:
             why = f"{server}: no answer within {_HANDSHAKE_SECS} s; is a firewall in the way?"
+            if not await why_closed(normal_address(server)):
+                why = f"{server}: it accepts connections, but TLS gets no answer; unless that"
+                why += f" server hangs, the path drops large packets: {LOWER_MTU}"
             return EnrollmentError(why, code="DEADLINE_EXCEEDED", retryable=True)
         except EnrollmentError as error:
             return error
@@ -74,6 +83,8 @@ async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | 
 
 def join(daemon: Daemon, line: str, servers: Sequence[str]) -> None:
     """Redeem a token as the daemon's account. After a failure, it can be called again.
+
+    A worker whose certificate has expired stays the same node.
 
     Raises:
         ZLayerError: as the first start of the daemon would.
@@ -92,16 +103,21 @@ async def join_here(fields: dict[str, Any], line: str, servers: list[str]) -> An
         else:
             await asyncio.to_thread(_join_as_server, daemon, line, servers)
     except ZLayerError as error:
+        if getattr(error, "code", "") == "DEADLINE_EXCEEDED":
+            for server in servers:
+                if await drops_large_packets(server, _trust_of(line)):
+                    error.add_note(f"hint: the path to {server} drops large packets: {LOWER_MTU}")
         return encode_error(error)
     return None
 
 
 async def _enrol(daemon: Daemon, line: str) -> None:
     settings = settings_of(daemon.resolve().config)
-    # A new node can't adopt them, and the daemon will not know that its identity is new.
-    await GuardFolder(settings.data_dir).end_former_replicas()
+    if (store := IdentityStore(settings.identity_dir)).is_empty():
+        # A new node can't adopt them, and the daemon will not know that its identity is new.
+        await GuardFolder(settings.data_dir).end_former_replicas()
     enroller = Enroller(
-        IdentityStore(settings.identity_dir),
+        store,
         SubprocessRegistrar(settings.servers, settings.identity_dir),
         TokenSource(line=line),
         profile.describe(settings.name, settings.labels, settings.data_dir),

@@ -12,13 +12,18 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError, FolderInUse, IdentityError, NotSupported
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.daemon.http.placement import Placement
+from zlayer_native.node.daemon.http.placement import Placement, machine_addresses
+from zlayer_native.node.daemon.http.sockets import bind_all
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup import folders, joining, systemctl
 from zlayer_native.node.setup.links import without_links
-from zlayer_native.node.setup.target import API_PORT, Request, Target
+from zlayer_native.node.setup.request import Request
+from zlayer_native.node.setup.server_addresses import API_PORT, own_peer
+from zlayer_native.node.setup.target import Target
 from zlayer_native.node.setup.units import runs_replicas
 from zlayer_native.replicas.checks.installation import check_installation
+from zlayer_native.replicas.checks.node import check_executables
+from zlayer_native.system.files.modes import SET_ASIDE
 from zlayer_native.system.files.token_file import read_token_file
 
 _LOCK = Path("/run/zlayerd-setup.lock")
@@ -48,7 +53,7 @@ def machine_for_setup() -> Iterator[None]:
 
 
 def check(request: Request, target: Target, *, is_running: bool) -> str | None:
-    """Check that the daemon can be set up; return the token's line if it has to join.
+    """Check that the daemon can be set up; return the token's line if it needs one.
 
     Args:
         request: the options.
@@ -80,13 +85,19 @@ def _check_folder(target: Target) -> None:
     folder = target.config.data_dir
     if not next(one for one in (folder, *folder.parents) if os.path.lexists(one)).is_dir():
         raise ConfigError(f"{folder} can't be the data folder: a file is in the way")
+    is_new = not (target.state.is_member or target.rejoin)
+    if is_new and runs_replicas(target.config):
+        executables = check_executables(folder)
+        if executables["status"] == "failed":
+            raise ConfigError(executables["detail"])
     if target.moved_from:
         folders.check_move(target.moved_from, folder)
     if folders.is_unused(folder):
         without_links(folder)
         return
     # Many folders have a `run` or a `services`; only a daemon's has nothing else.
-    names = {one.name for one in folder.iterdir()} - {"services", "run", "lost+found"}
+    names = {path.name for path in folder.iterdir() if not path.name.startswith(SET_ASIDE)}
+    names -= {"services", "run", "lost+found", "server-package", "worker-package"}
     if names and not names & {"worker", "cluster", "control"}:
         raise ConfigError(
             f"{folder} holds other files, which would become the daemon's: name a new or empty"
@@ -96,9 +107,7 @@ def _check_folder(target: Target) -> None:
 
 def _check_ports(target: Target, *, is_running: bool) -> None:
     config, cluster = target.config, target.config.cluster
-    node_id = getattr(cluster, "node_id", None)
-    peers = [one for one in getattr(cluster, "peers", ()) if one.id == node_id]
-    own = target.state.joined or next(iter(peers), None)
+    own = own_peer(target.found, target.state)
     raft = getattr(cluster, "raft_bind", None) or target.joins_at or getattr(own, "raft_addr", None)
     addresses = [*Placement.of(config).listening, getattr(cluster, "worker_grpc_addr", None), raft]
     if target.joins_at and "bind" not in config.http.model_fields_set:
@@ -107,8 +116,8 @@ def _check_ports(target: Target, *, is_running: bool) -> None:
         host, port = split(address)
         try:
             # A running server holds its ports; any port shows whether the address is this one's.
-            family, _, _, _, place = socket.getaddrinfo(host, 0 if is_running else port)[0]
-            socket.create_server(place, family=family).close()
+            for listening in bind_all(host, 0 if is_running else port):
+                listening.close()
         except OSError as error:
             raise ConfigError(
                 f"the server can't listen on {address}: {_why(error, port)}"
@@ -119,10 +128,14 @@ def _why(error: OSError, port: int) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"the port is in use; `ss -ltnp sport = :{port}` names the program to stop"
     if error.errno == errno.EADDRNOTAVAIL:
+        present = ", ".join(machine_addresses()) or "only loopback"
         return (
-            "that is no address of this machine; behind NAT, add --set"
+            f"that is no address of this machine, which has {present}; pass one with --advertise,"
+            " or behind NAT add --set"
             " cluster.raft_bind=0.0.0.0:3671 --set http.bind=0.0.0.0:3669"
         )
+    if isinstance(error, socket.gaierror):
+        return "the name does not resolve; add it to DNS or /etc/hosts, or advertise an address"
     return error.strerror or str(error)
 
 
@@ -142,15 +155,17 @@ def _token(request: Request, target: Target) -> str | None:
     if not target.must_join:
         # The same command works again after the token was used up, has expired or was deleted.
         with contextlib.suppress(IdentityError):
-            if request.token_file is not None:
-                _check_cluster(read_token_file(request.token_file), target)
+            if request.token is not None:
+                _check_cluster(request.token, target)
+                return request.token if state.is_expired else None
         return None
     if (file := request.token_file or getattr(cluster, "token_file", None)) is None:
+        lost = " any more: mount or restore its disk, or" if target.lost_cluster else " yet:"
         raise ConfigError(
-            f"{state.folder} holds no identity yet: pass --token-file, with a token from"
+            f"{state.folder} holds no identity{lost} pass --token-file, with a token from"
             " `zlayerd token create`"
         )
-    line = read_token_file(file)
+    line = request.token or read_token_file(file)
     _check_cluster(line, target)
     joining.check_token(line, role, request.servers or getattr(cluster, "servers", ()))
     return line
@@ -161,6 +176,5 @@ def _check_cluster(line: str, target: Target) -> None:
     if own and own != other:
         raise ConfigError(
             f"{target.state.folder} belongs to cluster {own}, and the token is for cluster {other}:"
-            f" to leave the former, run this command with only --remove, and move"
-            f" {target.config.data_dir} away"
+            " to leave the former, add --as-new"
         )

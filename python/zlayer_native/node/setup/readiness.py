@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
 import time
 from collections.abc import Callable
@@ -11,12 +13,14 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.target import ADMIN_FILE, secret_in
 from zlayer_native.errors import ApiError, ConfigError, Unreachable, ZLayerError
+from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import is_wildcard, split
 from zlayer_native.node.config import Config
 from zlayer_native.node.daemon.addresses import Addresses
 from zlayer_native.node.identity.authority_files import CA_PEM
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.links import without_links
+from zlayer_native.node.setup.probes import why_closed
 from zlayer_native.node.setup.state import keys_folder, read_state
 from zlayer_native.system.files.folders import Folder
 
@@ -36,13 +40,18 @@ def local_api(config: Config) -> Api:
     """
     if (addresses := Addresses.read(config.data_dir)) is None:
         raise Unreachable("the server does not listen yet")
-    scheme, _, address = addresses.api.partition("://")
-    host, port = split(address)
-    url = f"{scheme}://localhost:{port}" if is_wildcard(host) else addresses.api
-    ca: Path | None = None
-    if scheme == "https" and not config.http.cert_file:
-        ca = keys_folder(config) / CA_PEM
+    host, port = split(addresses.api.partition("://")[2])
+    url = addresses.api
+    if is_wildcard(host):  # With the cluster's own certificate, loopback needs no TLS.
+        url = f"https://localhost:{port}" if config.http.cert_file else f"http://127.0.0.1:{port}"
+    ca = local_ca(config, url)
     return Remote(url, ca=ca, token=_admin_secret(config), ignores_project=True).connect()
+
+
+def local_ca(config: Config, url: str) -> Path | None:
+    """Return the file that a client of this machine's server has to trust, if it needs one."""
+    is_issued = url.startswith("https:") and not config.http.cert_file
+    return keys_folder(config) / CA_PEM if is_issued else None
 
 
 def _admin_secret(config: Config) -> str:
@@ -71,16 +80,36 @@ def server_status(config: Config) -> tuple[bool, str]:
             if not api.is_ready():
                 return False, "it has no leader"
             state = read_state("server", keys_folder(config))
-            if state.joined is None:
+            if config.cluster.mode in ("single-node", "static"):
                 return True, f"cluster {state.cluster_id}"
-            members = {one["id"]: one for one in api.get("/api/v1/raft/peers")["items"]}
+            members = api.get("/api/v1/raft/peers")
     except ApiError as error:
         if isinstance(error, Unreachable) or error.status >= 500:
             return False, str(error)
         raise
-    if not members.get(state.joined.node_id, {}).get("voter"):
+    if members["leader"] is None:
+        return False, "it can't reach the leader"
+    if state.joined is None:
+        return True, f"cluster {state.cluster_id}"
+    if state.joined.node_id not in (member["id"] for member in members["items"] if member["voter"]):
         return False, "it is catching up with the other servers"
     return True, f"server {state.joined.node_id} of cluster {state.cluster_id}"
+
+
+def known_servers(config: Config) -> list[Member]:
+    """Return the servers that this machine's server knows; none if it can't be asked."""
+    with contextlib.suppress(ApiError, ConfigError), local_api(config) as api:
+        return list(api.get("/api/v1/raft/peers")["items"])
+    return []
+
+
+def _closed_ports(config: Config) -> list[str]:
+    return [
+        f"the Raft port of server {member['id']}, {address}, can't be reached ({why}): start that"
+        " server, or open its firewall"
+        for member in known_servers(config)
+        if (address := member["raft_addr"]) and (why := asyncio.run(why_closed(address)))
+    ]
 
 
 def wait_until_joined(unit: str, config: Config, secs: float, note: Callable[[str], None]) -> str:
@@ -106,6 +135,10 @@ def wait_until_joined(unit: str, config: Config, secs: float, note: Callable[[st
                 return f"the server runs, but can't be asked whether it is ready: {refusal}"
             if is_ready:
                 return f"the server is ready: {status}"
+            if time.monotonic() - began > min(secs, _NOTE_SECS):
+                status = "; ".join(
+                    [status, *(_closed_ports(config) or filter(None, [state.status]))]
+                )
         if (now := time.monotonic()) - began > secs:
             error = Unreachable(f"{unit} keeps trying, but has not joined in {secs:g} s: {status}")
             break

@@ -6,6 +6,7 @@ import contextlib
 import json
 import pwd
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 
 from zlayer_native.errors import IdentityError
@@ -24,12 +25,14 @@ class State:
         is_member: whether it has made or joined a cluster.
         cluster_id: of that cluster; empty if it is not known.
         joined: the record of a server that has joined with a token.
+        is_expired: whether a worker's certificate has expired.
     """
 
     folder: Path
     is_member: bool = False
     cluster_id: str = ""
     joined: JoinedServer | None = None
+    is_expired: bool = False
 
     @property
     def owner(self) -> str | None:
@@ -53,13 +56,16 @@ def keys_folder(config: Config) -> Path:
 
 def read_state(role: str, folder: Path) -> State:
     """Read the folder that `keys_folder` names. The daemon reports files that are damaged."""
-    cluster_id, joined = "", None
+    cluster_id, joined, is_expired = "", None, False
     if role == "worker":
         is_member = any((folder / name).exists() for name in ("cert.pem", "next-cert.pem"))
         with contextlib.suppress(OSError, ValueError, IdentityError):
             texts = [(folder / name).read_text() for name in ("cert.pem", "key.pem", "ca.pem")]
-            cluster_id = Identity.of(*texts).cluster_id
-        return State(folder=folder, is_member=is_member, cluster_id=cluster_id)
+            identity = Identity.of(*texts)
+            cluster_id, is_expired = identity.cluster_id, identity.not_after <= datetime.now(UTC)
+        return State(
+            folder=folder, is_member=is_member, cluster_id=cluster_id, is_expired=is_expired
+        )
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         cluster_id = json.loads((folder / CLUSTER).read_text())["cluster_id"]
     with contextlib.suppress(OSError, ValueError, TypeError):

@@ -6,8 +6,10 @@ safe at a reboot: a unit is installed only when its daemon has its configuration
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import grp
+import os
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -18,12 +20,17 @@ from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refu
 from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
 from zlayer_native.node.setup.daemon import UNITS, account, is_profile_loaded
 from zlayer_native.node.setup.managed_file import ManagedFile
-from zlayer_native.node.setup.target import CONFIGS, Request, Target
+from zlayer_native.node.setup.mounts import late_mount_units
+from zlayer_native.node.setup.request import Request
+from zlayer_native.node.setup.set_aside import moves_of
+from zlayer_native.node.setup.target import CONFIGS, Rejoin, Target, decide, proxy_file
 from zlayer_native.node.setup.unit_text import GUARD_NAMES, UNIT_NAMES
+from zlayer_native.node.worker.guard_folder import GuardFolder
 from zlayer_native.replicas.checks.installation import check_restart
 from zlayer_native.replicas.checks.node import useradd
 from zlayer_native.replicas.checks.subject import Subject
-from zlayer_native.replicas.guard import socket_path
+from zlayer_native.replicas.guard import end_guard, socket_path
+from zlayer_native.system.files.private_files import write_private
 
 #: The token for workers that the set-up of a first server leaves.
 JOIN_TOKEN = CONFIGS / "join.token"
@@ -70,7 +77,7 @@ def carry_out(steps: Sequence[Step], announce: Callable[[str], None]) -> None:
             for undo in filter(None, (done.undo for done in reversed(steps[:at]))):
                 with contextlib.suppress(ZLayerError, OSError):
                     undo()
-            error.add_note("the new accounts, folders and files were removed again")
+            error.add_note("the accounts, folders and files are as they were before")
             raise
 
 
@@ -84,16 +91,18 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     is_running = state.state not in ("inactive", "failed")
     unit_files = list(_unit_files(target))
     line = preflight.check(request, target, is_running=is_running)
+    # One process at a time may use an identity.
+    is_stopped = bool(line and daemon.files)
     steps = [*_accounts(target), *_folders(target), *_move(target)]
-    config: list[Step] = []
+    steps += _stop_to_join(target, state) if is_stopped else []
+    steps += _set_aside(target)
+    config = list(_proxy(target))
     if target.config_text is not None:
         file = ManagedFile.read(target.config_file)
         config.append(replace(_write(file, target.config_text), undo=file.restore))
     steps += config
     if line is not None:
-        raft = [("--raft", target.joins_at)] if target.joins_at else []
-        joiner = replace(daemon, options=[*daemon.options, *raft])
-        steps.append(Step(_JOIN, partial(joining.join, joiner, line, request.servers)))
+        steps.append(_join(target, line, request.servers))
     written = [_write(file, text) for file, text in unit_files if not file.is_based_on(text)]
     steps += written
     name = _profile_name(daemon.role)
@@ -105,7 +114,11 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     if written or any(one.needs_reload for one in states.values()):
         steps.append(Step("reload systemd", partial(systemctl.run, "systemctl", "daemon-reload")))
     is_moved = target.moved_from is not None
-    steps += [_do("enable", unit) for unit, one in states.items() if is_moved or not one.is_enabled]
+    for unit, unit_state in states.items():
+        has_new_mount = any(unit in step.text and ".mount" in step.difference for step in written)
+        is_disabled = is_moved or (is_stopped and target.must_join and unit == daemon.unit)
+        if is_disabled or has_new_mount or not unit_state.is_enabled:
+            steps.append(_do("enable", unit))
     subject = Subject(
         role=daemon.role,
         data_dir=str(target.config.data_dir),
@@ -114,13 +127,89 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
         files=(str(target.config_file), *daemon.files),
     )
     is_changed = config or line or any(daemon.unit in step.text for step in written)
-    if is_moved or not is_running:
+    if is_moved or is_stopped or not is_running:
         steps.append(_do("start", daemon.unit))
     elif is_changed or not state.is_active or check_restart(subject)["status"] != "ok":
         steps.append(_do("restart", daemon.unit))
     elif guard and not _is_listening(subject.guard_folder):
         steps.append(_do("start", guard))
     return steps
+
+
+def plan_record(role: str) -> list[Step]:
+    """Return the step that ties a daemon to the cluster that it has just made or joined."""
+    target = decide(Request(role=role))
+    if target.config_text is not None:
+        file, text = ManagedFile.read(target.config_file), target.config_text
+    else:
+        *_, (file, text) = _unit_files(target)
+    if file.is_edited or file.is_based_on(text):
+        return []
+
+    def record() -> None:
+        before = file.path.stat()
+        file.write(text)
+        # The running daemon is in that cluster, so `check_restart` has no change to report.
+        os.utime(links.without_links(file.path), ns=(before.st_atime_ns, before.st_mtime_ns))
+        if file.path.parent == UNITS:
+            systemctl.run("systemctl", "daemon-reload")
+
+    return [Step(f"record the cluster's id in {file.path}", record)]
+
+
+def _join(target: Target, line: str, servers: Sequence[str]) -> Step:
+    daemon = target.daemon
+    raft = [("--raft", target.joins_at)] if target.joins_at else []
+    run = partial(joining.join, replace(daemon, options=[*daemon.options, *raft]), line, servers)
+    if not target.must_join:
+        return Step("renew the expired certificate", run)
+    question = (
+        f"{target.state.folder} has lost its identity in cluster {target.lost_cluster}. If its disk"
+        f" is only missing, mount that instead. Join as a new {daemon.role}?"
+    )
+    return Step(_JOIN, run, question=question if target.lost_cluster else "")
+
+
+def _stop_to_join(target: Target, state: systemctl.UnitState) -> Iterator[Step]:
+    unit = target.daemon.unit
+    for present in _present_units(target.daemon.role) if target.must_join else [unit]:
+        was_active = present == unit and state.is_active
+        yield replace(_do("stop", present), undo=_do("start", unit).run if was_active else None)
+    if target.must_join and state.is_enabled:  # At a boot, an empty server would found a cluster.
+        yield replace(_do("disable", unit), undo=_do("enable", unit).run)
+
+
+def _set_aside(target: Target) -> Iterator[Step]:
+    role, data_dir = target.daemon.role, target.config.data_dir
+    volumes = " Its volumes stay, and can be adopted."
+    if target.rejoin is Rejoin.EMPTY:
+        volumes = " That includes its volumes, which the new node will not have."
+        if role == "worker":  # A daemon that has crashed has left them running.
+            guard = GuardFolder(data_dir).path
+            yield Step("stop the former node's replicas", lambda: asyncio.run(end_guard(guard)))
+    for move in moves_of(target):
+        folder = move.place.parent
+        question = f"Join as a new {role}? All in {folder} is kept in {move.place.name} there."
+        question += volumes if role == "worker" else ""
+        text = f"move the files of {folder} to {move.place}"
+        yield Step(text, move.run, question=question, undo=move.undo)
+
+
+def _proxy(target: Target) -> Iterator[Step]:
+    """The file may hold a password, so it is private, and no difference is shown."""
+    file, text = ManagedFile.read(proxy_file(target.daemon.role)), target.proxy_text
+    if text is None or text == (file.text or ""):
+        return
+
+    def write(content: str | None) -> None:
+        if content:
+            links.make_public_folder(file.path.parent)
+            write_private(file.path, content.encode())
+        else:
+            file.path.unlink(missing_ok=True)
+
+    what = f"copy this shell's proxy to {file.path}" if text else f"delete {file.path}"
+    yield Step(what, partial(write, text), undo=partial(write, file.text))
 
 
 def plan_removal(role: str) -> list[Step]:
@@ -155,6 +244,7 @@ def _unit_files(target: Target) -> Iterator[tuple[ManagedFile, str]]:
         user=daemon.user,
         profile=name if has_profile else None,
         variable_lines=daemon.variable_lines,
+        late_mounts=late_mount_units(target.config.data_dir),
     )
     if has_profile:
         yield ManagedFile.read(_PROFILES / name), units.PROFILE.format(name=name)

@@ -4,17 +4,25 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shlex
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
+from zlayer_native.system.processes import exits
 
 #: The search path that systemd gives a service. That of `su` lacks `useradd`.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_PROPERTIES = "ActiveState,MainPID,NeedDaemonReload,StatusText,UnitFileState"
-_LOG_LINES = 8
+_PROPERTIES = (
+    "ActiveState,ExecMainCode,ExecMainStatus,MainPID,NeedDaemonReload,StatusText,UnitFileState"
+)
+_LOG_LINES, _SEARCHED_LINES = 8, 200
+#: What systemd logs at the end of any process.
+_ROUTINE = re.compile(
+    r"\.service: (Consumed |Scheduled restart|Unit process |Found left-over|This usually indicates)"
+)
 
 
 @dataclass(frozen=True)
@@ -26,6 +34,13 @@ class UnitState:
     status: str
     is_enabled: bool
     needs_reload: bool
+    #: Of its last process; None if that runs, or was killed.
+    exit_code: int | None = None
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether it has ended because the cluster does not admit this machine."""
+        return not self.pid and self.exit_code == exits.NOT_ALLOWED
 
     @property
     def is_active(self) -> bool:
@@ -66,18 +81,44 @@ def state_of(unit: str) -> UnitState:
     """Ask systemd about a unit, which need not exist."""
     lines = run("systemctl", "show", f"--property={_PROPERTIES}", unit).splitlines()
     found = dict(line.partition("=")[::2] for line in lines)
+    has_exited = found.get("ExecMainCode") == str(os.CLD_EXITED)
     return UnitState(
         state=found.get("ActiveState", "inactive"),
         pid=int(found.get("MainPID") or 0),
         status=found.get("StatusText", ""),
         is_enabled=found.get("UnitFileState") == "enabled",
         needs_reload=found.get("NeedDaemonReload") == "yes",
+        exit_code=int(found["ExecMainStatus"]) if has_exited else None,
     )
 
 
 def last_log_lines(unit: str) -> list[str]:
     """Return the end of a unit's log; nothing if the journal can't be read."""
+    lines = _log(unit)
+    at = _last_error_at(lines)
+    return lines[-_LOG_LINES:] if at is None else lines[max(0, at - 2) :][:_LOG_LINES]
+
+
+def last_error(unit: str) -> str:
+    """Return the error that has ended a unit's last process, or else the end of its log."""
+    lines = _log(unit)
+    at = _last_error_at(lines)
+    return "".join(lines[-1:]) if at is None else lines[at]
+
+
+def _log(unit: str) -> list[str]:
     with contextlib.suppress(ZLayerError):
-        words = (f"--unit={unit}", f"--lines={_LOG_LINES}", "--output=cat", "--no-pager", "--quiet")
-        return run("journalctl", *words).splitlines()
+        words = (f"--unit={unit}", f"--lines={_SEARCHED_LINES}", "--output=cat", "--no-pager")
+        lines = run("journalctl", *words, "--quiet").splitlines()
+        return [line for line in lines if not _ROUTINE.search(line)]
     return []
+
+
+def _last_error_at(lines: list[str]) -> int | None:
+    """Find the daemon's last error, unless a later process has got as far as being ready."""
+    for at, line in reversed(list(enumerate(lines))):
+        if line.startswith("error: ") or "Failed at step" in line:
+            return at
+        if line.startswith("Started "):
+            break
+    return None

@@ -3,52 +3,44 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+import enum
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import yaml
 
 from zlayer_native.errors import ConfigError
-from zlayer_native.model.scalars.addresses import parse_host, split
-from zlayer_native.node.config import Config, WorkerTierServer
+from zlayer_native.node.config import Config, RaftPeer, WorkerTierServer
 from zlayer_native.node.config.display.plain import to_values
 from zlayer_native.node.config.load import Resolved
-from zlayer_native.node.daemon.http.placement import machine_addresses
 from zlayer_native.node.daemon.settings import is_chosen
 from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS
 from zlayer_native.node.setup.daemon import Daemon, installed
 from zlayer_native.node.setup.folders import choose_folders, is_unused
+from zlayer_native.node.setup.managed_file import ManagedFile
+from zlayer_native.node.setup.mounts import missing_mount
+from zlayer_native.node.setup.proxy import proxy_text
+from zlayer_native.node.setup.request import Request
+from zlayer_native.node.setup.server_addresses import own_peer, place_server
 from zlayer_native.node.setup.state import State, keys_folder, read_state
 from zlayer_native.node.setup.units import program, runs_replicas
+from zlayer_native.system.network.own_addresses import is_own
 
 CONFIGS = Path("/etc/zlayer")
 SERVER_USER, REPLICA_USER = "zlayer", "zlayer-apps"
-_RAFT_PORT, API_PORT = 3671, 3669
+#: The keys that place a server in its cluster.
+_MEMBERSHIP = ("cluster.mode", "cluster.role", "cluster.node_id", "cluster.peers")
 
 
-@dataclass(frozen=True, kw_only=True)
-class Request:
-    """The options of `zlayerd setup`.
+class Rejoin(enum.Enum):
+    """How a machine that has an identity becomes a new member."""
 
-    Attributes:
-        role: `server` or `worker`.
-        config: a configuration file to use.
-        user: the daemon's account.
-        advertise: the address at which other machines reach a server.
-        servers: the worker ports of the cluster to join.
-        token_file: holds the token to join with; `-` is standard input.
-        changes: configuration values by dotted key.
-    """
-
-    role: str
-    config: Path | None = None
-    user: str | None = None
-    advertise: str | None = None
-    servers: Sequence[str] = ()
-    token_file: Path | None = None
-    changes: Mapping[str, Any] = field(default_factory=dict)
+    #: Its node is gone, so its volumes may be the only copies.
+    WITH_VOLUMES = enum.auto()
+    #: All its data is that of another member, which may still run.
+    EMPTY = enum.auto()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,6 +55,9 @@ class Target:
         state: the keys that it has already.
         moved_from: the data folder that a worker's files leave, if they move.
         joins_at: the Raft address of a server that has yet to join.
+        rejoin: what it keeps, if it gives up its identity.
+        lost_cluster: the cluster that its configuration names, if its folder has no identity.
+        proxy_text: the new text of `proxy_file`; empty to delete it, None if it stays as it is.
     """
 
     daemon: Daemon
@@ -72,6 +67,9 @@ class Target:
     state: State
     moved_from: Path | None
     joins_at: str | None
+    rejoin: Rejoin | None
+    lost_cluster: str | None
+    proxy_text: str | None
 
     @property
     def config(self) -> Config:
@@ -85,7 +83,12 @@ class Target:
         return not self.state.is_member and (is_worker or self.joins_at is not None)
 
 
-def decide(request: Request) -> Target:
+def proxy_file(role: str) -> Path:
+    """Return the file with the variables of a daemon's proxy."""
+    return CONFIGS / f"{role}-proxy.env"
+
+
+def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     """Work out the daemon's settings. Nothing is changed.
 
     Raises:
@@ -97,6 +100,8 @@ def decide(request: Request) -> Target:
     if role == "worker" and base.config_file is None and not (before or request.servers):
         raise ConfigError("a new worker needs --server HOST:3670 and --token-file FILE")
     old_dir, data_dir = choose_folders(before, base, changes)
+    if point := missing_mount(data_dir):
+        raise ConfigError(f"{data_dir} is on {point}, which is not mounted: run `mount {point}`")
     changes["data_dir"] = str(data_dir)
     found = base.resolve(changes)
     if found.config.cluster.is_worker_tier_worker() != (role == "worker"):
@@ -107,22 +112,43 @@ def decide(request: Request) -> Target:
     former = _former(base)
     if state.is_member and former and (before or base.config_file):
         _check_same_mode(former.config, found.config)
-    joins_at = _place_server(request, base, found, state, changes) if role == "server" else None
     user = _user(request, before, state, found.config)
     is_new = before is None and not state.is_member
+    lost_cluster = None if state.is_member else found.config.cluster_id
+    was_at = _former_place(base, former, state)
+    if rejoin:
+        _check_rejoin(request, found.config, is_moved=is_moved)
+        state = State(folder=state.folder)
+    if not state.is_member and (stale := _stale_keys(request, found, bool(before or rejoin))):
+        base, changes = _without(stale, base, found)
+        found = base.resolve(changes)
+    joins_at = None
+    if role == "server":
+        addresses, joins_at = place_server(request, base, found, state, was_at)
+        changes |= addresses
     if is_new and user == "root" and runs_replicas(found.config):
         changes["services.user"] = found.config.services.user or REPLICA_USER
     found = base.resolve(changes)
     if not state.is_member:
-        _check_new(before, found.config, user, is_joining=role == "worker" or bool(joins_at))
+        is_joining = role == "worker" or bool(joins_at)
+        _check_new(before, found.config, user, is_joining=is_joining, is_lost=bool(lost_cluster))
     options = [pair for pair in base.options if not _is_for_joining(role, pair[0])]
     text = None
-    if not (base.config_file and former and _is_same(former, found)):
+    keeps_file = bool(base.config_file and former and _is_same(former, found))
+    if _can_record_cluster(role, found.config, state):
+        changes["cluster_id"] = state.cluster_id
+        if not (keeps_file and ManagedFile.read(file).is_edited):
+            keeps_file = False
+        elif not base.is_overridden:  # The operator's own file keeps its comments and its format.
+            options.append(("--set", f"cluster_id={state.cluster_id}"))
+    if not keeps_file:
         text = _config_text(file, base.resolve(changes | _role_keys(role)), former, changes)
         keeps_raft = "cluster.peers" not in changes
         options = [pair for pair in options if pair[0] == "--raft" and keeps_raft]
         options.insert(0, ("--config", str(file)))
     daemon = replace(base, user=user, options=options, program=program(base.program))
+    proxy = proxy_text(request.proxy, is_new=is_new and runs_replicas(found.config))
+    daemon = _with_proxy(daemon, proxy)
     if before and before.is_overridden and (options != before.options or user != before.user):
         raise ConfigError(
             f"a drop-in of {daemon.unit} sets ExecStart= or User=, so a change here would have no"
@@ -136,7 +162,63 @@ def decide(request: Request) -> Target:
         state=state,
         moved_from=old_dir if is_moved else None,
         joins_at=joins_at,
+        rejoin=rejoin,
+        lost_cluster=lost_cluster,
+        proxy_text=proxy,
     )
+
+
+def _former_place(base: Daemon, former: Resolved | None, state: State) -> RaftPeer | None:
+    if former and (state.joined or base.option("--raft") or is_chosen(former, "cluster", "peers")):
+        return own_peer(former, state)
+    return None
+
+
+def _check_rejoin(request: Request, config: Config, *, is_moved: bool) -> None:
+    if is_moved:
+        raise ConfigError("a worker can't move its files and become a new node in one set-up")
+    if config.advertise and "advertise" not in request.changes and not is_own(config.advertise):
+        raise ConfigError(
+            f"the former node advertised {config.advertise}, which is no address of this machine:"
+            " pass --advertise for the new one"
+        )
+
+
+def _stale_keys(request: Request, found: Resolved, was_member: bool) -> set[str]:
+    """Return the keys that describe a former membership, for a daemon that has none now."""
+    stale = {"cluster_id"} if found.config.cluster_id else set()
+    cluster = found.config.cluster
+    is_joining = isinstance(cluster, WorkerTierServer) and request.token_file is not None
+    is_given = request.config or {"cluster.node_id", "cluster.peers"} & request.changes.keys()
+    is_former = was_member or stale or len(getattr(cluster, "peers", ())) == 1
+    if is_joining and is_chosen(found, "cluster", "peers") and is_former and not is_given:
+        stale.update(_MEMBERSHIP)
+    return stale
+
+
+def _without(stale: set[str], base: Daemon, found: Resolved) -> tuple[Daemon, dict[str, Any]]:
+    """Return a daemon and the changes that give it this configuration, but for some keys."""
+    values = {key: value for key, value in _written(found).items() if key not in stale}
+    if stale == {"cluster_id"} and found.origin_of(("cluster_id",)).kind == "flag":
+        options = [pair for pair in base.options if not pair[1].startswith("cluster_id=")]
+        return replace(base, options=options), values
+    env = {name: value for name, value in base.env.items() if name != "ZLAYER_CONFIG"}
+    options = [pair for pair in base.options if pair[0] == "--raft" and stale == {"cluster_id"}]
+    return replace(base, options=options, env=env), values
+
+
+def _can_record_cluster(role: str, config: Config, state: State) -> bool:
+    """Whether `cluster_id` is missing, and the daemon has all that it would then insist on."""
+    has_started = role == "worker" or any(config.data_dir.glob("control/*"))
+    return bool(state.is_member and state.cluster_id and has_started and not config.cluster_id)
+
+
+def _with_proxy(daemon: Daemon, text: str | None) -> Daemon:
+    file = proxy_file(daemon.role)
+    setting = f"EnvironmentFile=-{file}"
+    lines = [line for line in daemon.variable_lines if line != setting]
+    has_proxy = file.exists() if text is None else bool(text)
+    return replace(daemon, variable_lines=[*lines, setting] if has_proxy else lines)
 
 
 def _base(request: Request, before: Daemon | None) -> tuple[Daemon, Path]:
@@ -157,7 +239,10 @@ def _former(base: Daemon) -> Resolved | None:
 
 
 def _is_same(former: Resolved, found: Resolved) -> bool:
-    return is_chosen(former, "data_dir") and to_values(former.config) == to_values(found.config)
+    before, after = to_values(former.config), to_values(found.config)
+    if former.origin_of(("cluster_id",)).kind == "flag":  # It is in the unit, not in the file.
+        before["cluster_id"] = after["cluster_id"]
+    return is_chosen(former, "data_dir") and before == after
 
 
 def _is_for_joining(role: str, option: str) -> bool:
@@ -177,9 +262,11 @@ def _check_same_mode(former: Config, wanted: Config) -> None:
         )
 
 
-def _check_new(before: Daemon | None, config: Config, user: str, *, is_joining: bool) -> None:
+def _check_new(
+    before: Daemon | None, config: Config, user: str, *, is_joining: bool, is_lost: bool
+) -> None:
     """Check a daemon that has no keys yet."""
-    if before and not is_joining and is_unused(config.data_dir):
+    if before and not is_joining and (is_lost or is_unused(config.data_dir)):
         raise ConfigError(
             f"{before.unit} is installed, but its folder {config.data_dir} is missing or empty:"
             " mount or restore that."
@@ -205,62 +292,13 @@ def _user(request: Request, before: Daemon | None, state: State, config: Config)
     return request.user or (before.user if before else owner) or default
 
 
-def _place_server(
-    request: Request, base: Daemon, found: Resolved, state: State, changes: dict[str, Any]
-) -> str | None:
-    """Add a server's addresses to `changes`; return its Raft address if it has yet to join."""
-    cluster, host = found.config.cluster, _host(request.advertise)
-    wants_to_join = bool(request.servers or request.token_file)
-    if not isinstance(cluster, WorkerTierServer):
-        if wants_to_join:
-            raise ConfigError(f"mode {cluster.mode} has no join: leave out --server and the token")
-        if host and cluster.mode == "single-node":
-            changes["advertise"] = host.strip("[]")
-            if not is_chosen(found, "http", "bind"):
-                changes["http.bind"] = f"[::]:{API_PORT}" if ":" in host else f"0.0.0.0:{API_PORT}"
-        elif host:
-            raise ConfigError(f"--advertise: mode {cluster.mode} has its address in cluster.peers")
-        return None
-    own: Any = state.joined or next(peer for peer in cluster.peers if peer.id == cluster.node_id)
-    is_placed = is_chosen(found, "cluster", "peers") or base.option("--raft") is not None
-    is_joining = not state.is_member and (wants_to_join or base.option("--join") is not None)
-    if is_joining and not (request.servers and request.token_file):
-        raise ConfigError(
-            "a further server needs both --server HOST:3670 and --token-file FILE, with a token"
-            " from `zlayerd token create --role server`"
-        )
-    if host is None and not (is_placed or state.is_member):
-        raise ConfigError(
-            "a new server needs --advertise, the address at which other machines reach it; this"
-            f" machine has {', '.join(machine_addresses()) or 'only 127.0.0.1'}"
-        )
-    is_there = host is None or own.raft_addr.rpartition(":")[0] == host
-    if is_there and (is_placed or state.is_member):
-        return own.raft_addr if is_joining else None
-    if state.joined or len(cluster.peers) > 1:
-        raise ConfigError(
-            f"--advertise {host}: this server is at {own.raft_addr}; see \"Change a server's"
-            ' address" in the manual'
-        )
-    raft_addr = f"{host}:{split(own.raft_addr)[1] or _RAFT_PORT}"
-    changes.setdefault("cluster.worker_advertise", f"{host}:{split(cluster.worker_grpc_addr)[1]}")
-    if is_joining:  # The cluster chooses its id, and the server keeps its addresses itself.
-        return raft_addr
-    api_addr = f"{host}:{split(own.api_addr)[1]}"
-    changes |= {"cluster.mode": cluster.mode, "cluster.role": "server"}
-    changes["cluster.node_id"] = cluster.node_id
-    changes["cluster.peers"] = [{"id": own.id, "raft_addr": raft_addr, "api_addr": api_addr}]
-    return None
-
-
-def _host(advertise: str | None) -> str | None:
-    if advertise is None:
-        return None
-    try:
-        is_bare = advertise.count(":") > 1 and not advertise.startswith("[")
-        return parse_host(f"[{advertise}]" if is_bare else advertise)
-    except ValueError as error:
-        raise ConfigError(f"--advertise {advertise!r}: {error}") from None
+def _written(found: Resolved) -> dict[str, Any]:
+    """Return the values that a file or an option has set, by dotted key."""
+    return {
+        key: value
+        for key, value in to_values(found.config).items()
+        if found.origin_of(tuple(key.split("."))).kind in ("file", "flag")
+    }
 
 
 def _config_text(
@@ -275,6 +313,7 @@ def _config_text(
         path = tuple(key.split("."))
         if former and (origin := former.origin_of(path)).kind == "env" and value != before[key]:
             raise ConfigError(f"{key} is set by {origin} in the daemon's unit: change it there")
-        if found.origin_of(path).kind in ("file", "flag"):
-            (document.setdefault(path[0], {}) if path[1:] else document)[path[-1]] = value
+    for key, value in _written(found).items():
+        block, _, name = key.rpartition(".")
+        (document.setdefault(block, {}) if block else document)[name] = value
     return yaml.safe_dump(document, sort_keys=False)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+import os
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -31,7 +33,8 @@ _HEAD = """\
 [Unit]
 Description=zlayerd {role}
 Wants=network-online.target
-After=network-online.target
+After=network-online.target nss-lookup.target nss-user-lookup.target{after}
+{mounts}
 # It is started again for as long as it takes.
 StartLimitIntervalSec=0
 
@@ -57,7 +60,8 @@ _WITH_REPLICAS = """
 KillMode=process
 KillSignal=SIGTERM
 RestartKillSignal=SIGUSR2
-# For services.stop_timeout, then a minute for replicas to end, then the goodbye.
+# For services.stop_timeout, then a minute for replicas to end, then the goodbye. The daemon asks
+# for more while a replica is within a longer stop.timeout.
 TimeoutStopSec={stop_secs}
 # Without DelegateSubgroup= on purpose: once the limits of a replica are in force below this unit,
 # systemd can't start the daemon again beside it. The unit that --guard prints is for them.
@@ -75,6 +79,9 @@ _OF_REPLICAS = """\
 Delegate=yes
 OOMPolicy=continue
 TasksMax=infinity
+# For databases and data loaders, and for the pinned memory of GPUs and RDMA.
+LimitNOFILE=65536:524288
+LimitMEMLOCK=infinity
 
 # Replicas are programs of any kind, and inherit what is set here. So these are left out on purpose:
 # NoNewPrivileges= and whatever implies it (sudo and ping would fail), PrivateTmp= (systemd removes
@@ -93,6 +100,8 @@ _GUARD = """\
 Description=Replicas of {daemon}
 # The daemon starts it, unless it runs, and ends it at a stop. It goes on when the daemon restarts.
 Before={daemon}
+After=network.target nss-user-lookup.target {file_systems}
+{mounts}
 
 [Service]
 # In the background once it listens.
@@ -140,8 +149,12 @@ SystemCallFilter=@system-service
 
 _TAIL = """
 [Install]
-WantedBy={wanted_by}
+{late_mounts}WantedBy={wanted_by}
 """
+
+#: Replicas need their folders from their start until they have saved their work at a shutdown.
+_FILE_SYSTEMS = "remote-fs.target autofs.service"
+_LATE_MOUNTS = "# It also starts if its disk is mounted after the boot has given up.\nWantedBy={}\n"
 
 #: Names that the daemons' units are installed under.
 UNIT_NAMES = {"server": "zlayerd.service", "worker": "zlayerd-worker.service"}
@@ -165,6 +178,7 @@ class Unit:
         has_low_port: whether it listens on a port below 1024.
         profile: name of its AppArmor profile, if it needs one.
         variable_lines: lines that set its variables, from the unit that this one replaces.
+        late_mounts: units of its folders' mounts that a boot does not wait for.
 
     Raises:
         ConfigError: the user is not a user's name, or a folder is relative.
@@ -180,6 +194,7 @@ class Unit:
     has_low_port: bool = False
     profile: str | None = None
     variable_lines: Sequence[str] = ()
+    late_mounts: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if not _USER.fullmatch(self.user):
@@ -199,7 +214,12 @@ class Unit:
         Raises:
             ConfigError: a path has characters that units give a meaning.
         """
+        after = "" if self.stop_secs is None else f" {_FILE_SYSTEMS}"
+        if self.role == "worker":  # At a shutdown, it needs this machine's server to leave.
+            after += f" {UNIT_NAMES['server']}"
         head = _HEAD.format(
+            after=after,
+            mounts=self._mounts(),
             role=self.role,
             command=" ".join(self._command()),
             user=self.user,
@@ -214,7 +234,8 @@ class Unit:
             secs = self.stop_secs + _REPLICAS_SECS + STORE_AT_STOP_SECS + _GOODBYE_SECS
             body = _WITH_REPLICAS.format(stop_secs=secs) + self._of_replicas()
             body += _LOW_PORTS if self.has_low_port and self.user not in ("root", "0") else ""
-        return head + body + _TAIL.format(wanted_by="multi-user.target")
+        late = _LATE_MOUNTS.format(" ".join(self.late_mounts)) if self.late_mounts else ""
+        return head + body + _TAIL.format(late_mounts=late, wanted_by="multi-user.target")
 
     def guard_text(self, command: Sequence[str]) -> str:
         """Return the file of a unit of its own for the guard of this daemon's replicas.
@@ -228,11 +249,21 @@ class Unit:
         daemon = UNIT_NAMES[self.role]
         head = _GUARD.format(
             daemon=daemon,
+            file_systems=_FILE_SYSTEMS,
+            mounts=self._mounts(),
             command=" ".join(map(_quoted, command)),
             user=self.user,
             settings="\n".join([*self._folders(), *self._profile()]),
         )
-        return head + self._of_replicas() + _TAIL.format(wanted_by=daemon)
+        return head + self._of_replicas() + _TAIL.format(late_mounts="", wanted_by=daemon)
+
+    def _mounts(self) -> str:
+        """Name the folders, the program and its configuration, and where their links lead."""
+        files = [word for before, word in itertools.pairwise(self.command) if before == "--config"]
+        paths = [*self.folders, *(Path(file).parent for file in (self.command[0], *files))]
+        ways = [way for path in paths for way in (os.path.normpath(path), os.path.realpath(path))]
+        ways.append(str(Path(os.path.realpath(self.command[0])).parent))
+        return "RequiresMountsFor=" + " ".join(filter(_PLAIN.fullmatch, dict.fromkeys(ways)))
 
     def _of_replicas(self) -> str:
         is_same = self.replica_user in (None, self.user)

@@ -29,7 +29,21 @@ async def check_node(**fields: Any) -> list[Check]:
     subject = Subject(**fields)
     found = [check_restart(subject)] if subject.pid else []
     found += [_data_folder(subject), _disk(Path(subject.data_dir))]
-    return found + (await check_replicas(subject) if subject.runs_replicas else [])
+    if subject.runs_replicas:
+        found += [check_executables(subject.guard_folder), *await check_replicas(subject)]
+    return found
+
+
+def check_executables(folder: Path) -> Check:
+    """Check that programs can run from a folder, which need not exist yet."""
+    nearest = next(filter(os.path.exists, (folder, *folder.parents)))
+    if os.statvfs(nearest).f_flag & os.ST_NOEXEC:
+        return failed(
+            "executables",
+            f"{nearest} is mounted noexec, so artifacts and requirements can't run there: mount it"
+            " with exec, or choose another --data-dir",
+        )
+    return passed("executables", "programs can run from the data folder")
 
 
 async def check_replicas(subject: Subject) -> list[Check]:

@@ -30,8 +30,10 @@ _GROUP_AND_OTHERS = stat.S_IRWXG | stat.S_IRWXO
 #: Names of the temporary files of `files.write_private`.
 TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}")
 
-#: The file system's own, such as `lost+found`, `.snapshot` and `.nfs…`: passed over.
-_FOREIGN = re.compile(rf"lost\+found|(?!{TEMPORARY.pattern}$)\..+")
+#: Begins the name of a folder with the files of a former member.
+SET_ASIDE = "set-aside-"
+#: Those, and the file system's own, such as `lost+found`, `.snapshot` and `.nfs…`: passed over.
+_FOREIGN = re.compile(rf"lost\+found|{SET_ASIDE}.+|(?!{TEMPORARY.pattern}$)\..+")
 #: Folder of the replicas' guard. What is in it may be of any kind, and of any user.
 _REPLICAS = "services"
 #: Names in a data folder, and in the folders of an identity.

@@ -218,3 +218,15 @@ def test_a_server_with_replicas_may_bind_a_low_port_if_it_has_one(
     printed = alone("systemd", "print", "server", "-c", config_file(tmp_path, document)).out
     expected = "CAP_NET_BIND_SERVICE" if may_bind else None
     assert service_settings(printed).get("AmbientCapabilities") == expected
+
+
+@pytest.mark.parametrize("guard", [[], ["--guard"]])
+def test_replicas_get_their_disks_accounts_and_limits(alone: Zlayerd, guard: list[str]):
+    unit = alone("systemd", "print", "worker", *SERVER, "--data-dir", "/disk/zlayer", *guard).out
+    settings = {
+        key: value.split() for key, _, value in (line.partition("=") for line in unit.splitlines())
+    }
+    assert {"remote-fs.target", "nss-user-lookup.target"} <= set(settings["After"])
+    assert guard or "zlayerd.service" in settings["After"]
+    assert "/disk/zlayer" in settings["RequiresMountsFor"]
+    assert settings["LimitMEMLOCK"] == ["infinity"]

@@ -11,9 +11,11 @@ import yaml
 
 from tests.folders import tree
 from zlayer_native.errors import ConfigError
-from zlayer_native.node.setup import daemon, folders, target
+from zlayer_native.node.setup import daemon, folders, mounts, proxy, server_addresses, target
 from zlayer_native.node.setup.managed_file import ManagedFile
-from zlayer_native.node.setup.target import Request, Target, decide
+from zlayer_native.node.setup.request import Request
+from zlayer_native.node.setup.set_aside import moves_of
+from zlayer_native.node.setup.target import Rejoin, Target, decide
 
 SERVERS = {"cluster.servers": ["10.0.0.1:3670"]}
 
@@ -25,6 +27,10 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(target, "CONFIGS", tmp_path / "etc")
     monkeypatch.setattr(folders, "SERVER_DIR", tmp_path / "zlayerd")
     monkeypatch.setattr(folders, "WORKER_DIR", tmp_path / "zlayerd-worker")
+    monkeypatch.setattr(mounts, "FSTAB", tmp_path / "fstab")
+    monkeypatch.setattr(proxy, "LOGIN_VARIABLES", tmp_path / "environment")
+    for name in proxy.proxy_in(os.environ):
+        monkeypatch.delenv(name)
     return tmp_path
 
 
@@ -223,3 +229,113 @@ def test_an_edit_is_noticed_and_kept(root: Path):
     path.write_text("again\n")
     ManagedFile.read(path).write("three\n")
     assert [(root / f"a.service{one}.old").read_text() for one in ("", ".1")] == [edited, "again\n"]
+
+
+def set_up(**options: Any) -> Target:
+    """Decides, and writes the configuration."""
+    found = decide(Request(**options))
+    ManagedFile.read(found.config_file).write(found.config_text or "")
+    return found
+
+
+def start_server(root: Path) -> None:
+    put(root / "zlayerd/cluster/cluster.json", '{"cluster_id": "c1"}')
+    put(root / "zlayerd/control/log", "entries")
+
+
+JOIN: dict[str, Any] = {"role": "server", "servers": ["10.0.0.9:3670"], "token_file": Path("t")}
+
+
+def test_a_server_listens_where_it_is_advertised(monkeypatch: pytest.MonkeyPatch):
+    ipv6 = written(decide(Request(role="server", advertise="fd00::1")))
+    assert ipv6["cluster"]["worker_grpc_addr"] == "[::]:3670"
+    nat = Request(role="server", advertise="192.0.2.1", changes={"http.bind": "0.0.0.0:3669"})
+    assert written(decide(nat))["http"]["advertise"] == "192.0.2.1:3669"
+    monkeypatch.setattr(server_addresses, "resolve", lambda _: ["127.0.1.1"])
+    monkeypatch.setattr(server_addresses, "machine_addresses", lambda: ["10.0.0.1"])
+    named = written(decide(Request(role="server", advertise="srv")))
+    assert named["cluster"]["raft_bind"] == "0.0.0.0:3671"
+    assert named["http"] == {"bind": "0.0.0.0:3669", "advertise": "srv:3669"}
+
+
+def test_a_joined_server_moves_with_all_its_addresses_and_back(root: Path):
+    set_up(advertise="10.0.0.2", changes={"dns.bind": "10.0.0.2:53"}, **JOIN)
+    start_server(root)
+    record = '{"node_id": 2, "raft_addr": "10.0.0.2:3671", "api_addr": "10.0.0.2:3669"}'
+    put(root / "zlayerd/cluster/server.json", record)
+    for host in ("10.0.0.3", "10.0.0.2"):
+        moved = written(set_up(role="server", advertise=host))
+        own = {"id": 2, "raft_addr": f"{host}:3671", "api_addr": f"{host}:3669"}
+        assert moved["cluster"]["peers"] == [own]
+        assert moved["cluster"]["worker_advertise"] == f"{host}:3670"
+        assert moved["dns"]["bind"] == f"{host}:53"
+        assert decide(Request(role="server")).config_text is None
+
+
+def test_the_first_server_joins_again_without_its_id_and_keeps_its_files(root: Path):
+    set_up(role="server", advertise="10.0.0.1", changes={"log.level": "debug"})
+    start_server(root)
+    assert written(set_up(role="server"))["cluster_id"] == "c1"
+    again = decide(Request(**JOIN), Rejoin.EMPTY)
+    assert again.joins_at == "10.0.0.1:3671"
+    assert written(again) == {
+        "data_dir": str(root / "zlayerd"),
+        "log": {"level": "debug"},
+        "cluster": {"worker_advertise": "10.0.0.1:3670"},
+    }
+    before = tree(root / "zlayerd")
+    (move,) = moves_of(again)
+    move.run()
+    assert list((root / "zlayerd").iterdir()) == [move.place]
+    assert tree(move.place) == before
+    emptied = decide(Request(**JOIN))
+    assert (emptied.config_text, emptied.lost_cluster) == (again.config_text, "c1")
+    put(root / "zlayerd/cluster/join.key")
+    move.undo()
+    assert tree(root / "zlayerd") == before
+
+
+def test_a_log_without_its_keys_is_set_aside_before_a_join(root: Path):
+    put(root / "zlayerd/control/log")
+    (move,) = moves_of(decide(Request(advertise="10.0.0.1", **JOIN)))
+    assert move.place.parent == root / "zlayerd"
+
+
+@pytest.mark.parametrize(
+    ("rejoin", "folder"), [(Rejoin.EMPTY, "."), (Rejoin.WITH_VOLUMES, "worker/identity")]
+)
+def test_only_a_clone_gives_up_its_volumes(root: Path, rejoin: Rejoin, folder: str):
+    set_up(role="worker", servers=["a:3670"], changes=SERVERS)
+    put(root / "zlayerd-worker/worker/identity/cert.pem")
+    (move,) = moves_of(decide(Request(role="worker"), rejoin))
+    assert move.place.parent == root / "zlayerd-worker" / folder
+
+
+def test_the_id_of_the_cluster_stays_out_of_the_operators_own_file(root: Path):
+    put(root / "own.toml", f'data_dir = "{root}/zlayerd"\n')
+    start_server(root)
+    found = decide(Request(role="server", config=root / "own.toml"))
+    assert found.config_text is None
+    assert found.daemon.options[-1] == ("--set", "cluster_id=c1")
+
+
+def test_a_disk_that_is_not_mounted_stops_a_setup(root: Path):
+    put(root / "fstab", f"LABEL=a {root}/disk ext4 defaults\nLABEL=b /srv/a-b\\040c xfs nofail 0 2")
+    with pytest.raises(ConfigError, match="disk, which is not mounted"):
+        new_worker(data_dir=f"{root}/disk/zlayerd")
+    assert mounts.late_mount_units(root / "disk/zlayerd") == []
+    assert mounts.late_mount_units(Path("/srv/a-b c/data")) == [r"srv-a\x2db\x20c.mount"]
+
+
+def test_a_new_worker_gets_the_proxy_but_no_password_unasked(root: Path):
+    put(root / "environment", 'https_proxy="http://proxy:3128"\nno_proxy=a,b\nLANG=C\n')
+    found = new_worker()
+    assert found.proxy_text == "https_proxy='http://proxy:3128'\nno_proxy='a,b'\n"
+    assert found.daemon.variable_lines == [f"EnvironmentFile=-{root}/etc/worker-proxy.env"]
+    assert proxy.proxy_text(None, is_new=False) is None
+    put(root / "environment", "https_proxy=http://kim:secret@proxy\n")
+    assert new_worker().proxy_text is None
+    assert "secret" in (proxy.proxy_text(True, is_new=False) or "")
+    put(root / "environment")
+    with pytest.raises(ConfigError, match="neither this shell"):
+        proxy.proxy_text(True, is_new=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -12,11 +13,14 @@ import typer
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output.checks import print_checks
 from zlayer_native.cli.output.confirm import confirm
-from zlayer_native.errors import ApiError, ConfigError
+from zlayer_native.errors import ApiError, ConfigError, ZLayerError
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
+    from zlayer_native.node.setup.request import Request
     from zlayer_native.node.setup.steps import Step
-    from zlayer_native.node.setup.target import Request, Target
+    from zlayer_native.node.setup.target import Target
+    from zlayer_native.replicas.checks.subject import Check
 
 app = options.new_app("Set this machine up as a server or a worker, under systemd.", group=True)
 
@@ -36,6 +40,21 @@ _Servers = Annotated[
 _TokenFile = Annotated[
     Path | None,
     options.file("File with the join token, - for standard input. The token is not stored."),
+]
+_AsNew = Annotated[
+    bool,
+    typer.Option(
+        "--as-new",
+        help="Set this machine's identity aside, and join with the token as a new member.",
+    ),
+]
+_Proxy = Annotated[
+    bool | None,
+    typer.Option(
+        "--proxy/--no-proxy",
+        help="Use this shell's proxy for downloads, or none. A new node takes it by default.",
+        show_default=False,
+    ),
 ]
 _DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Print every step and file, and change nothing.")
@@ -74,6 +93,8 @@ def server(
             metavar="NAME", help="The daemon's account; zlayer, or root if it runs services."
         ),
     ] = None,
+    as_new: _AsNew = False,
+    proxy: _Proxy = None,
     config: _Config = None,
     settings: options.Settings = None,
     wait: _Wait = "20m",
@@ -94,7 +115,7 @@ def server(
         zlayerd setup server --advertise 10.0.0.2 --server 10.0.0.1:3670 --token-file server.token
         zlayerd setup server --single-node
     """
-    from zlayer_native.node.setup.target import Request
+    from zlayer_native.node.setup.request import Request
 
     values = {"name": name, "cluster.mode": "single-node" if single_node else None}
     request = Request(
@@ -104,6 +125,8 @@ def server(
         advertise=advertise,
         servers=servers or (),
         token_file=token_file,
+        as_new=as_new,
+        proxy=proxy,
         changes=_changes(values, data_dir, settings),
     )
     _run(request, options.seconds(wait, "--wait"), dry_run=dry_run, remove=remove, yes=yes)
@@ -138,6 +161,8 @@ def worker(
             " and the replicas as zlayer-apps.",
         ),
     ] = None,
+    as_new: _AsNew = False,
+    proxy: _Proxy = None,
     config: _Config = None,
     settings: options.Settings = None,
     wait: _Wait = "20m",
@@ -158,7 +183,7 @@ def worker(
         zlayerd setup worker --set services.cache_size=20GiB --dry-run
         zlayerd setup worker --remove
     """
-    from zlayer_native.node.setup.target import Request
+    from zlayer_native.node.setup.request import Request
 
     values = {
         "name": name,
@@ -172,6 +197,8 @@ def worker(
         user=user,
         servers=servers or (),
         token_file=token_file,
+        as_new=as_new,
+        proxy=proxy,
         changes=_changes(values, data_dir, settings),
     )
     _run(request, options.seconds(wait, "--wait"), dry_run=dry_run, remove=remove, yes=yes)
@@ -188,27 +215,60 @@ def _changes(
 
 def _run(request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: bool) -> None:
     from zlayer_native.node.setup import preflight, steps
-    from zlayer_native.node.setup.target import Request, decide
+    from zlayer_native.node.setup.request import Request
+    from zlayer_native.node.setup.standing import rejoin_of
+    from zlayer_native.node.setup.target import decide
+
+    def set_up(target: Target) -> None:
+        plan = steps.plan_setup(request, target)
+        if not _carry_out(plan, dry_run=dry_run, yes=yes):
+            return
+        steps.carry_out(steps.plan_record(request.role), output.plain_line)
+        if wait_secs:
+            _finish(target, wait_secs, is_changed=bool(plan))
+        elif not plan:
+            output.plain_line(_UNCHANGED)
 
     if remove and request != Request(role=request.role):
         raise typer.BadParameter("it takes only --dry-run and --yes", param_hint="--remove")
     with preflight.machine_for_setup():
-        target = None if remove else decide(request)
-        plan = steps.plan_setup(request, target) if target else steps.plan_removal(request.role)
-        if dry_run:
-            _show(plan)
-            return
-        if not yes:
-            _ask(plan)
-        steps.carry_out(plan, output.plain_line)
-        if target is None or not wait_secs:
-            kept = "the data, the configuration and the accounts were kept"
-            if not plan or remove:
+        if remove:
+            if _carry_out(plan := steps.plan_removal(request.role), dry_run=dry_run, yes=yes):
+                kept = "the data, the configuration and the accounts were kept"
                 output.plain_line(kept if plan else _UNCHANGED)
             return
-        _finish(target, wait_secs, is_changed=bool(plan))
+        target = decide(request)
+        if (rejoin := rejoin_of(request, target)) is None:
+            try:
+                set_up(target)
+            except ConfigError:
+                raise
+            except ZLayerError as error:  # Only its start shows that a machine is a clone.
+                if (rejoin := rejoin_of(request, target, error)) is None:
+                    raise
+        if rejoin is not None:
+            if not request.as_new:
+                output.note(
+                    f"the cluster refuses this {request.role}: it was removed, or is a clone"
+                )
+            set_up(decide(request, rejoin))
 
 
+def _carry_out(plan: Sequence[Step], *, dry_run: bool, yes: bool) -> bool:
+    """Ask and run the steps, or only show them; return whether they have run."""
+    from zlayer_native.node.setup import steps
+
+    if dry_run:
+        _show(plan)
+        return False
+    if not yes:
+        _ask(plan)
+    steps.carry_out(plan, output.plain_line)
+    return True
+
+
+#: Seconds in which the other servers notice that one has moved or started.
+_SETTLE_SECS = 15
 _UNCHANGED = "nothing to change"
 
 
@@ -235,13 +295,30 @@ def _ask(plan: Sequence[Step]) -> None:
         raise typer.BadParameter("there is no terminal to ask, so nothing was changed: pass --yes")
 
 
+def _defects(role: str) -> list[Check]:
+    """Return the checks that do not pass, once the servers' view of each other is current."""
+    from zlayer_native.node.doctor.examination import examine_unit, obstacles
+
+    deadline = time.monotonic() + _SETTLE_SECS
+    while True:
+        defects = [check for check in examine_unit(role) if check["status"] != "ok"]
+        may_pass = any(check["name"] in ("peers", "servers") for check in obstacles(defects))
+        if not may_pass or time.monotonic() > deadline:
+            return defects
+        time.sleep(2)
+
+
 def _finish(target: Target, wait_secs: int, *, is_changed: bool) -> None:
     """Wait until the daemon has joined; print what it lacks, and how other machines join."""
-    from zlayer_native.node.doctor.examination import examine_unit
+    from zlayer_native.node.doctor.examination import obstacles
     from zlayer_native.node.setup import invitation, readiness, steps
 
     config, role = target.config, target.daemon.role
     joined = readiness.wait_until_joined(target.daemon.unit, config, wait_secs, output.note)
+    if obstacles(defects := _defects(role)):
+        print_checks(defects)
+        output.note(f"error: the {role} runs, but can't be used until `zlayerd doctor` passes")
+        raise typer.Exit(exits.DEGRADED)
     lines: list[str] = []
     if role == "server":
         try:
@@ -255,7 +332,7 @@ def _finish(target: Target, wait_secs: int, *, is_changed: bool) -> None:
     if not is_changed:
         output.plain_line(_UNCHANGED)
     output.plain_line(joined)
-    print_checks(check for check in examine_unit(role) if check["status"] != "ok")
+    print_checks(defects)
     for line in lines:
         if not line.startswith(" "):
             output.plain_line()

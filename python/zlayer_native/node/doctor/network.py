@@ -1,0 +1,135 @@
+"""Whether other machines can use this daemon's addresses, and whether it can use theirs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+from zlayer_native.model.generated.admin import Member
+from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
+from zlayer_native.node.cluster.bootstrap import reachable
+from zlayer_native.node.config import Config, RaftPeer, WorkerTierServer
+from zlayer_native.node.daemon.http.placement import machine_addresses
+from zlayer_native.node.enroll.dial import Trust
+from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_closed
+from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned
+from zlayer_native.system.network.own_addresses import is_own, resolve
+
+_GRAVITY = ("ok", "warning", "failed")
+
+
+async def check_addresses(subject: Subject, config: Config, own: RaftPeer | None) -> list[Check]:
+    """Return the check `addresses`; nothing for a daemon that advertises none."""
+    ports = _ports(config, own) if own else {}
+    found = await asyncio.gather(*(_check_port(subject, *pair) for pair in ports.items()))
+    if config.advertise and is_own(config.advertise):
+        found.append(passed("addresses", f"{config.advertise} is this machine's"))
+    elif config.advertise:
+        why = f"{_not_own(config.advertise)}: unless NAT forwards it, {_move(subject)}"
+        found.append(warned("addresses", why))
+    return _gravest(found)
+
+
+def _ports(config: Config, own: RaftPeer) -> dict[str, str]:
+    """Return where the server listens, by each address that it advertises."""
+    cluster, http = config.cluster, config.http
+    ports = {own.raft_addr: getattr(cluster, "raft_bind", None) or own.raft_addr}
+    if isinstance(cluster, WorkerTierServer):
+        listening = cluster.worker_grpc_addr
+        ports[cluster.worker_advertise or reachable(listening)] = listening
+    if "bind" not in http.model_fields_set and not http.advertise:
+        ports[own.api_addr] = own.api_addr
+    elif not is_loopback(split(http.bind)[0]):
+        ports[http.advertise or reachable(http.bind)] = http.bind
+    return {advertised: at for advertised, at in ports.items() if split(at)[1]}
+
+
+async def _check_port(subject: Subject, advertised: str, listening: str) -> Check:
+    name, (host, port), bound = "addresses", split(advertised), split(listening)[0]
+    setup = "zlayerd setup server" if subject.unit else ""
+    ips = await asyncio.to_thread(resolve, host)
+    if not ips:
+        why = f"the name {host} does not resolve here: add it to DNS, or {_move(subject)}"
+        return (failed if bound == host else warned)(name, why)
+    if not is_loopback(host) and all(map(is_loopback, ips)):
+        why = f"{host} resolves to {ips[0]} here"
+        if bound == host:
+            return failed(name, f"{why}, so the server listens on loopback alone", setup)
+        return warned(name, f"{why}: make sure that other machines resolve it to this one")
+    if not any(map(is_own, await asyncio.to_thread(resolve, bound))):
+        return failed(name, f"{_not_own(bound)}: bring the address up, or {_move(subject)}")
+    if not any(map(is_own, ips)) or port != split(listening)[1]:
+        # Many routers do not forward what comes from inside, so a connection would prove nothing.
+        return warned(name, f"NAT must forward {advertised} to {listening}; that is not tested")
+    if is_wildcard(bound) and not any(covers(listening, f"[{ip}]:{port}") for ip in ips):
+        why = f"{advertised} needs IPv6, and the server listens on {listening}, which is IPv4"
+        return failed(name, why, setup)
+    if not subject.pid:
+        return passed(name, f"{host} is this machine's")
+    if why := await why_closed(advertised):
+        why = f"{advertised} can't be reached from this machine itself ({why})"
+        causes = "a firewall closes the port, or the address has changed since the server started"
+        return failed(name, f"{why}: {causes}", subject.and_restart())
+    return passed(name, f"the server listens at {host}")
+
+
+def _not_own(host: str) -> str:
+    present = ", ".join(machine_addresses()) or "only loopback"
+    return f"{host} is no address of this machine, which has {present}"
+
+
+def _move(subject: Subject) -> str:
+    return f"run `zlayerd setup {subject.role} --advertise ADDRESS`"
+
+
+async def check_peers(own_id: int, members: Sequence[Member]) -> list[Check]:
+    """Return the check `peers`; nothing for a server that is alone."""
+    others = [member for member in members if member["id"] != own_id]
+    found = await asyncio.gather(*map(_check_peer, others))
+    for member in members:
+        if member["id"] == own_id and (ids := member.get("unreached_by")):
+            callers = " and ".join(f"server {server_id}" for server_id in ids)
+            why = f"{callers} can't reach this server at {member['raft_addr']}"
+            found.append(failed("peers", f"{why}: open that port in the firewall"))
+    return _gravest(found)
+
+
+async def _check_peer(member: Member) -> Check:
+    ports: Mapping[str, str] = {
+        "Raft": member["raft_addr"],
+        "worker": member["worker_addr"],
+        "API": member["api_addr"],
+    }
+    # At another machine's loopback address, this machine would answer.
+    ports = {
+        kind: address
+        for kind, address in ports.items()
+        if address and (kind == "Raft" or not is_loopback(split(address)[0]))
+    }
+    answers = await asyncio.gather(*map(why_closed, ports.values()))
+    closed = {kind: why for kind, why in zip(ports, answers, strict=True) if why}
+    if not closed:
+        return passed("peers", "the other servers can be reached")
+    listed = ", ".join(f"{kind} port {ports[kind]} ({why})" for kind, why in closed.items())
+    why = f"server {member['id']} can't be reached at its {listed}"
+    if len(closed) == len(ports):
+        return warned("peers", f"{why}: start it, or open its firewall")
+    return (failed if "Raft" in closed else warned)("peers", f"{why}: open its firewall")
+
+
+async def check_packets(servers: Sequence[str], trust: Trust) -> list[Check]:
+    """Return the check `packets` for worker ports that can be reached; nothing without any."""
+    answers = await asyncio.gather(*(drops_large_packets(server, trust) for server in servers))
+    if lossy := [server for server, drops in zip(servers, answers, strict=True) if drops]:
+        why = f"the path to {', '.join(lossy)} drops large packets, so work would hang"
+        return [failed("packets", f"{why}: {LOWER_MTU}")]
+    return [passed("packets", "no path to a server drops large packets")] if servers else []
+
+
+def _gravest(checks: Sequence[Check]) -> list[Check]:
+    """Merge checks of one name into one, with the details of the gravest."""
+    if not checks:
+        return []
+    worst = max(checks, key=lambda check: _GRAVITY.index(check["status"]))
+    details = (check["detail"] for check in checks if check["status"] == worst["status"])
+    return [{**worst, "detail": "\n".join(dict.fromkeys(details))}]

@@ -1,0 +1,71 @@
+"""Moves a former member's files out of the way, within their folder, which may be a mount point."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+
+from zlayer_native.node.setup.links import ensure_folder, without_links
+from zlayer_native.node.setup.state import keys_folder
+from zlayer_native.node.setup.target import Rejoin, Target
+from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.files.modes import SET_ASIDE
+from zlayer_native.system.files.private_files import sync_dir
+
+#: What makes a member moves first. A move that was cut short is known by what moves last.
+_ORDER = {"cluster": -1, "worker": -1, "cert.pem": -1, "control": 1, "key.pem": 1}
+
+
+@dataclass(frozen=True)
+class SetAside:
+    """The move of all that is in a folder to `place`, which is inside it."""
+
+    place: Path
+
+    def run(self) -> None:
+        """Move the files."""
+        with Folder(without_links(self.place.parent)) as folder:
+            owner = folder.status()
+            ensure_folder(without_links(self.place), 0o700, (owner.st_uid, owner.st_gid))
+            with folder.folder(self.place.name) as aside:
+                for name in _movable(folder):
+                    os.rename(name, name, src_dir_fd=folder.fd, dst_dir_fd=aside.fd)
+        sync_dir(self.place)
+        sync_dir(self.place.parent)
+
+    def undo(self) -> None:
+        """Put the files back, in place of what a refused join has made."""
+        with Folder(without_links(self.place.parent)) as folder:
+            with folder.folder(self.place.name) as aside:
+                for name in reversed(_movable(aside)):
+                    folder.delete(name)
+                    os.rename(name, name, src_dir_fd=aside.fd, dst_dir_fd=folder.fd)
+            with contextlib.suppress(OSError):
+                os.rmdir(self.place.name, dir_fd=folder.fd)
+        sync_dir(self.place.parent)
+
+
+def _movable(folder: Folder) -> list[str]:
+    names = (name for name in folder.names() if not name.startswith((SET_ASIDE, ".", "lost+found")))
+    return sorted(names, key=lambda name: _ORDER.get(name, 0))
+
+
+def moves_of(target: Target) -> list[SetAside]:
+    """Return what has to be set aside before the daemon can join."""
+    name = f"{SET_ASIDE}{datetime.now(UTC):%Y%m%d-%H%M%S}"
+    return [SetAside(folder / name) for folder in _folders(target) if target.must_join]
+
+
+def _folders(target: Target) -> Iterator[Path]:
+    data_dir, keys = target.config.data_dir, keys_folder(target.config)
+    if target.daemon.role == "worker" and target.rejoin is not Rejoin.EMPTY:
+        if target.rejoin or (keys / "key.pem").exists():
+            yield keys
+    elif target.rejoin or (data_dir / "control").exists():
+        if keys.exists() and not keys.is_relative_to(data_dir):
+            yield keys
+        yield data_dir

@@ -1,0 +1,99 @@
+"""Whether a machine that has an identity has to join as a new member."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import asdict
+from typing import Any
+
+from zlayer_native.errors import ApiError, ConfigError, IdentityError, WorkerRemoved, ZLayerError
+from zlayer_native.node.daemon.worker_config import settings_of
+from zlayer_native.node.enroll.member_client import change_name
+from zlayer_native.node.enroll.reasons import Reason
+from zlayer_native.node.enroll.retry import RetryPolicy
+from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.node.identity.token import decode
+from zlayer_native.node.setup import systemctl
+from zlayer_native.node.setup.daemon import Daemon
+from zlayer_native.node.setup.readiness import server_status
+from zlayer_native.node.setup.request import Request
+from zlayer_native.node.setup.target import Rejoin, Target
+from zlayer_native.node.worker.server_list import ServerList
+
+
+def rejoin_of(
+    request: Request, target: Target, failure: ZLayerError | None = None
+) -> Rejoin | None:
+    """Return how the machine becomes a new member; None if it stays what it is.
+
+    Args:
+        request: the options.
+        target: the daemon with its present identity.
+        failure: what has ended the attempt to start it with that identity.
+
+    Raises:
+        ConfigError: `--as-new` has no token, or would take a vote from the cluster.
+    """
+    if request.as_new and request.token is None:
+        raise ConfigError("--as-new needs --token-file, with a token from `zlayerd token create`")
+    if not target.state.is_member or (cluster_id := _cluster_of_token(request)) is None:
+        return None
+    is_same_cluster = cluster_id == target.state.cluster_id
+    if not (is_same_cluster or request.as_new):
+        return None
+    unit = systemctl.state_of(target.daemon.unit)
+    if request.role == "server":
+        if request.as_new and unit.is_active:
+            _check_not_voting(target)
+        return Rejoin.EMPTY if request.as_new or unit.is_refused else None
+    if not is_same_cluster or isinstance(failure, WorkerRemoved):
+        return Rejoin.WITH_VOLUMES
+    if (request.as_new or not unit.is_active) and _is_removed(target):
+        return Rejoin.WITH_VOLUMES
+    if request.as_new and target.state.is_expired:  # The cluster does not say if its node is gone.
+        return Rejoin.WITH_VOLUMES
+    if request.as_new or getattr(failure, "reason", "") == Reason.IDENTITY_COPIED:
+        return Rejoin.EMPTY
+    # An earlier refusal proves nothing: an administrator may have chosen this machine since.
+    return Rejoin.EMPTY if failure and unit.is_refused and not target.state.is_expired else None
+
+
+def _cluster_of_token(request: Request) -> str | None:
+    try:
+        return decode(request.token).claims.cluster_id if request.token else None
+    except IdentityError:  # The same command works again after the file was deleted.
+        return None
+
+
+def _check_not_voting(target: Target) -> None:
+    with contextlib.suppress(ApiError):
+        is_ready, status = server_status(target.config)
+        if is_ready:
+            raise ConfigError(
+                f"--as-new: this server works and votes ({status}): remove it first with"
+                f" `zlayerd raft remove`, or stop {target.daemon.unit} if it is the only one"
+            )
+
+
+def _is_removed(target: Target) -> bool:
+    """Ask the cluster. If that can't be done, the daemon's start gives the answer."""
+    servers = list(getattr(target.config.cluster, "servers", ()))
+    with contextlib.suppress(ZLayerError, KeyError):
+        arguments = {"fields": asdict(target.daemon), "servers": servers}
+        return bool(asyncio.run(target.daemon.call(f"{__name__}:is_removed_here", **arguments)))
+    return False
+
+
+async def is_removed_here(fields: dict[str, Any], servers: list[str]) -> bool:
+    """Whether the cluster has removed the node of the `Daemon` with these fields."""
+    folder = settings_of(Daemon(**fields).resolve().config).identity_dir
+    if (identity := IdentityStore(folder).peek()) is None:
+        return False
+    servers = ServerList(folder).with_configured(servers)
+    try:
+        # No server takes an empty name, and each looks for the node first. Nothing is written.
+        await change_name(servers, identity, "", retry=RetryPolicy(total_secs=10))
+    except ZLayerError as error:
+        return getattr(error, "reason", "") == Reason.NODE_REMOVED
+    return False
