@@ -225,6 +225,15 @@ impl Assignments {
         Ok(Some(to))
     }
 
+    /// Take an address that has come without assignments. Returns their revision if it changes the plan.
+    pub(super) fn take_address(&mut self, address: &str) -> Option<u64> {
+        if address.is_empty() || address == self.source_address {
+            return None;
+        }
+        address.clone_into(&mut self.source_address);
+        Some(self.desired.as_ref()?.revision())
+    }
+
     /// Say what to do, given what is there; none before the cluster has said what is assigned.
     pub fn plan(&self, running: &Running) -> Option<PlanView<'_>> {
         let desired = self.desired.as_ref()?;

@@ -56,6 +56,9 @@ pub trait Observer: Send {
     fn acked(&mut self, round_trip: Duration) {
         let _ = round_trip;
     }
+
+    /// Take the IP address that the server has chosen for this worker; empty if it is too old to say.
+    fn addressed(&mut self, _address: &str) {}
 }
 
 /// A session that is ready to run: its options are checked and its certificates read.
@@ -208,7 +211,10 @@ impl<O: Observer> Driver<O> {
                 Input::Acked(id, ack)
             }
             Update::Event(LinkEvent::Assignments(event)) => match event.kind {
-                Some(Kind::Servers(list)) => Input::Told(id, list.addresses),
+                Some(Kind::Servers(list)) => {
+                    self.observer.addressed(&event.source_address);
+                    Input::Told(id, list.addresses)
+                }
                 Some(Kind::Beat(_)) => Input::BeatAsked,
                 Some(Kind::Logs(request)) => {
                     return self.observer.event(SessionEvent::Logs {

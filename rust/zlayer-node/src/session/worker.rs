@@ -390,6 +390,13 @@ impl Observer for StateObserver {
     fn assigned(&mut self, response: WatchAssignmentsResponse) -> Result<Option<u64>, UpdateError> {
         self.shared.lock().assignments.take(response)
     }
+
+    fn addressed(&mut self, address: &str) {
+        let changed = self.shared.lock().assignments.take_address(address);
+        if let Some(revision) = changed {
+            self.event(SessionEvent::Assignments { revision });
+        }
+    }
 }
 
 /// Marks the session as ended when it is dropped, also by a panic of the thread, so that nobody waits for it.

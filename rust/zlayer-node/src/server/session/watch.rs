@@ -128,7 +128,10 @@ impl AssignmentStream {
         if self.connection.take_probe() || list.differs_from(&self.servers_sent) {
             let servers = list.load();
             self.servers_sent = Arc::clone(&servers);
-            return Some(self.beside(Kind::Servers(ServerList { addresses: servers.to_vec() })));
+            let listed = self.beside(Kind::Servers(ServerList { addresses: servers.to_vec() }));
+            // A worker that reconnects from another address may lack no assignments.
+            let source_address = self.sessions.addresses.of(&self.connection).to_string();
+            return Some(WatchAssignmentsResponse { source_address, ..listed });
         }
         let renewals = self.sessions.server_list.renewals();
         if renewals == std::mem::replace(&mut self.renewals_seen, renewals) {
