@@ -87,7 +87,7 @@ def session_arms(function: str, values: str) -> dict[str, str]:
     body = text.partition(f"const fn {function}(self)")[2].partition("\n    }\n")[0]
     arms = {
         names[kind]: value
-        for kinds, value in re.findall(rf"((?:Self::\w+[\s|]*)+) => {values}", body)
+        for kinds, value in re.findall(rf"((?:Self::\w+[\s|]*)+) => [{{\s]*{values}", body)
         for kind in re.findall(r"Self::(\w+)", kinds)
     }
     assert set(arms) == set(names.values())

@@ -156,7 +156,7 @@ class Connection(ProcessBound):
         self._loop.run(self._inner.rename(node_id, name))
 
     def choose_machine(self, node_id: int | str, machine: Literal["current", "refused"]) -> None:
-        """Choose between two machines that have claimed one node, such as a worker and its clone."""
+        """Choose between two machines that have claimed one node, such as clones."""
         self._loop.run(self._inner.choose_machine(node_id, machine))
 
     def exec(

@@ -353,7 +353,7 @@ class Connection(ProcessBound):
     async def choose_machine(
         self, node_id: int | str, machine: Literal["current", "refused"]
     ) -> None:
-        """Choose between two machines that have claimed one node, such as a worker and its clone.
+        """Choose between two machines that have claimed one node, such as clones.
 
         `current` keeps the machine that is the node now. `refused` stops its worker and replicas,
         and admits the other one. Raises as `cordon`, and `InvalidRequest` if there is no other.

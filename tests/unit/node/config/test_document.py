@@ -39,6 +39,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
         "artifacts": ArtifactsConfig(max_size=2 << 30, keep_unused=3600),
         "ca": CaConfig(),
         "cluster": SingleNode(),
+        "cluster_id": None,
     }
     assert dict(config.http) == {
         "bind": "127.0.0.1:3669",
