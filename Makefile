@@ -75,6 +75,14 @@ test-windows-setup: $(VENV)/.run-installed ## Get Wine and Python for Windows, a
 	$(BIN)/uv pip install --quiet --python $(BIN)/python --python-platform windows --only-binary :all: \
 	  --constraint requirements/dev.lock --target target/wine/packages pytest "$$(echo target/wine/wheel/*.whl)[dask]"
 
+# Only tests/programs/test_conda.py needs this.
+.PHONY: test-conda-setup
+test-conda-setup: $(VENV)/.run-installed ## Put conda-forge's newest Python into target/conda, with the package's dependencies
+	rm -rf target/conda
+	$$(command -v micromamba || echo conda) create --quiet --yes --prefix "$(CURDIR)/target/conda" --override-channels --channel conda-forge python-gil
+	$(BIN)/uv pip install --quiet --python target/conda/bin/python --only-binary :all: -r pyproject.toml
+	echo "$(CURDIR)/python" > "$$(target/conda/bin/python -c 'import site; print(site.getsitepackages()[0])')/zlayer_native.pth"
+
 # Only the slow tests of docs/guides/engines.md need these.
 .PHONY: test-engines-setup
 test-engines-setup: target/engines/.installed ## Put PyTorch, Dask and Ray into an environment of their own; it takes 4.5 GiB

@@ -49,6 +49,7 @@ SLOW_TESTS = {
     "slow-programs": SlowTests(("tests/programs",), _APPLICATION),
     "slow-engines": SlowTests(_below("programs", "test_engines.py"), "test-engines-setup"),
     "slow-windows": SlowTests(_below("programs", "test_windows.py"), "test-windows-setup"),
+    "slow-conda": SlowTests(_below("programs", "test_conda.py"), "test-conda-setup"),
     "slow-slurm": SlowTests(_below("programs", "slurm"), "test-slurm-setup"),
     "slow-guides": SlowTests(("tests/examples",)),
     "slow-life": SlowTests(_below("cluster", "life", "membership", "certificates", "secrets")),
@@ -171,7 +172,7 @@ class Check:
         """Return the part's hash, and that of a run on the optimised core, which counts too."""
         settings = [os.environ.get(variable, "") for variable in _VARIABLES]
         settings.append(f"root={os.geteuid() == 0}")  # Other accounts skip tests.
-        if name == "bounds-highest":  # The newest dependencies change without a commit.
+        if name in ("bounds-highest", "slow-conda"):  # The newest versions change without a commit.
             settings.append(self._week)
         files = inputs(name, self._sources)
         return [

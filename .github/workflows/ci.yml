@@ -49,6 +49,7 @@ jobs:
           - slow-programs
           - slow-engines
           - slow-windows
+          - slow-conda
           - slow-slurm
           - slow-guides
           - slow-life
@@ -134,6 +135,9 @@ jobs:
       fail-fast: false
       matrix:
         runner: [macos-15, macos-15-intel, windows-2025, windows-11-arm]
+    env:
+      # On Windows for ARM, uv would otherwise choose a Python for x86-64.
+      CLIENT_PYTHON: ${{ matrix.runner == 'windows-11-arm' && 'cpython-3.13-windows-aarch64' || '3.13' }}
     defaults:
       run:
         shell: bash
@@ -142,7 +146,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
-      - run: uv venv --python 3.13 && uv pip install . pytest
+      - run: uv venv --python "$CLIENT_PYTHON" && uv pip install . pytest
       - run: uv run --no-project zlayerd version
       - run: uv run --no-project pytest -q --noconftest --override-ini addopts= --override-ini filterwarnings= tests/boundary/test_other_systems.py
 

@@ -74,6 +74,9 @@ jobs:
       fail-fast: false
       matrix:
         runner: [macos-15, macos-15-intel, windows-2025, windows-11-arm]
+    env:
+      # On Windows for ARM, uv would otherwise choose a Python for x86-64.
+      CLIENT_PYTHON: ${{ matrix.runner == 'windows-11-arm' && 'cpython-3.13-windows-aarch64' || '3.13' }}
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
@@ -83,7 +86,7 @@ jobs:
       - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
       - shell: bash
         run: |
-          uv venv --python 3.13
+          uv venv --python "$CLIENT_PYTHON"
           uv pip install --no-index --no-deps --only-binary :all: --find-links dist zlayer-native
           uv pip install --only-binary :all: --find-links dist zlayer-native
           uv run --no-project zlayerd version

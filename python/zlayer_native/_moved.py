@@ -1,4 +1,4 @@
-"""Where the modules of releases up to 0.2.0 are today.
+"""Where the modules of earlier releases are today.
 
 Programs have imported some of them, pickles name them, and a worker that was started before an
 upgrade of the package starts its helper programs by these names. An old name gives the same
@@ -112,6 +112,7 @@ MOVED = {
     "machine": "system.machine",
     "machine.folders": "system.files.folders",
     "machine.interpreter": "system.processes.interpreter",
+    "machine.kernel": "replicas.kernel",
     "machine.profile": "node.enroll.profile",
     "machine.proxies": "system.network.proxies",
     "machine.soft_limits": "system.processes.soft_limits",
@@ -189,6 +190,8 @@ MOVED = {
     "streams.opening": "api.operations.opening",
     "suggestion": "model.text.suggestion",
     "supervision": "system.supervision",
+    "system.files.xattrs": "_bridge.syscalls",
+    "system.machine.kernel": "replicas.kernel",
     "text_table": "model.text.text_table",
     "time_limits": "system.time_limits",
     "verdicts": "model.views.verdicts",

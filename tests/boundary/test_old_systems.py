@@ -12,8 +12,9 @@ import pytest
 
 from tests.boundary.live_server import live_server
 from tests.boundary.test_worker_daemon import Daemon
+from zlayer_native._bridge import syscalls
+from zlayer_native.replicas.kernel import why_no_pidfd
 from zlayer_native.replicas.settings import ServiceSettings, runnable
-from zlayer_native.system.machine.kernel import why_no_pidfd
 
 #: Runs Python with the other arguments, under a seccomp filter that fails the call with an errno.
 REFUSING = """
@@ -59,7 +60,7 @@ def test_only_replicas_that_are_processes_need_the_call(monkeypatch: pytest.Monk
     def refuse(_: int) -> int:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
-    monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
+    monkeypatch.setattr(syscalls, "pidfd_open", refuse)
     assert runnable(processes) is None
     assert runnable(attached) is attached
 

@@ -75,6 +75,9 @@ class Driver(Protocol):
     def needs_lease(self) -> bool:
         """Return whether a replica is there that must not outlive the worker's lease."""
 
+    async def follow_address(self, address: str) -> None:
+        """Give this address of the node to all that starts from now on. Called in each step."""
+
     async def hold_lease(self, until: int) -> None:
         """Take note that the worker holds its lease up to this time of `boot_ms`; 0: it has ended.
 

@@ -173,6 +173,10 @@ class GuardClient:
         answer: int = await self._ask("lease", until_boot_ms=until_boot_ms)
         return answer
 
+    async def set_address(self, address: str) -> None:
+        """Tell the guard the node's present IP address."""
+        await self._ask("address", ip=address)
+
     async def upgrade(self, program: Path) -> None:
         """Let the guard go on as another program. Replicas and this connection stay."""
         await self._ask("upgrade", path=str(program))

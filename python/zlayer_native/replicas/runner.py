@@ -281,6 +281,9 @@ class ServiceRunner:
             if replica["fence"] not in busy:
                 self._begin_start(replica, assigned)
         await self._operations.settle()
+        if address := plan.get("address"):
+            follow = partial(self._driver.follow_address, address)
+            await self._faults.wait(NODE, "passing on the node's address", follow)
         hand = partial(self._driver.hand_tasks, plan.get("lanes", ()))
         await self._faults.wait(NODE, "handing out tasks", hand)
         knows_disk = await self._read_disk(plan)

@@ -9,8 +9,8 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.attached.assignment import Handler
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.replicas.kernel import why_no_pidfd
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.machine.kernel import why_no_pidfd
 
 #: Seconds that a stopping daemon waits for the checkpoints and outputs of its tasks to be stored.
 STORE_AT_STOP_SECS = 120

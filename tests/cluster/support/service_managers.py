@@ -21,7 +21,7 @@ from tests.folders import matching
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.systemd_units import service_settings
-from zlayer_native.system.files import xattrs
+from zlayer_native._bridge import syscalls
 
 
 class Manager(Protocol):
@@ -75,7 +75,7 @@ class StandIn:
         if group.exists() and (group / "cgroup.procs").read_text():
             return
         group.mkdir(exist_ok=True)
-        xattrs.setxattr(self._guard_group, "user.delegate", b"1")
+        syscalls.setxattr(self._guard_group, "user.delegate", b"1")
         command = [*_ENTER, str(group), *shlex.split(self._guard["ExecStart"])]
         subprocess.run(command, check=True, timeout=PATIENCE)
 

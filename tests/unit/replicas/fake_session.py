@@ -32,6 +32,7 @@ class Session:
         self.revision = 1
         self.assigned: dict[int, dict[str, Any]] = {}
         self.is_told = True
+        self.address: str | None = None
         #: `stop.unready_first` in milliseconds, by fence.
         self.stop_delays: dict[int, int] = {}
         self.lease_ms: int | None = 60_000
@@ -50,10 +51,12 @@ class Session:
         if not self.is_told:
             return None
         start: Any = [one for fence, one in self.assigned.items() if fence not in running]
+        address: Any = {"address": self.address} if self.address else {}
         return {
             "revision": self.revision,
             "stop": [fence for fence in running if fence not in self.assigned],
-            "start": start,
+            "start": [replica | address for replica in start] if address else start,
+            **address,
             "assigned": list(self.assigned),
             "stop_delays": [
                 {"fence": fence, "delay_ms": ms} for fence, ms in self.stop_delays.items()

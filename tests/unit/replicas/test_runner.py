@@ -6,7 +6,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ import pytest
 
 from tests.harness import command_of, eventually
 from tests.patience import PATIENCE
+from tests.ports import free_port
 from tests.unit.replicas import fake_session
 from tests.unit.replicas.fake_session import Session
 from zlayer_native.errors import ZLayerError
@@ -379,3 +380,54 @@ def test_a_command_gets_its_ports_and_knows_its_slot(tmp_path: Path) -> None:
     assert spec["health"]["probe"] == {"kind": "http", "port": 21_007, "path": "/up"}
     assert (spec["env"]["ZLAYER_SERVICE"], spec["env"]["ZLAYER_NODE_ID"]) == ("web", "1000")
     assert spec["workdir"] == str(tmp_path / "work" / "web.0")
+
+
+async def until(what: str, check: Callable[[], bool]) -> None:
+    await asyncio.to_thread(eventually, check, within=PATIENCE, what=what)
+
+
+async def test_a_restart_has_the_present_address_also_after_an_adoption(runs: Run, tmp_path: Path):
+    seen = tmp_path / "seen"
+    seen.touch()
+    script = f'echo $REPLICA_ADDRESS $OWN $OTHER "${{REPLICA_ADDRESS}}" >> {seen}; exit 1'
+    env = {"OWN": "${REPLICA_ADDRESS}:80", "OTHER": "127.0.0.2"}
+    session = Session()
+    session.assign(replica(7, script, env=env))
+    for address in ("127.0.0.2", "127.0.0.3"):
+        session.address = address
+        runner = runs(session)
+        line = f"{address} {address}:80 127.0.0.2 {address}"
+        await until(line, lambda line=line: line in seen.read_text())
+        await runs.end(runner)
+        await runner.close()
+
+
+async def test_only_a_replica_that_listens_on_a_lost_address_is_restarted(
+    runs: Run, tmp_path: Path
+):
+    # With IP_FREEBIND, it listens on an address that this machine does not have.
+    program = """
+import os, signal, socket, sys
+listener = socket.socket()
+listener.setsockopt(socket.IPPROTO_IP, 15, 1)
+listener.bind((sys.argv[1], int(os.environ["PORT_HTTP"])))
+listener.listen()
+os.mkdir(f"{sys.argv[2]}/at-{sys.argv[1]}")
+signal.pause()
+"""
+
+    def listening(fence: int, host: str) -> dict[str, Any]:
+        words = [sys.executable, "-Sc", program, host, str(tmp_path)]
+        keys = {"service": f"web-{fence}", "exec": words, "ports": {"http": "auto"}}
+        return {**fake_session.replica(fence, **keys), "ports": [free_port()]}
+
+    session = Session()
+    session.address = "192.0.2.201"
+    session.assign(listening(7, "${REPLICA_ADDRESS}"), listening(8, "127.0.0.1"))
+    runner = runs(session)
+    await until("both listen", lambda: len([*tmp_path.glob("at-*")]) == 2)
+    session.address = "127.0.0.2"
+    runner.wake()
+    await until("it listens again", (tmp_path / "at-127.0.0.2").exists)
+    report = await session.until(lambda states: states == {7: "healthy", 8: "healthy"})
+    assert {status["fence"]: status["restarts"] for status in report["replicas"]}[8] == 0

@@ -16,9 +16,9 @@ from typing import Any
 
 import pytest
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.errors import Refused
 from zlayer_native.replicas.storage.volume_archive import END, pack, unpack
-from zlayer_native.system.files import xattrs
 
 MIB = 1 << 20
 
@@ -86,9 +86,9 @@ def test_tar_reads_an_export_and_writes_what_can_be_imported(source: Path, tmp_p
 def attributes(folder: Path) -> dict[tuple[str, str], bytes]:
     paths = (one for one in (folder, *folder.rglob("*")) if not one.is_symlink())
     return {
-        (str(path.relative_to(folder)), name): xattrs.getxattr(path, name)
+        (str(path.relative_to(folder)), name): syscalls.getxattr(path, name)
         for path in paths
-        for name in xattrs.listxattr(path)
+        for name in syscalls.listxattr(path)
         if not name.startswith("security.")
     }
 
@@ -97,11 +97,11 @@ def test_extended_attributes_and_acls_are_kept(source: Path, tmp_path: Path) -> 
     # Version 2; then the owner, user 70, the group, the mask and all others.
     entries = [(1, 6, -1), (2, 4, 70), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *one) for one in entries)
-    xattrs.setxattr(source, "system.posix_acl_default", acl)
-    xattrs.setxattr(source, "user.a=b%3D", b"")
-    xattrs.setxattr(source / "holes", "system.posix_acl_access", acl)
-    xattrs.setxattr(source / "holes", "user.sum", bytes(range(256)))
-    xattrs.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
+    syscalls.setxattr(source, "system.posix_acl_default", acl)
+    syscalls.setxattr(source, "user.a=b%3D", b"")
+    syscalls.setxattr(source / "holes", "system.posix_acl_access", acl)
+    syscalls.setxattr(source / "holes", "user.sum", bytes(range(256)))
+    syscalls.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
     copy = unpacked(packed(source), tmp_path / "copy")
     assert len(attributes(source)) == 5
     assert (attributes(copy), described(copy)) == (attributes(source), described(source))
@@ -129,9 +129,9 @@ def test_acls_pass_to_and_from_tar_as_text(source: Path, tmp_path: Path) -> None
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
     os.mkfifo(source / "queue")
     for name in ("rows", "queue"):
-        xattrs.setxattr(source / name, "system.posix_acl_access", acl)
+        syscalls.setxattr(source / name, "system.posix_acl_access", acl)
     (source / "inbox").mkdir()
-    xattrs.setxattr(source / "inbox", "system.posix_acl_default", acl)
+    syscalls.setxattr(source / "inbox", "system.posix_acl_default", acl)
     for options in (["--acls"], ["--xattrs"], ["--acls", "--xattrs"]):
         archive = subprocess.check_output(["tar", "-C", source, "-cS", *options, "."])
         copy = unpacked(archive, tmp_path / "".join(options))
@@ -184,14 +184,14 @@ def test_no_capability_is_imported_and_no_attribute_is_lost_in_silence(
         return member.tobuf(tarfile.PAX_FORMAT) + END
 
     for name in ("security.capability", "trusted.overlay.opaque"):
-        assert name not in xattrs.listxattr(
+        assert name not in syscalls.listxattr(
             unpacked(archive_with(name), tmp_path / name) / "program"
         )
 
     def unsupported(*_: object) -> None:
         raise OSError(errno.ENOTSUP, "Operation not supported")
 
-    monkeypatch.setattr(xattrs, "setxattr", unsupported)
+    monkeypatch.setattr(syscalls, "setxattr", unsupported)
     with pytest.raises(Refused, match=r"attribute 'user\.sum' of 'program' \(Operation not supp"):
         unpacked(archive_with("user.sum"), tmp_path / "copy")
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.storage import volume_store, volumes
 from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
 from zlayer_native.replicas.streams.volumes import _check_target
-from zlayer_native.system.files import xattrs
 
 REPLICA: Any = {"service": "db", "slot": 0, "spec": {"volumes": {"data": {}}}}
 
@@ -67,7 +67,7 @@ def test_an_empty_folder_in_the_place_of_the_volume_is_not_the_volume(
 ) -> None:
     (volume.path / "rows").unlink()
     assert not start(tmp_path, 7)
-    is_tagged = bool(xattrs.listxattr(volume.path))
+    is_tagged = bool(syscalls.listxattr(volume.path))
     volume.path.rmdir()
     assert "has lost its folder" in start(tmp_path, 7)
     volume.path.mkdir()

@@ -38,6 +38,7 @@ class AttachedDriver:
         self.faults = Faults()
         self._handlers = handlers
         self._node_id = node_id
+        self._address = ""
         self._gpus = gpus or {}
         self._replicas: dict[int, AttachedReplica] = {}
         #: Time of `boot_ms` up to which the worker holds its lease, or held it.
@@ -56,6 +57,9 @@ class AttachedDriver:
     def needs_lease(self) -> bool:  # noqa: D102 - see Driver
         return any(replica.fencing is not None for replica in self._replicas.values())
 
+    async def follow_address(self, address: str) -> None:  # noqa: D102 - see Driver
+        self._address = address
+
     async def hold_lease(self, until: int) -> None:  # noqa: D102 - see Driver
         self._lease_until = max(self._lease_until, until)
         lost_ms = boot_ms() - self._lease_until
@@ -69,7 +73,12 @@ class AttachedDriver:
         is_fenced = replica["spec"]["disconnect"]["stop_on_worker_after_ms"] is not None
         if is_fenced and boot_ms() >= self._lease_until:
             raise CannotStart("the worker has no valid lease from the servers", is_early=True)
-        env = variables_of(replica, self._node_id, self._gpus, {})
+        self._address = replica.get("address", "")
+
+        def env() -> dict[str, str]:
+            present: NewReplica = {**replica, "address": self._address}
+            return variables_of(present, self._node_id, self._gpus, {})
+
         self._replicas[replica["fence"]] = AttachedReplica(replica, handler, env, self.changed.set)
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:

@@ -32,7 +32,7 @@ class AttachedReplica:
     Args:
         replica: the assignment.
         handler: runs it.
-        env: what a process would have in its environment.
+        env: returns what a process would have in its environment now.
         on_change: called when the status has changed.
     """
 
@@ -40,7 +40,7 @@ class AttachedReplica:
         self,
         replica: NewReplica,
         handler: Handler,
-        env: Mapping[str, str],
+        env: Callable[[], Mapping[str, str]],
         on_change: Callable[[], object],
     ) -> None:
         spec = replica["spec"]
@@ -147,7 +147,7 @@ class AttachedReplica:
             version=replica["version"],
             fence=replica["fence"],
             ports=ports,
-            env=self._env,
+            env=self._env(),
             on_ready=note_ready,
         )
         return assignment

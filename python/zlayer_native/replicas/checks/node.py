@@ -15,10 +15,10 @@ from zlayer_native.replicas.checks.installation import check_installation, check
 from zlayer_native.replicas.checks.resources import check_gpus, check_limits
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.replicas.kernel import why_no_pidfd
 from zlayer_native.system.files import modes
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine.durability import why_passing
-from zlayer_native.system.machine.kernel import why_no_pidfd
 
 #: A disk is full below the smaller of these bytes and this share, as in `verdict/disk.rs`.
 _FREE_MIN, _FREE_SHARE = 256 << 20, 20

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.guard_program import find_guard
 
@@ -145,10 +146,7 @@ def launcher(
 @contextlib.contextmanager
 def in_memory(document: object) -> Iterator[int]:
     """Yield the descriptor of a JSON file that has no name, and is on no disk."""
-    if hasattr(os, "memfd_create"):
-        descriptor = os.memfd_create("zlayer")
-    else:  # A Python that was built for an old C library.
-        descriptor = os.open("/dev/shm", os.O_TMPFILE | os.O_RDWR, 0o600)  # noqa: S108
+    descriptor = syscalls.memfd_create("zlayer")
     try:
         os.pwrite(descriptor, json.dumps(document).encode(), 0)
         yield descriptor

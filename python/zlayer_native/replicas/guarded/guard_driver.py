@@ -30,6 +30,7 @@ from zlayer_native.replicas.guarded.attended import DAMAGED, AttendedLanes
 from zlayer_native.replicas.guarded.guard_spec import check_sendable, guard_spec
 from zlayer_native.replicas.guarded.leftovers import Leftovers
 from zlayer_native.replicas.guarded.logs import keep_ms, read_logs
+from zlayer_native.replicas.guarded.node_address import ADDRESS_FROM, MARK, fill_address
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue, activity
 from zlayer_native.replicas.isolation.faults import NODE, Faults
 from zlayer_native.replicas.kept.lanes import KeptFiles
@@ -98,6 +99,8 @@ class GuardDriver:
         self._warnings: dict[int, str] = {}
         #: The slots whose folders are being made for a start, by fence.
         self._preparing: dict[int, str] = {}
+        #: The node's address in all of the guard's replicas; None if they may differ.
+        self._address: str | None = None
         self._lanes = Lanes(self.faults, self.changed.set)
         self.health = GuardHealth(folder)
         self._leftovers = Leftovers(folder, self, session)
@@ -177,6 +180,16 @@ class GuardDriver:
             for state in self._states.values()
         )
 
+    async def follow_address(self, address: str) -> None:  # noqa: D102 - see Driver
+        if self._guard is None or self.spec_version < ADDRESS_FROM or address == self._address:
+            return
+        self._address = address  # Before the answer: a start that ends meanwhile may reset it.
+        try:
+            await self._guard.set_address(address)
+        except BaseException:
+            self._address = None
+            raise
+
     async def hold_lease(self, until: int) -> None:
         """Tell the guard, which goes by the last word also when this process hangs."""
         if until:
@@ -187,6 +200,8 @@ class GuardDriver:
         guard = await self._connected()
         claims = (claim_of(f"{service}.{slot}") for service, slot in volume_slots(replica))
         bulkhead = Bulkhead.of(replica, [f"slot {slot_of(replica)}", *claims])
+        address = replica.get("address") if guard.spec_version >= ADDRESS_FROM else None
+        marked: NewReplica = {**replica, "address": MARK} if address else replica
         try:
             additions = await self._look_up(replica, additions)
             await self._leftovers.claim(replica)
@@ -197,13 +212,15 @@ class GuardDriver:
             )
             spec["logs"] = {**spec["logs"], "keep_stopped_ms": keep_ms(replica, guard)}
             if is_contained(replica):
-                await self._contain(replica, spec, additions)
+                await self._contain(marked, spec, additions)
             else:
                 await self.kept.begin(
                     replica, spec, self.attended.add(replica, spec, additions.folder)
                 )
             check_sendable(spec)
-            await self._ask_to_start(guard, spec)
+            await self._ask_to_start(guard, fill_address(spec, address) if address else spec)
+            if address != self._address:
+                self._address = None
             self._note_log(replica)
             root = additions.account and additions.account.root
             if root and (warning := uncovered(replica, root.image)):
@@ -256,6 +273,7 @@ class GuardDriver:
             version=version,
             user=self.user,
             additions=additions,
+            address=MARK if replica.get("address") and version >= ADDRESS_FROM else None,
         )
         is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
         if is_other and (replica["spec"]["workdir"] is None or "volumes" in replica["spec"]):

@@ -40,6 +40,7 @@ def guard_spec(
     version: int = SPEC_VERSION,
     user: str | None = None,
     additions: Additions = NOTHING,
+    address: str | None = None,
 ) -> dict[str, Any]:
     """Return the guard's specification of a replica: rust/zlayer-guard/README.md.
 
@@ -51,6 +52,7 @@ def guard_spec(
         version: the latest version of a specification that the guard reads.
         user: its account if its service names none; None for the worker's own.
         additions: what was prepared for it.
+        address: what its texts get instead of the node's address.
 
     Raises:
         Unsupported: this worker can't run it; the message says why.
@@ -61,6 +63,10 @@ def guard_spec(
         fields = fields_for_guard(spec, replica["ports"], lane["run"] if lane else None, version)
     except CoreError as error:
         raise Unsupported(f"{NODE_FAULT}{error}") from None
+    if not _is_published(replica.get("address")):
+        fields.pop("listening", None)
+    if address:
+        replica = {**replica, "address": address}
     account = additions.account or account_of(spec["user"] or user)
     words, of_command = _command(spec["run"], additions.environment)
     # An image has its own variables, and its `workdir` is not the host's.
@@ -81,8 +87,6 @@ def guard_spec(
         base = dict.fromkeys(spec["env"], "") | base
     env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)
     env.pop(HOSTS, None)
-    if not _is_published(replica.get("address")):
-        fields.pop("listening", None)
     if (venv := additions.environment) is not None:
         env |= {"VIRTUAL_ENV": str(venv), "PATH": f"{venv}/bin:{env.get('PATH', os.defpath)}"}
     if (packages := additions.packages) is not None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TextIO
 from urllib.parse import quote
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Blame, Failure
 from zlayer_native.replicas.preparing.uv_errors import failure_of
@@ -139,4 +140,4 @@ class Uv:
 
 
 def _in_memory() -> TextIO:
-    return os.fdopen(os.memfd_create("uv"), "w+", encoding="utf-8", errors="surrogateescape")
+    return os.fdopen(syscalls.memfd_create("uv"), "w+", encoding="utf-8", errors="surrogateescape")

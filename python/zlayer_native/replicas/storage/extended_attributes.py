@@ -10,8 +10,8 @@ import errno
 from collections.abc import Mapping
 from pathlib import Path
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.storage import acl_text
-from zlayer_native.system.files import xattrs
 
 _PREFIX = "SCHILY.xattr."
 _ACCESS = "system.posix_acl_access"
@@ -28,14 +28,14 @@ def as_headers(file: int | Path) -> dict[str, str]:
     """Return the PAX headers with the attributes of a file or folder."""
     headers = {}
     try:
-        names = xattrs.listxattr(file)
+        names = syscalls.listxattr(file)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
         names = []
     for name in filter(_is_owners, names):
         try:
-            value = xattrs.getxattr(file, name)
+            value = syscalls.getxattr(file, name)
         except OSError as error:
             if error.errno != errno.ENODATA:  # Its program has removed it meanwhile.
                 raise

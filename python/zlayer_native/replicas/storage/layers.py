@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from zlayer_native.system.files import xattrs
+from zlayer_native._bridge import syscalls
 from zlayer_native.system.files.folders import LINKS_MAX
 
 #: Marks a folder that hides those of its name in lower layers: with root, and without.
@@ -76,6 +76,6 @@ def find(layers: Sequence[str], path: str) -> Entry | None:
 def _is_opaque(folder: Path) -> bool:
     for name in _OPAQUE:
         with contextlib.suppress(OSError):
-            if xattrs.getxattr(folder, name) == b"y":
+            if syscalls.getxattr(folder, name) == b"y":
                 return True
     return False

@@ -16,10 +16,10 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any, NamedTuple, cast
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.errors import Refused
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.replicas.storage import extended_attributes
-from zlayer_native.system.files import xattrs
 from zlayer_native.system.files.folders import Entry, Folder
 
 #: What makes an archive whole. Whoever knows that the copy is good appends it.
@@ -347,7 +347,7 @@ class _Writer:
             os.fchown(descriptor, *(self._owner or (facts.uid, facts.gid)))
         for key, value in facts.attributes:
             try:
-                xattrs.setxattr(descriptor, key, value)
+                syscalls.setxattr(descriptor, key, value)
             except (OSError, ValueError) as error:
                 why = getattr(error, "strerror", error)
                 raise _bad(

@@ -23,9 +23,9 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypedDict
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.model.generated.session import DiskVolume
 from zlayer_native.replicas.workdir import delete_tree, has_mount, volumes_folder
-from zlayer_native.system.files import xattrs
 from zlayer_native.system.files.state_files import read_state
 
 _SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
@@ -110,7 +110,7 @@ class StoredVolume:
         # A folder with files may be a copy that an administrator has put there.
         if not self._is_empty():
             return None
-        is_other = self._tagged.exists() and _TAG not in xattrs.listxattr(self.path)
+        is_other = self._tagged.exists() and _TAG not in syscalls.listxattr(self.path)
         return before if is_other or (before == "disk" and not self.is_mounted()) else None
 
     def is_mounted(self) -> bool:
@@ -215,7 +215,7 @@ class StoredVolume:
             self._record.parent.mkdir(0o700, exist_ok=True)
             self._record.write_text(now)
         try:
-            xattrs.setxattr(self.path, _TAG, b"")
+            syscalls.setxattr(self.path, _TAG, b"")
         except OSError:
             self._tagged.unlink(missing_ok=True)
         else:

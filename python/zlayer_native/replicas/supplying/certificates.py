@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Mapping
 from typing import Any
 
+from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.driver import CannotStart
 
 #: OpenSSL's reasons for another key of the same algorithm, and for one of another algorithm.
@@ -44,8 +45,8 @@ def _load(certificate: bytes, key: bytes) -> None:
     context.set_ciphers("DEFAULT:@SECLEVEL=0")  # Whether it is strong enough is up to the program.
     # OpenSSL takes only paths, and the key must not reach a disk.
     with (
-        os.fdopen(os.memfd_create("certificate"), "wb") as first,
-        os.fdopen(os.memfd_create("key"), "wb") as second,
+        os.fdopen(syscalls.memfd_create("certificate"), "wb") as first,
+        os.fdopen(syscalls.memfd_create("key"), "wb") as second,
     ):
         for file, content in ((first, certificate), (second, key)):
             file.write(content)

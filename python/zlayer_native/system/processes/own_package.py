@@ -25,6 +25,8 @@ from zlayer_native.system.log import get_logger
 _NAME = __name__.partition(".")[0]
 #: The installation. Unlike `__file__` of a module that is imported late, it is never the copy.
 FOLDER = Path(__file__).absolute().parents[2]
+#: With `O_DIRECTORY`, this is `os.O_TMPFILE`, which a Python built for an old C library lacks.
+_O_TMPFILE = 0o20000000
 
 _log = get_logger(__name__)
 
@@ -137,11 +139,12 @@ def _names(folder: str, below: str = "") -> Iterator[str]:
 
 
 def _nameless_file() -> BinaryIO:
+    flags = _O_TMPFILE | os.O_DIRECTORY | os.O_RDWR
     try:
         # Not /tmp, which is often in memory.
-        descriptor = os.open("/var/tmp", os.O_TMPFILE | os.O_RDWR, 0o600)  # noqa: S108 - no name
+        descriptor = os.open("/var/tmp", flags, 0o600)  # noqa: S108 - no name
     except OSError:  # A container's root may be read-only.
-        descriptor = os.memfd_create(_NAME)
+        descriptor = os.open("/dev/shm", flags, 0o600)  # noqa: S108
     return os.fdopen(descriptor, "r+b")
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 import os
 
-#: Number of the system call, the same on all processors.
-_SYS_PIDFD_OPEN = 434
+from zlayer_native._bridge import syscalls
+
 #: What an old kernel answers, and what seccomp profiles answer for a call that they don't know.
 _REFUSALS = frozenset({errno.ENOSYS, errno.EPERM, errno.EACCES})
 
@@ -14,7 +14,7 @@ _REFUSALS = frozenset({errno.ENOSYS, errno.EPERM, errno.EACCES})
 def why_no_pidfd() -> str:
     """Return why this process can't call `pidfd_open`, and the way out; empty if it can."""
     try:
-        os.close(_open_pidfd(os.getpid()))
+        os.close(syscalls.pidfd_open(os.getpid()))
     except OSError as error:
         if error.errno in _REFUSALS:
             return (
@@ -22,16 +22,3 @@ def why_no_pidfd() -> str:
                 " or newer, and in a container or sandbox a seccomp profile that allows the call"
             )
     return ""
-
-
-def _open_pidfd(pid: int) -> int:
-    """As `os.pidfd_open`, which a Python built for an old libc lacks, such as conda-forge's."""
-    if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
-    import ctypes
-
-    descriptor = int(ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_OPEN, pid, 0))
-    if descriptor < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return descriptor

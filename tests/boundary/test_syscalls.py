@@ -1,51 +1,57 @@
-"""Extended attributes on a Python that lacks `os.setxattr`, as CPython 3.11 on musl does."""
+"""The system calls that the core makes, because some builds of Python lack them."""
 
 import errno
 import os
-import runpy
 import subprocess
 import sys
-from types import SimpleNamespace
 
 import pytest
 
-from zlayer_native.system.files import xattrs as module
+from zlayer_native._bridge import syscalls
 
 FUNCTIONS = ("getxattr", "listxattr", "setxattr")
 
 
-@pytest.fixture(params=["this Python", "one without them"])
-def xattrs(request):
-    with pytest.MonkeyPatch.context() as patch:
-        for name in FUNCTIONS if request.param == "one without them" else ():
-            patch.delattr(os, name, raising=False)
-        return SimpleNamespace(**runpy.run_path(module.__file__))
+def test_a_file_in_memory_is_not_inherited():
+    with os.fdopen(syscalls.memfd_create("key"), "wb", buffering=0) as file:
+        file.write(b"secret")
+        assert os.pread(file.fileno(), 10, 0) == b"secret"
+        assert not os.get_inheritable(file.fileno())
 
 
-def test_a_path_a_link_and_a_descriptor_have_the_same_attributes(xattrs, tmp_path):
+def test_numbers_that_name_nothing_are_errors():
+    with pytest.raises(ProcessLookupError):
+        syscalls.pidfd_open(2**31 - 1)
+    with pytest.raises(OSError, match=r"Invalid argument$"):
+        syscalls.pidfd_open(-1)
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        syscalls.listxattr(-1)
+
+
+def test_a_path_a_link_and_a_descriptor_have_the_same_attributes(tmp_path):
     path, link = tmp_path / "für\udcff", tmp_path / "link"
     link.symlink_to(path)
     wanted = {"user.empty": b"", "user.für\udcff": bytes(range(256))}
     with path.open("w") as file:
-        before = xattrs.listxattr(path)
+        before = syscalls.listxattr(path)
         assert "" not in before
         for target, (name, value) in zip((path, file.fileno()), wanted.items(), strict=True):
-            xattrs.setxattr(target, name, b"replaced")
-            xattrs.setxattr(target, name, value)
+            syscalls.setxattr(target, name, b"replaced")
+            syscalls.setxattr(target, name, value)
         for target in (path, link, file.fileno()):
-            names = set(xattrs.listxattr(target)) - set(before)
-            assert {name: xattrs.getxattr(target, name) for name in names} == wanted
+            names = set(syscalls.listxattr(target)) - set(before)
+            assert {name: syscalls.getxattr(target, name) for name in names} == wanted
 
 
-def test_errors_are_those_of_the_standard_library(xattrs, tmp_path):
+def test_errors_are_those_of_the_standard_library(tmp_path):
     with pytest.raises(FileNotFoundError, match="gone"):
-        xattrs.listxattr(tmp_path / "gone")
+        syscalls.listxattr(tmp_path / "gone")
     with pytest.raises(OSError) as too_long:
-        xattrs.setxattr(tmp_path, "user.a", bytes(65_537))
+        syscalls.setxattr(tmp_path, "user.a", bytes(65_537))
     with pytest.raises(ValueError, match="null byte"):  # An archive can have such a name.
-        xattrs.setxattr(tmp_path, "user.a\0b", b"")
+        syscalls.setxattr(tmp_path, "user.a\0b", b"")
     with pytest.raises(OSError) as absent:
-        xattrs.getxattr(tmp_path, "user.a")
+        syscalls.getxattr(tmp_path, "user.a")
     assert (too_long.value.errno, absent.value.errno) == (errno.E2BIG, errno.ENODATA)
 
 
