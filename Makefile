@@ -79,7 +79,7 @@ test-windows-setup: $(VENV)/.run-installed ## Get Wine and Python for Windows, a
 .PHONY: test-conda-setup
 test-conda-setup: $(VENV)/.run-installed ## Put conda-forge's newest Python into target/conda, with the package's dependencies
 	rm -rf target/conda
-	$$(command -v micromamba || echo conda) create --quiet --yes --prefix "$(CURDIR)/target/conda" --override-channels --channel conda-forge python-gil
+	$$(command -v micromamba || echo conda) create --quiet --yes --prefix "$(CURDIR)/target/conda" --override-channels --channel conda-forge python
 	$(BIN)/uv pip install --quiet --python target/conda/bin/python --only-binary :all: -r pyproject.toml
 	echo "$(CURDIR)/python" > "$$(target/conda/bin/python -c 'import site; print(site.getsitepackages()[0])')/zlayer_native.pth"
 
@@ -99,10 +99,14 @@ target/engines/.installed target/recipes/.installed: target/%/.installed: requir
 
 # Only tests/machines needs these.
 .PHONY: test-machines-setup
-test-machines-setup: test-programs-setup $(VENV)/.run-installed ## Get QEMU, and build Debian 12 and 13 into target/machines; needs root and 5 GiB
+test-machines-setup: test-programs-setup $(VENV)/.run-installed ## Get systemd-nspawn, and build Debian 12 and 13 into target/machines; needs root and 5 GiB
 	@tools/system_packages.sh machines
 	tools/guest_tree.sh bookworm
 	tools/guest_tree.sh trixie
+
+.PHONY: test-kernel-setup
+test-kernel-setup: test-machines-setup ## Also get QEMU
+	@tools/system_packages.sh kernel
 
 # The virtual environment, with what building and running the package needs.
 $(VENV)/.run-installed: requirements/run.lock
@@ -319,7 +323,11 @@ test-slow: ## The parts of release-check that are slow tests and long simulation
 
 .PHONY: test-machines
 test-machines: test-machines-setup $(if $(WHEEL)$(filter dev,$(PROFILE)),test-setup,build-release) ## Boot Debian 12 and 13 with this build, or with WHEEL; TEST selects by name
-	MACHINES_WHEEL="$(WHEEL)" $(PYTEST) -m slow tests/machines $(if $(TEST),-k "$(TEST)")
+	MACHINES_WHEEL="$(WHEEL)" $(PYTEST) -m slow tests/machines --ignore tests/machines/test_kernel.py $(if $(TEST),-k "$(TEST)")
+
+.PHONY: test-kernel
+test-kernel: test-kernel-setup $(if $(WHEEL)$(filter dev,$(PROFILE)),test-setup,build-release) ## The same for hard limits and power cuts, in QEMU
+	MACHINES_WHEEL="$(WHEEL)" $(PYTEST) -m slow tests/machines/test_kernel.py $(if $(TEST),-k "$(TEST)")
 
 .PHONY: bench
 bench: build-release ## pytest-benchmark and criterion suites

@@ -5,7 +5,7 @@
 Only stale parts run: those that have not passed with the inputs that they have now.
 
 Each part sets up what it needs, and is sized to take less than an hour on two cores. The exceptions
-are `slow-hour`, whose test is an hour without servers, and `slow-reboots` where there is no KVM.
+are `slow-hour`, whose test is an hour without servers, and `slow-kernel` where there is no KVM.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def _below(folder: str, *names: str) -> tuple[str, ...]:
     return tuple(f"tests/{folder}/{name}" for name in names)
 
 
-_APPLICATION, _MACHINES = "test-application-setup", "test-machines-setup"
+_APPLICATION = "test-application-setup"
 SLOW_TESTS = {
     "slow-releases": SlowTests(("tests/compat", "tests/cluster/projects/test_mixed_releases.py")),
     "slow-tutorial": SlowTests(_below("programs", "test_application.py"), _APPLICATION),
@@ -70,8 +70,10 @@ SLOW_TESTS = {
         ),
         needs_speed=True,
     ),
-    "slow-machines": SlowTests(("tests/machines",), _MACHINES, needs_speed=True),
-    "slow-reboots": SlowTests(_below("machines", "test_survival.py"), _MACHINES, needs_speed=True),
+    "slow-machines": SlowTests(("tests/machines",), "test-machines-setup"),
+    "slow-kernel": SlowTests(
+        _below("machines", "test_kernel.py"), "test-kernel-setup", needs_speed=True
+    ),
     "slow-hour": SlowTests(_below("cluster", "services/test_services.py")),
 }
 

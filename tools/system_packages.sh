@@ -6,14 +6,15 @@
 #   tools/system_packages.sh programs         what tests/programs needs: libraries, clients and the account `postgres`.
 #                                             Only Podman has systemd units; unpack_program.sh gets the servers.
 #   tools/system_packages.sh application      what the test of the application tutorial needs besides
-#   tools/system_packages.sh machines         what tests/machines needs besides: QEMU, and the tools that build its disks
+#   tools/system_packages.sh machines         what tests/machines needs besides: systemd-nspawn, and the tools that build disks
+#   tools/system_packages.sh kernel           what tests/machines/test_kernel.py needs besides: QEMU
 #   tools/system_packages.sh wine             what the test of the client for Windows needs besides
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
 set -euo pipefail
 
-purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines|wine [PYTHON]}
+purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines|kernel|wine [PYTHON]}
 python=${2:-python3}
 
 missing=()
@@ -90,18 +91,22 @@ application)
 machines)
   command_needs mkfs.ext4 e2fsprogs
   command_needs mmdebstrap mmdebstrap
-  command_needs qemu-img qemu-utils
-  command_needs qemu-system-x86_64 qemu-system-x86
+  command_needs ip iproute2
+  command_needs systemd-nspawn systemd-container
   command_needs ssh openssh-client
   command_needs strip binutils
   need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg
+  ;;
+kernel)
+  command_needs qemu-img qemu-utils
+  command_needs qemu-system-x86_64 qemu-system-x86
   ;;
 wine)
   need wine64 test -x /usr/lib/wine/wine64
   command_needs ld binutils
   ;;
 *)
-  echo "system_packages.sh: expected build, tests, programs, application, machines or wine, not $purpose" >&2
+  echo "system_packages.sh: expected build, tests, programs, application, machines, kernel or wine, not $purpose" >&2
   exit 2
   ;;
 esac

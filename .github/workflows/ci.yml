@@ -61,7 +61,7 @@ jobs:
           - slow-failover
           - slow-fleets
           - slow-machines
-          - slow-reboots
+          - slow-kernel
           - slow-hour
           - sim-fleets
           - sim-services

@@ -11,6 +11,6 @@ from tests.requirements import require
 def _host() -> None:
     if os.geteuid() != 0:
         pytest.skip("making a machine's disk needs root")
-    commands = {"qemu-system-x86_64": "qemu-system-x86", "qemu-img": "qemu-utils"}
-    commands |= {"ssh": "openssh-client", "psql": "postgresql-client", "strip": "binutils"}
+    commands = {"systemd-nspawn": "systemd-container", "ip": "iproute2"}
+    commands |= {"psql": "postgresql-client", "strip": "binutils"}
     require(by="test-machines-setup", **commands)

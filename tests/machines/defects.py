@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from tests.machines.guest import Guest
+from tests.machines.machine import Machine
 
 
 @dataclass(frozen=True)
@@ -40,10 +40,12 @@ rm /etc/systemd/system/zlayerd-worker-guard.service
 systemctl daemon-reload
 systemctl start zlayerd-worker
 """
-_FILL = "fallocate -l $(($(df --output=avail -m / | tail -n1) - 100))M /filler"
+_FILL = "fallocate -l $(($(df --output=avail -m /var | tail -n1) - 100))M /var/filler"
 _KEY = "/var/lib/zlayerd-worker/worker/identity/key.pem"
 _CONFIG = "/etc/zlayer/worker.yaml"
 
+#: It needs the cgroup controllers of a kernel.
+NO_GUARD_UNIT = Defect("hard-limits", _WITHOUT_GUARD_UNIT, "not enforced")
 DEFECTS = {
     "disabled": Defect("unit", "systemctl disable zlayerd-worker", "not enabled"),
     "stopped": Defect("unit", "systemctl stop zlayerd-worker", "inactive"),
@@ -54,8 +56,7 @@ DEFECTS = {
     "no-account": Defect("replica-account", "userdel zlayer-apps", "zlayer-apps"),
     "closed-installation": Defect("installation", "chmod 700 /opt/zlayer", "/opt/zlayer"),
     "no-crun": Defect("sandboxes", _REMOVE_CRUN, "crun"),
-    "no-guard-unit": Defect("hard-limits", _WITHOUT_GUARD_UNIT, "not enforced"),
-    "full-disk": Defect("disk", _FILL, "is full", "rm /filler"),
+    "full-disk": Defect("disk", _FILL, "is full", "rm /var/filler"),
     "no-route": Defect(
         "servers", "ip route add prohibit 10.0.0.1", "10.0.0.1:3670", "ip route del 10.0.0.1"
     ),
@@ -65,7 +66,7 @@ DEFECTS = {
 }
 
 
-def failed_checks(guest: Guest) -> dict[str, Any]:
+def failed_checks(guest: Machine) -> dict[str, Any]:
     done = guest.run("zlayerd doctor -o json")
     assert done.stdout, done.stderr
     checks = json.loads(done.stdout)["checks"]
@@ -74,7 +75,7 @@ def failed_checks(guest: Guest) -> dict[str, Any]:
     return failed
 
 
-def check_named_and_mended(guest: Guest, *defects: Defect) -> None:
+def check_named_and_mended(guest: Machine, *defects: Defect) -> None:
     """Plants defects of different checks together, and follows the advice in the printed order."""
     for defect in defects:
         guest.sh(defect.plant)

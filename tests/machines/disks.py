@@ -78,22 +78,20 @@ def _digest(content: bytes) -> str:
     return base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
 
 
-def disk(system: str, wheel: Path) -> Path:
-    """Returns the disk of a fresh machine, with the wheel installed as the manual says.
-
-    pip runs in a chroot, because it takes minutes under emulation.
-    """
+@functools.cache
+def installed_tree(system: str, wheel: Path) -> Path:
+    """Returns the files of a fresh machine, with the wheel installed as the manual says."""
     folder = FOLDER / SYSTEMS[system]
     if not (folder / "stamp").exists():
         pytest.fail(f"there is no {system}; `make test-machines-setup` builds it", pytrace=False)
     version = wheel.name.split("-")[1]
-    image = folder / f"{version}-{hashlib.sha256(wheel.read_bytes()).hexdigest()[:12]}.img"
-    if image.exists():
-        return image
-    for stale in folder.glob(f"{version}-*.img"):
-        stale.unlink()
+    kept = folder / f"{version}-{hashlib.sha256(wheel.read_bytes()).hexdigest()[:12]}"
+    if (kept / "tree").exists():
+        return kept / "tree"
+    for stale in folder.glob(f"{version}-*"):
+        shutil.rmtree(stale)
     with tempfile.TemporaryDirectory(dir=folder) as work:
-        tree, made = Path(work, "tree"), Path(work, "disk")
+        tree = Path(work, "tree")
         subprocess.run(["cp", "--archive", "--link", folder / "tree", tree], check=True)
         shutil.copy(wheel, tree / "srv")
         install = (
@@ -101,7 +99,17 @@ def disk(system: str, wheel: Path) -> Path:
             " && ln -s /opt/zlayer/bin/zlayerd /usr/local/bin/"
         )
         env = {"PATH": "/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
-        subprocess.run(["chroot", tree, "sh", "-c", install], env=env, check=True)
+        subprocess.run(["chroot", tree, "sh", "-c", install], env=env, umask=0o022, check=True)
+        kept.mkdir()
+        return tree.rename(kept / "tree")
+
+
+def disk(system: str, wheel: Path) -> Path:
+    """Returns a disk for QEMU with those files."""
+    tree = installed_tree(system, wheel)
+    image, made = tree.with_name("disk"), tree.with_name("unfinished")
+    if not image.exists():
+        made.unlink(missing_ok=True)
         options = ["-q", "-m", "0", "-E", "lazy_itable_init=0", "-d", tree]
         subprocess.run(["mkfs.ext4", *options, made, "8G"], stdout=subprocess.DEVNULL, check=True)
         made.rename(image)

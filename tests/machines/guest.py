@@ -8,17 +8,16 @@ import shlex
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 from tests.harness import eventually
-from tests.machines.disks import disk
+from tests.machines.disks import FOLDER, SYSTEMS, disk
+from tests.machines.machine import WITH_PARENT, Machine
 from tests.ports import free_port
 
 #: Seconds for any one thing to happen. Under emulation, a start of Python takes half a minute.
 PATIENCE = 1200.0
-#: Ends a process with the tests, however they end.
-_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
 #: An emulated machine on a busy host can't keep systemd's deadlines for a start and the watchdog.
 _LONG_DEADLINES = "[Service]\nTimeoutStartSec=20min\nWatchdogSec=0\n"
 #: Options of the kernel that save emulated work. Code at the same address is translated only once.
@@ -33,13 +32,14 @@ def _has_kvm() -> bool:
     return os.access("/dev/kvm", os.R_OK | os.W_OK) and ("vmx" in flags or "svm" in flags)
 
 
-class Guest:
+class Guest(Machine):
     """One machine, at 10.0.0.`number`, whose disk keeps its changes until the test ends.
 
     Args:
         cable: the host's UDP ports for this end and the other end of the link between two guests.
-        served: ports of the host's loopback that this guest has on its own.
     """
+
+    patience, poll_interval = PATIENCE, 3.0
 
     def __init__(
         self,
@@ -48,12 +48,11 @@ class Guest:
         wheel: Path,
         number: int = 1,
         cable: tuple[int, int] | None = None,
-        served: Sequence[int] = (),
     ) -> None:
         self.name, self.address = system, f"10.0.0.{number}"
-        self.folder, self._number, self._served = folder, number, served
+        self.folder, self._number = folder, number
         self._cable = cable or (free_port(), free_port())
-        self._image = disk(system, wheel)
+        self._image, self._built = disk(system, wheel), FOLDER / SYSTEMS[system]
         #: The host's port for each of the guest's.
         self.ports = {port: free_port() for port in (22, *_FORWARDED)}
         self._qemu: subprocess.Popen[bytes] | None = None
@@ -74,12 +73,12 @@ class Guest:
             f" guest={self._number}"
         )
         command = [
-            *(*_WITH_PARENT, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-reboot"),
+            *(*WITH_PARENT, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-reboot"),
             *(("-accel", "kvm", "-cpu", "host") if _has_kvm() else ("-accel", "tcg")),
             *(() if _has_kvm() else ("-cpu", "Nehalem")),
             *("-m", "1536", "-serial", "stdio", "-device", "virtio-rng-pci", "-append", boot),
-            *("-kernel", self._image.with_name("kernel")),
-            *("-initrd", self._image.with_name("initrd")),
+            *("-kernel", self._built / "kernel"),
+            *("-initrd", self._built / "initrd"),
             # `writeback` honours flushes; `unsafe` would not.
             *("-drive", f"file={self.folder / 'disk'},if=virtio,cache=writeback"),
             "-netdev",
@@ -95,8 +94,7 @@ class Guest:
     def wait_up(self) -> None:
         """Waits for ssh, and opens the one connection that carries all commands and ports."""
         forwards = [f"-L127.0.0.1:{self.ports[one]}:127.0.0.1:{one}" for one in _FORWARDED]
-        forwards += [f"-R127.0.0.1:{port}:127.0.0.1:{port}" for port in self._served]
-        command = [*_WITH_PARENT, *self._ssh("-M", "-N", "-oExitOnForwardFailure=yes", *forwards)]
+        command = [*WITH_PARENT, *self._ssh("-M", "-N", "-oExitOnForwardFailure=yes", *forwards)]
 
         def is_connected() -> bool:
             assert self._is_on(), self._console()
@@ -110,7 +108,7 @@ class Guest:
 
     def _ssh(self, *options: str) -> list[str]:
         return [
-            *("ssh", "-F", "/dev/null", "-i", str(self._image.with_name("key"))),
+            *("ssh", "-F", "/dev/null", "-i", str(self._built / "key")),
             *("-oBatchMode=yes", "-oIdentitiesOnly=yes", "-oLogLevel=ERROR", "-oConnectTimeout=60"),
             *("-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null"),
             *("-oKexAlgorithms=curve25519-sha256", "-S", str(self._socket), *options),
@@ -120,44 +118,17 @@ class Guest:
     def _is_on(self) -> bool:
         return self._qemu is not None and self._qemu.poll() is None
 
-    def _console(self) -> str:
-        return (self.folder / "console.log").read_text(errors="replace")[-3000:]
+    def command(self, script: str) -> list[str]:
+        return [*self._ssh(), f"sh -ec {shlex.quote(script)}"]
 
-    def run(self, script: str, given: bytes = b"") -> subprocess.CompletedProcess[str]:
-        """Runs a shell script as root, and keeps it in `commands.log`."""
-        began = time.monotonic()
-        command = [*self._ssh(), f"sh -ec {shlex.quote(script)}"]
-        done = subprocess.run(command, input=given, capture_output=True, timeout=PATIENCE)
-        out, err = (one.decode(errors="replace") for one in (done.stdout, done.stderr))
-        with (self.folder / "commands.log").open("a") as log:
-            ending = f"[exit {done.returncode} after {time.monotonic() - began:.0f} s]"
-            print(f"# {script}\n{out}{err}{ending}", file=log)
-        return subprocess.CompletedProcess(script, done.returncode, out, err)
-
-    def sh(self, script: str, given: bytes = b"") -> str:
-        """Returns the output of a script that succeeds."""
-        done = self.run(script, given)
-        assert done.returncode == 0, f"{self.name}: {script}\n{done.stdout}{done.stderr}"
-        return done.stdout
-
-    def write(self, path: str, content: str | bytes) -> None:
-        given = content.encode() if isinstance(content, str) else content
-        self.sh(f"mkdir -p {Path(path).parent}; cat > {path}", given)
+    def loopback(self, port: int) -> contextlib.AbstractContextManager[int]:
+        return contextlib.nullcontext(self.ports[port])
 
     def prepare(self) -> None:
         """Waits for the first boot, and gives the daemons' units time for emulation."""
         self.wait_up()
         if not _has_kvm():
             self.write("/etc/systemd/system/service.d/emulated.conf", _LONG_DEADLINES)
-
-    def reboot(self) -> None:
-        """Has systemd reboot the machine, and waits for ssh."""
-        assert self._qemu is not None
-        self.run("systemctl reboot")
-        self._qemu.wait(PATIENCE)
-        self.cut_power()
-        self.power_on()
-        self.wait_up()
 
     def cut_power(self) -> None:
         """Ends the machine at once, with all that it has not sent to its disk."""
@@ -171,9 +142,7 @@ class Guest:
         """Keeps the journal in `journal.log`, and ends the machine."""
         try:
             if self._is_on() and self._socket.exists():
-                journal = [*self._ssh(), "journalctl --no-pager -o short-monotonic"]
-                with (self.folder / "journal.log").open("wb") as log:
-                    subprocess.run(journal, stdin=subprocess.DEVNULL, stdout=log, timeout=PATIENCE)
+                self._keep_journal()
         finally:
             self.cut_power()
             self._sockets.cleanup()
@@ -181,16 +150,14 @@ class Guest:
 
 
 @contextlib.contextmanager
-def guests(
-    folder: Path, wheel: Path, *systems: str, served: Sequence[int] = ()
-) -> Iterator[list[Guest]]:
+def guests(folder: Path, wheel: Path, *systems: str) -> Iterator[list[Guest]]:
     """One or two fresh machines, which end with the block. Their logs stay in the folder."""
     ends = (free_port(), free_port())
     with contextlib.ExitStack() as stack:
         made = []
         for number, system in enumerate(systems, 1):
             cable = ends if number == 1 else (ends[1], ends[0])
-            guest = Guest(folder / system, system, wheel, number, cable, served)
+            guest = Guest(folder / system, system, wheel, number, cable)
             made.append(stack.enter_context(contextlib.closing(guest)))
             guest.power_on()
         for guest in made:

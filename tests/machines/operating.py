@@ -2,57 +2,53 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
-import time
-from collections.abc import Callable
-from typing import Any, TypeVar
+from collections.abc import Iterator
+from typing import Any
 
 import httpx
 
 from tests.harness import NO_CAS, ZLAYERD
-from tests.machines.guest import PATIENCE, Guest
-
-T = TypeVar("T")
+from tests.machines.machine import Machine
 
 #: A guest on a busy host can stall for longer than the default lease.
 LONG_LEASES = "--set cluster.heartbeat_grace=300"
 JOIN_TOKEN = "/etc/zlayer/join.token"
 
 
-def set_up_server(guest: Guest) -> Operator:
+def set_up_server(guest: Machine) -> Operator:
     guest.sh(f"zlayerd setup server --advertise {guest.address} {LONG_LEASES}")
     return Operator(guest)
 
 
-def set_up_worker(guest: Guest, server: Guest, options: str = "") -> None:
+def set_up_worker(guest: Machine, server: Machine, options: str = "") -> None:
     token = server.sh(f"cat {JOIN_TOKEN}").encode()
     guest.sh(f"zlayerd setup worker --server {server.address}:3670 --token-file - {options}", token)
 
 
-def until(check: Callable[[], T], what: Callable[[], object]) -> T:
-    """Polls until `check` is true. It does so rarely, because a request costs a guest much."""
-    deadline = time.monotonic() + PATIENCE
-    while not (value := check()):
-        assert time.monotonic() < deadline, f"not within {PATIENCE} s: {what()}"
-        time.sleep(3)
-    return value
-
-
 class Operator:
-    """Has the admin token of a guest's server, and reaches its API through a forwarded port."""
+    """Has the admin token of a guest's server, and reaches its API on its loopback."""
 
-    def __init__(self, server: Guest) -> None:
-        self.url = f"http://127.0.0.1:{server.ports[3669]}"
+    def __init__(self, server: Machine) -> None:
+        self.turn_to(server)
+
+    def turn_to(self, server: Machine) -> None:
+        """Asks this server from now on."""
+        self.server = server
         self._token = server.sh("cat /var/lib/zlayerd/admin.token").strip()
         self._token_file = server.folder / "admin.token"
         self._token_file.touch(0o600)
         self._token_file.write_text(self._token)
 
-    def client(self) -> httpx.Client:
+    @contextlib.contextmanager
+    def client(self) -> Iterator[httpx.Client]:
         headers = {"Authorization": f"Bearer {self._token}"}
-        base = f"{self.url}/api/v1"
-        return httpx.Client(base_url=base, headers=headers, verify=NO_CAS, timeout=PATIENCE)
+        with self.server.loopback(3669) as port:
+            base, secs = f"http://127.0.0.1:{port}/api/v1", self.server.patience
+            with httpx.Client(base_url=base, headers=headers, verify=NO_CAS, timeout=secs) as made:
+                yield made
 
     def get(self, path: str, **params: Any) -> Any:
         """Returns a document, and waits for it while the server is down or has no leader."""
@@ -68,7 +64,7 @@ class Operator:
             troubles.append(answer.text)
             return None if answer.status_code == 503 else answer
 
-        return until(ask, lambda: troubles[-1]).raise_for_status().json()
+        return self.server.until(ask, lambda: troubles[-1]).raise_for_status().json()
 
     def put(self, path: str, document: dict[str, Any]) -> None:
         with self.client() as client:
@@ -76,15 +72,16 @@ class Operator:
         assert answer.is_success, answer.text
 
     def cli(self, *words: str) -> subprocess.CompletedProcess[str]:
-        env = {"ZLAYER_ADDR": self.url, "ZLAYER_TOKEN_FILE": str(self._token_file), "NO_COLOR": "1"}
-        return subprocess.run(
-            [*ZLAYERD, *words],
-            env=os.environ | env,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=PATIENCE,
-        )
+        env = os.environ | {"ZLAYER_TOKEN_FILE": str(self._token_file), "NO_COLOR": "1"}
+        with self.server.loopback(3669) as port:
+            return subprocess.run(
+                [*ZLAYERD, *words],
+                env=env | {"ZLAYER_ADDR": f"http://127.0.0.1:{port}"},
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=self.server.patience,
+            )
 
     def shown(self, *words: str) -> str:
         """Returns the output of a command that succeeds."""
@@ -103,4 +100,4 @@ class Operator:
             ready = [one for one in nodes if one["state"] == "Ready" and one["connected"]]
             return len(ready) == len(names) and all(one["inventory"] for one in ready)
 
-        until(are_ready, self.nodes)
+        self.server.until(are_ready, self.nodes)

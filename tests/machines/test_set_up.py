@@ -5,6 +5,7 @@ Debian 12 is the server and a worker; Debian 13 is a worker.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -12,12 +13,12 @@ import pytest
 
 from tests.cluster.containers.registry import Registry, busybox
 from tests.machines.defects import DEFECTS, check_named_and_mended, failed_checks
-from tests.machines.disks import SYSTEMS, new_wheel
-from tests.machines.guest import Guest, guests
+from tests.machines.disks import SYSTEMS
+from tests.machines.lan import lan
+from tests.machines.machine import Machine
 from tests.machines.operating import Operator, set_up_server, set_up_worker
-from tests.ports import free_port
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 #: All that `setup` makes, with the times of the files and the daemons' process ids.
 FINGERPRINT = """
@@ -28,7 +29,7 @@ systemctl show -p MainPID -p InvocationID 'zlayerd*' | sort
 
 @dataclass(frozen=True)
 class Site:
-    machines: dict[str, Guest]
+    machines: dict[str, Machine]
     operator: Operator
     image: str
 
@@ -38,17 +39,17 @@ class Site:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory) -> Iterator[Site]:
-    port = free_port()
-    with (
-        Registry(tmp_path_factory.mktemp("registry"), port).running() as registry,
-        guests(tmp_path_factory.mktemp("set-up"), new_wheel(), *SYSTEMS, served=[port]) as both,
-    ):
+    images = tmp_path_factory.mktemp("registry")
+    with lan(tmp_path_factory.mktemp("set-up")) as network, contextlib.ExitStack() as registries:
+        both = [network.add(system, system) for system in SYSTEMS]
+        for guest in both:
+            with guest.loopback(5000) as port:
+                registry = registries.enter_context(Registry(images, port).running())
+                image = registry.push("box:1", busybox(), User="app")
         operator = set_up_server(both[0])
         for guest in both:
             set_up_worker(guest, both[0])
         operator.wait_ready(*SYSTEMS)
-        # By its digest: an emulated worker misses the deadline for looking a tag up.
-        image = f"{registry.push('box:1', busybox(), User='app')}@{registry.digests['box:1']}"
         yield Site({guest.name: guest for guest in both}, operator, image)
 
 
@@ -78,12 +79,6 @@ def test_a_sandbox_runs(site: Site, system: str):
     script = "cut -d. -f1 /etc/debian_version; test -e /var/lib/dpkg || echo hidden"
     shown = site.run(system, "--sandbox", "--", "sh", "-c", script)
     assert shown.split() == [system.removeprefix("debian-"), "hidden"]
-
-
-def test_node_sees_its_hard_limit(site: Site):
-    limit = ("--memory", "200MiB", "--hard-limits")
-    shown = site.run("debian-13", *limit, "--", "node", "-p", "process.constrainedMemory()")
-    assert int(shown) == 200 << 20
 
 
 @pytest.mark.parametrize(("system", "role"), [("debian-12", "server"), ("debian-13", "worker")])

@@ -1,28 +1,25 @@
-"""Restarts, reboots, an upgrade and power cuts lose nothing, and all comes back by itself."""
+"""Restarts, reboots and an upgrade lose nothing, and all comes back by itself."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.machines.disks import SYSTEMS, new_wheel, old_wheel
-from tests.machines.guest import Guest, guests
+from tests.machines.lan import lan
+from tests.machines.nspawn import NspawnMachine
 from tests.machines.operating import (
     LONG_LEASES,
     Operator,
     set_up_server,
     set_up_worker,
 )
-from tests.machines.workload import Workload
+from tests.machines.workload import GENTLY, Workload
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(4 * 3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-POWER_CUTS = int(os.environ.get("POWER_CUTS") or 10)
-#: Seconds between the writes of a step that takes minutes, which would otherwise starve.
-GENTLY = 0.5
 RESTART = "systemctl restart zlayerd zlayerd-worker"
 
 #: The guide of 0.2.0, with a data folder of its own for the worker.
@@ -48,18 +45,18 @@ cluster:
 """
 
 
-@pytest.fixture(scope="module", params=SYSTEMS)
-def machine(request, tmp_path_factory) -> Iterator[tuple[Guest, Workload]]:
+@pytest.fixture(params=SYSTEMS)
+def machine(request, tmp_path: Path) -> Iterator[tuple[NspawnMachine, Workload]]:
     """A guest that is server and worker, and runs the workload."""
-    with guests(tmp_path_factory.mktemp("survival"), new_wheel(), request.param) as (guest,):
+    with lan(tmp_path) as network:
+        guest = network.add(request.param, request.param)
         workload = Workload(guest, set_up_server(guest))
         set_up_worker(guest, guest)
         workload.start()
-        guest.sh("sync")
         yield guest, workload
 
 
-def check_reboot(guest: Guest, workload: Workload) -> None:
+def check_reboot(guest: NspawnMachine, workload: Workload) -> None:
     before = len(workload.task_log())
     with workload.writing(GENTLY):
         guest.reboot()
@@ -69,7 +66,9 @@ def check_reboot(guest: Guest, workload: Workload) -> None:
     assert int(began[1]) == int(saved[1]) + 1
 
 
-def test_a_restart_of_the_daemons_leaves_the_programs_running(machine: tuple[Guest, Workload]):
+def test_a_restart_of_the_daemons_leaves_the_programs_running(
+    machine: tuple[NspawnMachine, Workload],
+):
     guest, workload = machine
     before = workload.database_start(), workload.task_log()
     with workload.writing(GENTLY):
@@ -79,23 +78,15 @@ def test_a_restart_of_the_daemons_leaves_the_programs_running(machine: tuple[Gue
     assert (workload.database_start(), workload.task_log()) == before
 
 
-def test_a_reboot_lets_the_task_save_and_go_on(machine: tuple[Guest, Workload]):
+def test_a_reboot_lets_the_task_save_and_go_on(machine: tuple[NspawnMachine, Workload]):
     check_reboot(*machine)
-
-
-def test_power_cuts_lose_no_acknowledged_write(machine: tuple[Guest, Workload]):
-    guest, workload = machine
-    for _ in range(POWER_CUTS):
-        with workload.writing():
-            guest.cut_power()
-        guest.power_on()
-        guest.wait_up()
-        workload.check_nothing_is_lost()
 
 
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_an_upgrade_from_the_last_release_leaves_the_programs_running(system: str, tmp_path: Path):
-    with guests(tmp_path, old_wheel(), system) as (guest,):
+    released = old_wheel()  # Building it needs the host's network.
+    with lan(tmp_path) as network:
+        guest = network.add(system, system, released)
         guest.write("/etc/zlayer/server.yaml", OLD_SERVER)
         guest.sh(OLD_GUIDE)
         operator = Operator(guest)

@@ -10,15 +10,15 @@ from collections.abc import Callable, Iterator
 
 import httpx
 
-from tests.machines.guest import PATIENCE, Guest
-from tests.machines.operating import Operator, until
+from tests.machines.machine import Machine
+from tests.machines.operating import Operator
 
 #: A cut in `initdb` would leave a folder that is neither empty nor a database, hence the `mv`.
 _DATABASE = """
 PATH=$(echo /usr/lib/postgresql/*/bin):$PATH
 cd "$VOLUME_DATA"
 test -e db || { rm -rf new; initdb --no-sync --auth=trust --locale=C new; mv new db; sync; }
-exec postgres -D db -h 127.0.0.1 -k '' -c shared_buffers=8MB -c jit=off
+exec postgres -D db -h "127.0.0.1,$REPLICA_ADDRESS" -k '' -c shared_buffers=8MB -c jit=off
 """
 #: Its progress is in memory, and only the trap writes it.
 _TASK = """
@@ -30,14 +30,16 @@ echo "began $step in $(cat /proc/sys/kernel/random/boot_id)" >> log
 sync log
 while :; do sleep 5 & wait; step=$((step + 1)); done
 """
+#: Seconds between writes that leave the processors to the step under test.
+GENTLY = 0.1
 _STATE = "/srv/training"
 _WRITES_PER_ROUND = 20
 
 
 class Workload:
-    """Runs on one guest, which has a server and a worker."""
+    """Runs on one worker."""
 
-    def __init__(self, guest: Guest, operator: Operator) -> None:
+    def __init__(self, guest: Machine, operator: Operator) -> None:
         self._guest, self._operator = guest, operator
         self._numbers = itertools.count(1)
         #: The numbers whose writes were acknowledged.
@@ -65,9 +67,9 @@ class Workload:
     def wait_running(self) -> None:
         """Waits until the database answers, and the task has begun since the last boot."""
         self._operator.wait_ready(self._guest.name)
-        until(lambda: self._sql("select 1").returncode == 0, self._describe)
+        self._guest.until(lambda: self._sql("select 1").returncode == 0, self._describe)
         boot = self._guest.sh("cat /proc/sys/kernel/random/boot_id").strip()
-        until(lambda: any(boot in line for line in self.task_log()), self._describe)
+        self._guest.until(lambda: any(boot in line for line in self.task_log()), self._describe)
 
     def _describe(self) -> object:
         return [self._operator.get(path) for path in ("/services/db", "/jobs/train")]
@@ -81,13 +83,14 @@ class Workload:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def _psql(self) -> list[str]:
-        address = f"postgresql://postgres@127.0.0.1:{self._guest.ports[5432]}?sslmode=disable"
+    def _psql(self, port: int) -> list[str]:
+        address = f"postgresql://postgres@127.0.0.1:{port}?sslmode=disable"
         return ["psql", "-X", "-qAt", "-v", "ON_ERROR_STOP=1", address]
 
     def _sql(self, query: str) -> subprocess.CompletedProcess[str]:
-        command = [*self._psql(), "-c", query]
-        return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+        with self._guest.loopback(5432) as port:
+            command, secs = [*self._psql(port), "-c", query], self._guest.patience
+            return subprocess.run(command, capture_output=True, text=True, timeout=secs)
 
     @contextlib.contextmanager
     def writing(self, pause: float = 0.0) -> Iterator[None]:
@@ -105,9 +108,9 @@ class Workload:
 
         def repeat(writer: int, write: Callable[[Callable[[], bool]], None]) -> None:
             while not ended.is_set():
-                with contextlib.suppress(httpx.HTTPError, BrokenPipeError):
+                with contextlib.suppress(httpx.HTTPError, ConnectionError):
                     write(lambda: goes_on(writer))
-                ended.wait(5)
+                ended.wait(2 * self._guest.poll_interval)
 
         before = len(self.rows), len(self.values)
         writers = enumerate((self._insert, self._put))
@@ -115,7 +118,7 @@ class Workload:
         for thread in threads:
             thread.start()
         try:
-            until(lambda: min(counts()) >= _WRITES_PER_ROUND, counts)
+            self._guest.until(lambda: min(counts()) >= _WRITES_PER_ROUND, counts)
             yield
         except BaseException:
             self._guest.cut_power()  # A write that waits for its answer ends with it.
@@ -125,9 +128,19 @@ class Workload:
             for thread in threads:
                 thread.join()
 
+    def wait_for_writes(self) -> None:
+        """Waits, while writing, until further rows and values have been acknowledged."""
+        rows, values = len(self.rows) + 1, len(self.values) + 1
+        self._guest.until(
+            lambda: len(self.rows) > rows and len(self.values) > values, self._describe
+        )
+
     def _insert(self, goes_on: Callable[[], bool]) -> None:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        with subprocess.Popen(self._psql(), text=True, **pipes) as psql:
+        with (
+            self._guest.loopback(5432) as port,
+            subprocess.Popen(self._psql(port), text=True, **pipes) as psql,
+        ):
             while goes_on():
                 number = next(self._numbers)
                 # psql prints the result only when the statement's transaction has committed.

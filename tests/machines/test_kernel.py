@@ -1,0 +1,53 @@
+"""What needs a kernel of the machine's own, and so runs in QEMU: hard limits and power cuts."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.machines.defects import NO_GUARD_UNIT, check_named_and_mended, failed_checks
+from tests.machines.disks import SYSTEMS, new_wheel
+from tests.machines.guest import guests
+from tests.machines.operating import set_up_server, set_up_worker
+from tests.machines.workload import Workload
+from tests.requirements import require
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(4 * 3600)]
+
+POWER_CUTS = int(os.environ.get("POWER_CUTS") or 10)
+
+
+@pytest.fixture(autouse=True)
+def _qemu() -> None:
+    commands = {"qemu-system-x86_64": "qemu-system-x86", "qemu-img": "qemu-utils"}
+    require(by="test-kernel-setup", ssh="openssh-client", **commands)
+
+
+def test_node_sees_its_hard_limit_and_doctor_misses_the_unit_for_it(tmp_path: Path):
+    with guests(tmp_path, new_wheel(), "debian-13") as (guest,):
+        operator = set_up_server(guest)
+        set_up_worker(guest, guest)
+        operator.wait_ready(guest.name)
+        limit = ("--memory", "200MiB", "--hard-limits")
+        shown = operator.shown("run", *limit, "--", "node", "-p", "process.constrainedMemory()")
+        assert int(shown) == 200 << 20
+        check_named_and_mended(guest, NO_GUARD_UNIT)
+        operator.wait_ready(guest.name)
+
+
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_power_cuts_lose_no_acknowledged_write(system: str, tmp_path: Path):
+    with guests(tmp_path, new_wheel(), system) as (guest,):
+        workload = Workload(guest, set_up_server(guest))
+        set_up_worker(guest, guest)
+        workload.start()
+        assert failed_checks(guest) == {}  # It runs a container, with this kernel's modules.
+        guest.sh("sync")
+        for _ in range(POWER_CUTS):
+            with workload.writing():
+                guest.cut_power()
+            guest.power_on()
+            guest.wait_up()
+            workload.check_nothing_is_lost()
