@@ -162,7 +162,7 @@ def test_a_removed_node_ends_and_says_what_to_delete(server: LiveServer, options
         assert worker.node_id is not None
         server.remove(worker.node_id)
         wait_end(worker)
-        with pytest.raises(WorkerRemoved, match=r"delete .*identity"):
+        with pytest.raises(WorkerRemoved, match=r"move .*identity away"):
             worker.wait_ready(READY_SECS)
     with zl.Worker(**options) as again, pytest.raises(WorkerRemoved):
         again.wait_ready(READY_SECS)
@@ -225,7 +225,7 @@ def test_one_that_expired_too_long_ago_says_to_enrol_again(tmp_path: Path):
         wait_expired(tmp_path / "w1")
         with pytest.raises(EnrollmentError, match="enrol again with a token") as refused:
             zl.Worker(**given).start()
-        assert "delete" in refused.value.__notes__[0]
+        assert "identity away" in refused.value.__notes__[0]
 
 
 # --- coroutines -----------------------------------------------------------------------------------

@@ -200,7 +200,7 @@ def test_a_removed_node_ends_and_says_what_to_delete(server: LiveServer, start, 
     server.remove(server.nodes()["w1"]["id"])
     code, output = daemon.end()
     assert code == exits.NOT_ALLOWED, output
-    assert f"delete {tmp_path / 'w1' / 'worker' / 'identity'}" in output
+    assert f"move {tmp_path / 'w1' / 'worker' / 'identity'}" in output
 
 
 @pytest.mark.parametrize(

@@ -81,7 +81,7 @@ def test_a_clone_becomes_a_new_node_and_a_refused_token_changes_nothing(host: Ma
     assert "joined: node 1001" in host.run(f"{WORKER} --yes")
     host.run(f"test -f {DATA}/set-aside-*/worker/identity/key.pem")
     before = host.settings()
-    assert "as they were before" in host.run(f"{WORKER} --as-new --yes", 5)
+    assert f"move the files of {DATA} to" in host.run(f"{WORKER} --as-new --yes", 5)
     assert host.settings() == before
     assert "joined: node 1001" in host.run(WORKER)
 

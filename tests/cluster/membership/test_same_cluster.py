@@ -92,7 +92,7 @@ def test_workers_come_back_to_a_cluster_that_goes_on_from_its_backup(tmp_path: P
 
         # One that enrolled since the backup is refused, and told the way out.
         assert late.popen.wait(PATIENCE) == REFUSED, late.text()
-        assert "delete" in late.text()
+        assert "identity away" in late.text()
         assert "start with a new token" in late.text()
         # One that was renewed since then renews again, and the cluster grows as before.
         renew(first, tmp_path / "renewed")

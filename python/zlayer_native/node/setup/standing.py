@@ -49,10 +49,11 @@ def rejoin_of(
         return Rejoin.EMPTY if request.as_new or unit.is_refused else None
     if not is_same_cluster or isinstance(failure, WorkerRemoved):
         return Rejoin.WITH_VOLUMES
-    if (request.as_new or not unit.is_active) and _is_removed(target):
+    is_removed = _is_removed(target) if request.as_new or not unit.is_active else False
+    if is_removed:
         return Rejoin.WITH_VOLUMES
-    if request.as_new and target.state.is_expired:  # The cluster does not say if its node is gone.
-        return Rejoin.WITH_VOLUMES
+    if request.as_new and is_removed is None:
+        return Rejoin.WITH_VOLUMES  # The cluster does not say whether its node is gone.
     if request.as_new or getattr(failure, "reason", "") == Reason.IDENTITY_COPIED:
         return Rejoin.EMPTY
     # An earlier refusal proves nothing: an administrator may have chosen this machine since.
@@ -76,24 +77,29 @@ def _check_not_voting(target: Target) -> None:
             )
 
 
-def _is_removed(target: Target) -> bool:
-    """Ask the cluster. If that can't be done, the daemon's start gives the answer."""
+def _is_removed(target: Target) -> bool | None:
+    """Ask the cluster; None without an answer, as for a certificate that it takes no more."""
     servers = list(getattr(target.config.cluster, "servers", ()))
     with contextlib.suppress(ZLayerError, KeyError):
         arguments = {"fields": asdict(target.daemon), "servers": servers}
-        return bool(asyncio.run(target.daemon.call(f"{__name__}:is_removed_here", **arguments)))
-    return False
+        answer: bool | None = asyncio.run(
+            target.daemon.call(f"{__name__}:is_removed_here", **arguments)
+        )
+        return answer
+    return None
 
 
-async def is_removed_here(fields: dict[str, Any], servers: list[str]) -> bool:
-    """Whether the cluster has removed the node of the `Daemon` with these fields."""
+async def is_removed_here(fields: dict[str, Any], servers: list[str]) -> bool | None:
+    """Do the work of `_is_removed` in this process, for the `Daemon` with these fields."""
     folder = settings_of(Daemon(**fields).resolve().config).identity_dir
     if (identity := IdentityStore(folder).peek()) is None:
-        return False
+        return None
     servers = ServerList(folder).with_configured(servers)
     try:
         # No server takes an empty name, and each looks for the node first. Nothing is written.
         await change_name(servers, identity, "", retry=RetryPolicy(total_secs=10))
     except ZLayerError as error:
-        return getattr(error, "reason", "") == Reason.NODE_REMOVED
+        reason = getattr(error, "reason", "")
+        is_answer = reason in (Reason.NODE_REMOVED, Reason.INVALID, Reason.LABEL_NOT_PERMITTED)
+        return reason == Reason.NODE_REMOVED if is_answer else None
     return False

@@ -323,4 +323,7 @@ def in_use_error(folder: Path, why: str) -> IdentityInUse:
 
 def advice_to_enroll_anew(folder: Path) -> str:
     """Return the advice for an identity that is not accepted any more."""
-    return f"To enrol this machine anew, delete {folder} and start with a new token."
+    return (
+        "To enrol this machine anew, run `zlayerd setup worker --as-new --token-file FILE`; if"
+        f" setup did not make it, move {folder} away and start with a new token."
+    )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from pathlib import Path
 from typing import Any
@@ -270,6 +271,13 @@ def test_a_joined_server_moves_with_all_its_addresses_and_back(root: Path):
         assert moved["cluster"]["worker_advertise"] == f"{host}:3670"
         assert moved["dns"]["bind"] == f"{host}:53"
         assert decide(Request(role="server")).config_text is None
+    peers = [
+        {"id": n, "raft_addr": f"10.1.0.{n}:3671", "api_addr": f"10.1.0.{n}:3669"}
+        for n in (1, 2, 3)
+    ]
+    all_moved = {"cluster.node_id": "2", "cluster.peers": json.dumps(peers, indent=1)}
+    cluster = written(set_up(role="server", advertise="10.1.0.2", changes=all_moved))["cluster"]
+    assert (cluster["peers"], cluster["worker_advertise"]) == (peers, "10.1.0.2:3670")
 
 
 def test_the_first_server_joins_again_without_its_id_and_keeps_its_files(root: Path):

@@ -233,7 +233,7 @@ async def test_to_cancel_it_before_it_has_entered_leaves_nothing_behind(
 async def test_a_removed_node_ends_without_a_goodbye(running: Running):
     session = await running.connected()
     session.emit(type="refused", why="the node was removed", removed=True)
-    with pytest.raises(WorkerRemoved, match=f"delete {running.settings.identity_dir}"):
+    with pytest.raises(WorkerRemoved, match=f"move {running.settings.identity_dir}"):
         await running.task
     assert session.goodbyes == []
     assert session.is_stopped

@@ -260,7 +260,7 @@ async def test_one_beyond_its_grace_says_to_enrol_again_and_what_to_delete(
     enroller, _ = make_enroller(store, too_old)
     with pytest.raises(EnrollmentError, match="enrol again with a token") as refused:
         await enroller.ensure_member(now() + LATER)
-    assert any(f"delete {store.folder}" in note for note in refused.value.__notes__)
+    assert any(f"move {store.folder}" in note for note in refused.value.__notes__)
     assert store.load() is not None
 
 
@@ -282,7 +282,7 @@ async def test_a_removed_node_is_told_what_to_delete(issuer: Issuer, store: Iden
     enroller, _ = make_enroller(store, WorkerRemoved("a:1: this node was removed from the cluster"))
     with pytest.raises(WorkerRemoved, match="was removed from the cluster") as removed:
         await enroller.ensure_member(now() + LATER)
-    assert f"delete {store.folder}" in str(removed.value)
+    assert f"move {store.folder}" in str(removed.value)
     assert store.load() is not None
 
 

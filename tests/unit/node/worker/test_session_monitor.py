@@ -48,7 +48,7 @@ async def test_a_removed_node_is_told_what_to_delete():
     session.emit(type="refused", why="the node was removed", removed=True)
     with pytest.raises(WorkerRemoved, match="the node was removed") as removed:
         await SessionMonitor(FOLDER).run(session)
-    assert f"delete {FOLDER}" in str(removed.value)
+    assert f"move {FOLDER}" in str(removed.value)
     assert not removed.value.retryable
 
 
@@ -108,4 +108,4 @@ async def test_a_worker_of_another_cluster_is_told_how_to_enrol_again(
 
     with pytest.raises(asyncio.CancelledError):
         await SessionMonitor(FOLDER).report_disconnection(session, sleep=look)
-    assert f"delete {FOLDER} and start with a new token" in caplog.text
+    assert f"move {FOLDER} away and start with a new token" in caplog.text
