@@ -152,7 +152,7 @@ def test_a_block_that_raises_leaves_too(server: LiveServer, options: dict[str, A
 
 def wait_end(worker: zl.Worker) -> None:
     """Waits until the membership has ended by an error."""
-    eventually(lambda: "delete" in str(worker.state().last_error), within=60, what="it is cut off")
+    eventually(lambda: "anew" in str(worker.state().last_error), within=60, what="it is cut off")
     assert worker.state().phase is Phase.REMOVED
 
 

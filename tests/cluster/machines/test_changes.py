@@ -101,7 +101,9 @@ def test_the_first_server_is_replaced_and_then_moves_to_ipv6(host: Machine):
     host.run("test -d /var/lib/zlayerd/set-aside-*/control")
 
     host.run("ip address del 10.0.0.2/32 dev lo; ip address add fd00::2/128 dev lo nodad")
-    assert "10.0.0.2 is no address of this machine" in host.run("zlayerd doctor", 3)
+    found = host.run("zlayerd doctor", 3)
+    assert "10.0.0.2 is no address of this machine" in found
+    assert "firewall" not in found
     assert "ready: server 3" in host.run("zlayerd setup server --advertise fd00::2")
     for port in (3669, 3670, 3671):
         host.wait_for(f"{OPERATOR} raft peers -o json | grep -F '[fd00::2]:{port}'")

@@ -147,9 +147,9 @@ def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
         return failed("unit", f"{unit} starts {daemon.program[0]}, which is gone", setup)
     if not state.is_active:
         detail = f"{unit} is {state.state}"
-        if state.pid and state.status:
-            detail += f": {state.status}"
-        elif last := systemctl.last_error(unit):
+        if state.pid:  # It is starting or stopping, and a restart would wait as well.
+            return failed("unit", f"{detail}: {state.status}" if state.status else detail)
+        if last := systemctl.last_error(unit):
             detail += f"; its log says: {last}"
         if state.is_refused:  # Another start would end the same way.
             again = f"To join again, run `{_JOIN_AGAIN[daemon.role]}` with a new token."

@@ -16,7 +16,13 @@ from zlayer_native.errors import ApiError, ConfigError, IdentityError
 from zlayer_native.node.config import Config, WorkerTierWorker
 from zlayer_native.node.config.load import Resolved
 from zlayer_native.node.daemon.start_checks import check_start
-from zlayer_native.node.doctor.network import check_addresses, check_packets, check_peers
+from zlayer_native.node.doctor.network import (
+    advice_for_worker,
+    check_addresses,
+    check_packets,
+    check_peers,
+    has_no_address,
+)
 from zlayer_native.node.enroll.dial import Trust
 from zlayer_native.node.enroll.retry import ClockSkew
 from zlayer_native.node.identity.authority_files import CA_PEM
@@ -72,7 +78,8 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
         checks += await check_addresses(subject, config, None)
         return checks + await _of_worker(subject, config.cluster)
     checks += await _of_server_network(subject, found)
-    return checks + await asyncio.to_thread(_of_server, subject, config)
+    can_ask = bool(subject.pid or not subject.unit) and not has_no_address(checks)
+    return checks + await asyncio.to_thread(_of_server, config, can_ask=can_ask)
 
 
 async def _of_server_network(subject: Subject, found: Resolved) -> list[Check]:
@@ -84,7 +91,7 @@ async def _of_server_network(subject: Subject, found: Resolved) -> list[Check]:
         return []  # Another check has reported it.
     own = own_peer(found, state)
     checks = await check_addresses(subject, config, own)
-    if own is None:
+    if own is None or has_no_address(checks):
         return checks
     members = await asyncio.to_thread(known_servers, config)
     checks += await check_peers(own.id, members)
@@ -114,16 +121,15 @@ async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]
     if not problems:
         reached = passed("servers", f"{', '.join(servers)} can be reached")
     else:
-        why = f"{'; '.join(problems)}: start the server, or open its worker port to this machine"
-        why += "; if it has moved or is gone, run `zlayerd setup worker --server HOST:3670`"
+        why = f"{'; '.join(problems)}: {advice_for_worker(problems)}"
         reached = (failed if len(problems) == len(servers) else warned)("servers", why)
     certificates = [(cluster.identity_dir / "cert.pem", subject.and_restart())]
     return [reached, *await check_packets(answering, trust), *_of_dates(certificates, skews)]
 
 
-def _of_server(subject: Subject, config: Config) -> list[Check]:
+def _of_server(config: Config, *, can_ask: bool) -> list[Check]:
     checks, skews = [], []
-    if subject.pid or not subject.unit:
+    if can_ask:
         try:
             is_ready, status = server_status(config)
             way_out = "start the other servers, or open the servers' Raft ports to each other"

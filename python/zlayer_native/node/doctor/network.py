@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
 from collections.abc import Mapping, Sequence
 
 from zlayer_native.model.generated.admin import Member
@@ -80,6 +82,22 @@ def _not_own(host: str) -> str:
 
 def _move(subject: Subject) -> str:
     return f"run `zlayerd setup {subject.role} --advertise ADDRESS`"
+
+
+def has_no_address(checks: Sequence[Check]) -> bool:
+    """Whether `addresses` has failed, which is then the cause of all trouble with other servers."""
+    return any(check["name"] == "addresses" and check["status"] == "failed" for check in checks)
+
+
+def advice_for_worker(problems: Sequence[str]) -> str:
+    """Return what to do about servers that a worker can't reach for these reasons."""
+    if all(os.strerror(errno.ENETUNREACH) in problem for problem in problems):
+        present = ", ".join(machine_addresses()) or "no address"
+        return f"this machine has {present}, and no route there; bring its network up"
+    return (
+        "start the server, or open its worker port to this machine; if it has moved or is gone,"
+        " run `zlayerd setup worker --server HOST:3670`"
+    )
 
 
 async def check_peers(own_id: int, members: Sequence[Member]) -> list[Check]:

@@ -81,6 +81,11 @@ async def test_a_closed_port_is_told_from_a_server_that_is_down(
     assert cause in check["detail"]
 
 
+def test_a_worker_without_a_route_is_not_told_to_start_a_server():
+    assert "no route" in network.advice_for_worker(["a:3670: Network is unreachable"])
+    assert "start the server" in network.advice_for_worker(["a:3670: Connection refused"])
+
+
 async def test_a_port_is_closed_until_something_listens():
     with socket.socket() as port:
         port.bind(("127.0.0.1", 0))
