@@ -156,7 +156,7 @@ def wait_end(worker: zl.Worker) -> None:
     assert worker.state().phase is Phase.REMOVED
 
 
-def test_a_removed_node_ends_and_says_what_to_delete(server: LiveServer, options: dict[str, Any]):
+def test_a_removed_node_ends_and_says_what_to_move(server: LiveServer, options: dict[str, Any]):
     with zl.Worker(**options) as worker:
         worker.wait_ready(READY_SECS)
         assert worker.node_id is not None
@@ -225,7 +225,7 @@ def test_one_that_expired_too_long_ago_says_to_enrol_again(tmp_path: Path):
         wait_expired(tmp_path / "w1")
         with pytest.raises(EnrollmentError, match="enrol again with a token") as refused:
             zl.Worker(**given).start()
-        assert "identity away" in refused.value.__notes__[0]
+        assert "--token-file" in refused.value.__notes__[0]
 
 
 # --- coroutines -----------------------------------------------------------------------------------
