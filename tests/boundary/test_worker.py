@@ -223,7 +223,7 @@ def test_one_that_expired_too_long_ago_says_to_enrol_again(tmp_path: Path):
         with zl.Worker(**given, token=server.token()):
             pass
         wait_expired(tmp_path / "w1")
-        with pytest.raises(EnrollmentError, match="enrol again with a token") as refused:
+        with pytest.raises(EnrollmentError, match="start it with a new token") as refused:
             zl.Worker(**given).start()
         assert "--token-file" in refused.value.__notes__[0]
 
