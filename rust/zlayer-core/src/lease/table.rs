@@ -142,7 +142,8 @@ impl LeaseTable {
         if !self.slots.vacate(handle) {
             return Err(LeaseError::Stale(handle));
         }
-        self.give_back(handle.slot());
+        self.wheel.disarm(handle.slot());
+        self.vacant.push_back(handle.slot());
         self.stats.revoked += 1;
         Ok(())
     }
@@ -150,21 +151,60 @@ impl LeaseTable {
     /// Ends at most `max` leases that are due at `now`, in order of (deadline, slot), and appends
     /// them to `out`. Returns whether more are due. Frozen: none, false.
     pub fn expire(&mut self, now: MonoMs, max: usize, out: &mut Vec<Expired>) -> bool {
-        let Some(key_due) = self.advance(now) else { return false };
-        let mut left = max;
-        while let Some((key, slot)) = self.next_due(key_due) {
-            if left == 0 {
-                return true;
-            }
-            // Fails when the lease is renewed at this very moment; then it is no longer the next.
-            let Some(handle) = self.slots.vacate_at(slot, key) else { continue };
-            let deadline = self.slots.time_at(key);
-            out.push(Expired { handle, deadline, overdue_ms: now.since(deadline) });
-            self.give_back(slot);
-            self.stats.expired += 1;
-            left -= 1;
+        self.expire_each(now, max, &mut |lease| out.push(lease))
+    }
+
+    /// As [`Self::expire`], but passes each lease to `each`.
+    pub fn expire_each(&mut self, now: MonoMs, max: usize, each: &mut dyn FnMut(Expired)) -> bool {
+        if self.is_frozen() {
+            return false;
         }
-        false
+        let key_due = self.slots.key_due(now);
+        // What the wheel has reached before is due before all that it reaches now.
+        let mut left = max - self.expire_reached(now, max, each);
+        // Sorting once costs a fraction of entering and leaving the wheel's ordered set.
+        let slots = &self.slots;
+        let (reached, rearmed) = self.wheel.take_until(key_due, |slot| slots.key(slot));
+        self.stats.rearmed += rearmed;
+        let mut ended = 0;
+        for &(key, slot) in &reached {
+            if ended == left || key > key_due || !self.end(slot, key, now, each) {
+                break;
+            }
+            ended += 1;
+        }
+        left -= ended;
+        for &(key, slot) in &reached[ended..] {
+            self.wheel.arm(slot, key);
+        }
+        self.expire_reached(now, left, each);
+        self.next_due(key_due).is_some()
+    }
+
+    /// Ends at most `max` due leases of those that the wheel has reached. Returns how many.
+    fn expire_reached(&mut self, now: MonoMs, max: usize, each: &mut dyn FnMut(Expired)) -> usize {
+        let key_due = self.slots.key_due(now);
+        let mut ended = 0;
+        while ended < max
+            && let Some((key, slot)) = self.next_due(key_due)
+        {
+            if self.end(slot, key, now, each) {
+                self.wheel.disarm(slot);
+                ended += 1;
+            }
+        }
+        ended
+    }
+
+    /// Expires the lease in `slot`; false if it is renewed at this very moment. Does not change the wheel.
+    #[inline]
+    fn end(&mut self, slot: u32, key: u64, now: MonoMs, each: &mut dyn FnMut(Expired)) -> bool {
+        let Some(handle) = self.slots.vacate_at(slot, key) else { return false };
+        let deadline = self.slots.time_at(key);
+        each(Expired { handle, deadline, overdue_ms: now.since(deadline) });
+        self.vacant.push_back(slot);
+        self.stats.expired += 1;
+        true
     }
 
     /// How many leases are due at `now`, counting no further than `max`. Frozen: 0.
@@ -307,11 +347,6 @@ impl LeaseTable {
                 slot
             })
         })
-    }
-
-    fn give_back(&mut self, slot: u32) {
-        self.wheel.disarm(slot);
-        self.vacant.push_back(slot);
     }
 }
 

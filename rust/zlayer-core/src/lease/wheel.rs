@@ -107,13 +107,27 @@ impl Wheel {
     /// nobody renewed it meanwhile. `key_of` gives a slot's present key; a slot found renewed goes
     /// to its new place. Returns how many of those there were. Never goes back.
     pub(super) fn advance(&mut self, key: u64, key_of: impl Fn(u32) -> u64) -> u64 {
+        let (reached, rearmed) = self.take_until(key, key_of);
+        for (key, slot) in reached {
+            self.arm(slot, key);
+        }
+        rearmed
+    }
+
+    /// As [`Self::advance`], but the slots that it reaches become idle. Returns them too, in order of (key, slot).
+    pub(super) fn take_until(
+        &mut self,
+        key: u64,
+        key_of: impl Fn(u32) -> u64,
+    ) -> (Vec<(u64, u32)>, u64) {
         let to = tick_of(key);
-        let mut rearmed = 0;
+        let (mut reached, mut rearmed) = (Vec::new(), 0);
         while let Some((level, bucket, start)) = self.first_bucket_from(0, 0) {
             if start > to {
                 break;
             }
             self.at = start;
+            let sorted = reached.len();
             let shift = level as u32 * DIGIT_BITS;
             let mut slot = std::mem::replace(&mut self.heads[level * BUCKETS + bucket], NIL);
             self.occupied[level][bucket / 64] &= !(1 << (bucket % 64));
@@ -121,12 +135,19 @@ impl Wheel {
                 let next = self.links[slot as usize].next;
                 let key = key_of(slot);
                 rearmed += u64::from(tick_of(key) >> shift != start >> shift);
-                self.place(slot, key);
+                if tick_of(key) <= start {
+                    self.links[slot as usize] = SlotLinks { next: NIL, prev: IDLE };
+                    reached.push((key, slot));
+                } else {
+                    self.place(slot, key);
+                }
                 slot = next;
             }
+            reached[sorted..].sort_unstable();
         }
         self.at = self.at.max(to);
-        rearmed
+        self.len -= reached.len();
+        (reached, rearmed)
     }
 
     /// First of the slots that the wheel has reached, as it was armed.
