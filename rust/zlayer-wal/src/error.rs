@@ -1,5 +1,6 @@
 //! Errors of the log.
 
+use std::any::Any;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,6 +39,14 @@ pub enum WalError {
         expected: String,
         /// Owner that the file names.
         found: String,
+    },
+    /// The directory has no log, and is not empty.
+    #[error("{dir} holds no log, but other files, such as {name}")]
+    NotEmpty {
+        /// The directory.
+        dir: PathBuf,
+        /// One of the names in it.
+        name: String,
     },
     /// A newer version wrote the file.
     #[error("{file} has format {found}; this version reads format {known}")]
@@ -92,6 +101,11 @@ impl WalError {
 
     pub(crate) fn corrupt(file: &Path, offset: usize, why: impl Into<String>) -> Self {
         Self::Corrupt { file: file.to_owned(), offset: offset as u64, why: why.into() }
+    }
+
+    pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {
+        let text = panic.downcast_ref::<&str>().map(ToString::to_string);
+        Self::Panicked(text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default())
     }
 
     pub(crate) fn missing(dir: &Path, why: impl Into<String>) -> Self {

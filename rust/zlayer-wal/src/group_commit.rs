@@ -3,7 +3,6 @@
 //! The thread never waits for more records: while one batch is synced the next one gathers, so a slower disk gets
 //! larger batches.
 
-use std::any::Any;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -19,15 +18,10 @@ pub(crate) fn run(writer: Writer, queue: &Queue, lock: Box<dyn Lock>, batch_byte
     let error = match worked {
         Ok(Ok(())) => return queue.end(WalError::ShutDown),
         Ok(Err(error)) => error,
-        Err(panic) => WalError::Panicked(said(panic.as_ref())),
+        Err(panic) => WalError::panicked(panic.as_ref()),
     };
     std::mem::forget(lock);
     queue.end(error);
-}
-
-fn said(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().map(ToString::to_string);
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default()
 }
 
 fn work(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(), WalError> {

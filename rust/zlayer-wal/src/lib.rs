@@ -20,7 +20,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `wal` | the open log, and opening it |
+//! | `wal` `blocking_wal` | the open log, with and without a thread of its own |
 //! | `queue` `group_commit` `writer` | from an append to a synced batch |
 //! | `recover` `torn_tail` | reading an existing log, telling a torn tail from damage, cutting it |
 //! | `batch` `segment` `file_head` `snapshot` `snapshot_writer` | the formats on disk |
@@ -29,6 +29,7 @@
 //! | `stats` `latency` `error` `planted` | counters, times, errors, bugs that tests plant |
 
 mod batch;
+mod blocking_wal;
 mod error;
 mod file_head;
 mod fs;
@@ -51,6 +52,7 @@ mod torn_tail;
 mod wal;
 mod writer;
 
+pub use blocking_wal::BlockingWal;
 pub use error::{AppendError, WalError};
 #[cfg(any(test, feature = "sim"))]
 pub use fs::sim;

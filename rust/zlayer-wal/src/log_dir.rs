@@ -1,10 +1,11 @@
 //! The directory of a log, locked by one process and cleared of half-made files.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::WalError;
+use crate::file_head::HEAD_LEN;
 use crate::fs::{Fs, Lock, LockError};
 use crate::log_files::{LogFiles, UNFINISHED};
 use crate::owner::{CLUSTER_ID_MAX, LogOwner};
@@ -28,6 +29,25 @@ impl LogDir {
     /// # Errors
     /// [`WalError::Locked`] while another holder has it; [`WalError::Io`].
     pub fn open(fs: Arc<dyn Fs>, dir: PathBuf, owner: LogOwner) -> Result<Self, WalError> {
+        Self::lock_and_clear(fs, dir, owner, |name| name.ends_with(UNFINISHED))
+    }
+
+    /// As [`LogDir::open`], for a directory that may be anybody's, and a log without snapshots. Changes nothing unless
+    /// the directory is empty or holds a log of this owner, and never removes a file that is not the log's.
+    ///
+    /// # Errors
+    /// [`WalError::NotEmpty`], [`WalError::WrongOwner`] and the other errors of a file's head; as [`LogDir::open`].
+    pub fn open_checked(fs: Arc<dyn Fs>, dir: PathBuf, owner: LogOwner) -> Result<Self, WalError> {
+        check_owner(fs.as_ref(), &dir, &owner)?;
+        Self::lock_and_clear(fs, dir, owner, Segment::is_unfinished)
+    }
+
+    fn lock_and_clear(
+        fs: Arc<dyn Fs>,
+        dir: PathBuf,
+        owner: LogOwner,
+        is_unfinished: fn(&str) -> bool,
+    ) -> Result<Self, WalError> {
         if owner.cluster_id.len() > CLUSTER_ID_MAX {
             let why = format!("a cluster id has at most {CLUSTER_ID_MAX} bytes");
             let error = io::Error::new(io::ErrorKind::InvalidInput, why);
@@ -40,7 +60,7 @@ impl LogDir {
             LockError::Io(error) => WalError::io("lock", &dir, error),
         })?;
         let files = LogFiles { fs, dir, owner, planted: PlantedWalBug::default() };
-        for name in files.list()?.iter().filter(|name| name.ends_with(UNFINISHED)) {
+        for name in files.list()?.iter().filter(|name| is_unfinished(name)) {
             files.remove(&files.path(name))?;
         }
         // A process that was killed may have left names that are not durable yet; from here on they are relied on.
@@ -64,4 +84,22 @@ impl LogDir {
     pub fn snapshots(&self) -> Snapshots {
         Snapshots::new(self.files.clone())
     }
+}
+
+/// Checks that the directory is missing, is empty, or holds a log of this owner. Only reads.
+fn check_owner(fs: &dyn Fs, dir: &Path, owner: &LogOwner) -> Result<(), WalError> {
+    let names = match fs.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        listed => listed.map_err(|error| WalError::io("list", dir, error))?,
+    };
+    if let Some(newest) = names.iter().filter_map(|name| Segment::parse(name)).max() {
+        let path = dir.join(newest.name());
+        let head = fs.open_read(&path).and_then(|file| file.read_at(0, HEAD_LEN));
+        let head = head.map_err(|error| WalError::io("read", &path, error))?;
+        return newest.decode(&path, &head, owner).map(drop);
+    }
+    let is_foreign =
+        |name: &String| name != LOCK_NAME && name != "lost+found" && !Segment::is_unfinished(name);
+    let foreign = names.into_iter().filter(is_foreign).min();
+    foreign.map_or(Ok(()), |name| Err(WalError::NotEmpty { dir: dir.to_owned(), name }))
 }

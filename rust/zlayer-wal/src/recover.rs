@@ -197,7 +197,7 @@ impl Chain<'_, '_> {
         let bytes = self.follow(segment)?;
         let end = self.end.as_ref().map_or(HEAD_LEN, |end| end.offset);
         let rest = &bytes[end..];
-        if rest.iter().all(|byte| *byte == 0) {
+        if is_zero(rest) {
             return Ok(Tail { segment, file, end, prepared: bytes.len() });
         }
         if let Some(later) = batch::find_whole(rest, segment.number)
@@ -219,6 +219,12 @@ impl Chain<'_, '_> {
         cut(file.as_mut(), end).map_err(doing("cut"))?;
         Ok(Tail { segment, file, end, prepared: end })
     }
+}
+
+/// Returns whether all bytes are zero. Compares blocks, which is fast at any level of optimisation.
+fn is_zero(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    bytes.chunks(ZEROS.len()).all(|block| block == &ZEROS[..block.len()])
 }
 
 /// Cuts a torn tail, durably, before anything is served.

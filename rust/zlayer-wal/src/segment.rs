@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::batch::ChainLink;
 use crate::error::WalError;
 use crate::file_head::FileHead;
-use crate::log_files::LogFiles;
+use crate::log_files::{LogFiles, UNFINISHED};
 use crate::owner::LogOwner;
 
 const MAGIC: [u8; 8] = *b"ZLWAL\r\n\x1a";
@@ -25,6 +25,12 @@ impl Segment {
         let (number, first_index) = name.strip_suffix(ENDING)?.split_once('-')?;
         let segment = Self { number: number.parse().ok()?, first_index: first_index.parse().ok()? };
         (segment.name() == name).then_some(segment)
+    }
+
+    /// Returns whether this is the name of a segment that is being made.
+    pub(crate) fn is_unfinished(name: &str) -> bool {
+        let stem = name.strip_suffix(UNFINISHED);
+        stem.is_some_and(|stem| Self::parse(&format!("{stem}{ENDING}")).is_some())
     }
 
     pub(crate) fn name(self) -> String {

@@ -1,6 +1,7 @@
 //! Tests of the whole log, at every operation of a simulated disk.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed test")]
 
+mod blocking;
 mod damage;
 mod life;
 mod matrix;

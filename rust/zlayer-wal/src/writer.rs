@@ -164,7 +164,6 @@ impl Writer {
     }
 
     fn try_purge(&mut self, upto: u64) -> Result<(), WalError> {
-        let mut removed = false;
         while let Some((segment, _)) = self.sealed.front() {
             let next = self.sealed.get(1).map_or(self.tail.segment, |(next, _)| *next);
             if next.first_index > upto.saturating_add(1) {
@@ -186,9 +185,10 @@ impl Writer {
                 }
             }
             self.sealed.pop_front();
-            removed = true;
+            // One by one: a power cut may keep a later removal and undo this one, and recovery refuses a hole.
+            self.files.sync_names()?;
         }
-        if removed { self.files.sync_names() } else { Ok(()) }
+        Ok(())
     }
 
     fn path(&self) -> PathBuf {

@@ -5,7 +5,7 @@
 //! closed; so the locks of this process are listed here, and a file that is on the list is not opened again.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -76,9 +76,9 @@ pub(crate) fn lock(path: &Path, holder: &str, mode: u32) -> Result<FileLock, Loc
         Err(error) => return Err(LockError::Io(error.into())),
     }
     let mut write = || -> io::Result<FileId> {
-        file.set_len(0)?;
-        file.rewind()?;
+        // Not emptied first: ext4 would free its block, and write it to the disk when it is closed.
         file.write_all(holder.as_bytes())?;
+        file.set_len(holder.len() as u64)?;
         let found = file.metadata()?;
         Ok((found.dev(), found.ino()))
     };
