@@ -260,6 +260,13 @@ async def test_secrets_reach_a_task(cluster: zl.Connection, name: str) -> None:
     assert f"{name}-unused" not in [one.name for one in await secrets.list()]
 
 
+async def test_many_values_each_get_a_revision(cluster: zl.Connection, name: str) -> None:
+    revisions = await cluster.values.put_many({f"{name}/a": "text", f"{name}/b": b"\xff"})
+    found = await listed(cluster.values.items(name))
+    assert {stored.key: stored.revision for stored in found} == revisions
+    assert [stored.value for stored in found] == [b"text", b"\xff"]
+
+
 async def test_values_with_transactions_and_watches(cluster: zl.Connection, name: str) -> None:
     values, a, b = cluster.values, f"{name}/a", f"{name}/../b?#%2F/"
     assert await values.get(a) is None

@@ -79,6 +79,23 @@ async def test_a_write_has_the_bytes_of_its_call_and_goes_on_when_cancelled(
         assert found == dict.fromkeys(keys, bytes(range(256)))
 
 
+async def test_put_many_takes_more_than_the_core_lets_wait(config: zl.Config) -> None:
+    async with zl.Cluster.open(config) as cluster:
+        values = cluster.values
+        assert await values.put_many({}) == {}
+        revisions = await values.put_many({f"k{number}": b"" for number in range(4200)})
+        assert len(set(revisions.values())) == 4200
+        assert {stored.key: stored.revision async for stored in values.items()} == revisions
+        with pytest.raises(TypeError, match="text or bytes"):
+            await values.put_many({"never": b"", "wrong": 5})  # type: ignore[dict-item]
+        assert await values.get("never") is None
+        with pytest.raises(zl.InvalidRequest):
+            await values.put_many({"": b"", "beside": b""})
+        assert await values.get("beside", stale=True) is not None
+    with pytest.raises(zl.Closed):
+        await values.put_many({"late": b""})
+
+
 async def test_revisions_go_on_after_a_restart(config: zl.Config) -> None:
     async with zl.Cluster.open(config) as cluster:
         await cluster.values.transact({"level": b""})  # It waits for the feature level.

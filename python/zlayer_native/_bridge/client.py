@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from zlayer_native._bridge.requests import Requests
 from zlayer_native._native import ClusterClient
 from zlayer_native.errors import NodeNotFound, NoLeader, RevisionMismatch, WorkerRemoved
-from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, ValueWrite, WatchPart
+from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 
 if TYPE_CHECKING:
     from zlayer_native.model.coordination import LockLease
@@ -33,6 +33,8 @@ _REMOVED = (
 )
 #: Requests are made here and hold no cycles; to look for them takes half of the time.
 _encode = json.JSONEncoder(check_circular=False).encode
+
+_T = TypeVar("_T")
 
 
 class Client(Requests):
@@ -73,9 +75,9 @@ class Client(Requests):
             self._explain(error)
             raise
 
-    async def _write(self, write: ValueWrite) -> int:
+    async def _await_write(self, writing: Awaitable[_T]) -> _T:
         try:
-            return await self._writes.write(write)
+            return await writing
         except NodeNotFound:
             raise WorkerRemoved(_REMOVED) from None
         except NoLeader as error:
@@ -98,7 +100,12 @@ class Client(Requests):
 
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
         """Write a value; see `Coordination.put_value`."""
-        return self._write((key, value, if_revision))
+        return self._await_write(self._writes.write((key, value, if_revision)))
+
+    async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
+        """Write several values; see `Coordination.put_values`."""
+        writes = [(key, value, None) for key, value in values]
+        return await self._await_write(self._writes.write_many(writes))
 
     async def delete_value(self, key: str, if_revision: int | None) -> int:
         """Delete a key; see `Coordination.delete_value`."""
@@ -118,7 +125,7 @@ class Client(Requests):
 
     async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
         """Write several keys; see `Coordination.transact`."""
-        return await self._write((writes, conditions))
+        return await self._await_write(self._writes.write((writes, conditions)))
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
         """Wait for changes; see `Coordination.next_changes`."""

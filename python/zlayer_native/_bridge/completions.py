@@ -43,6 +43,10 @@ class Completions:
             ForkedProcess: this is a forked child.
             ZLayerError: this is another event loop, where no answer would arrive.
         """
+        self._check_caller()
+        return self._open()
+
+    def _check_caller(self) -> None:
         self.check_open()
         loop = asyncio.get_running_loop()
         if loop is not self._loop:
@@ -51,13 +55,20 @@ class Completions:
                 " one on this loop, or use zlayer_native.blocking, which works in any thread and"
                 " loop"
             )
-        return self._open()
 
     def open_in_owner(self) -> tuple[int, asyncio.Future[Any]]:
         """As `open`, without its system call, for a caller whose core notices a fork itself."""
         if self._closed or asyncio.get_running_loop() is not self._loop:
             return self.open()
         return self._open()
+
+    def open_many(self, count: int) -> dict[int, asyncio.Future[Any]]:
+        """As `open`, for several calls; return their futures by ticket."""
+        self._check_caller()
+        create = self._loop.create_future
+        calls = {ticket: create() for ticket in itertools.islice(self._tickets, count)}
+        self._pending |= calls
+        return calls
 
     def _open(self) -> tuple[int, asyncio.Future[Any]]:
         ticket = next(self._tickets)

@@ -274,6 +274,10 @@ class Server(Requests):
         """Write a value; see `Coordination.put_value`."""
         return self._writes.write((key, value, if_revision))
 
+    async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
+        """Write several values; see `Coordination.put_values`."""
+        return await self._writes.write_many([(key, value, None) for key, value in values])
+
     async def delete_value(self, key: str, if_revision: int | None) -> int:
         """Delete a key; see `Coordination.delete_value`."""
         delete: commands.Delete = {"type": "delete", "key": key, "if_revision": if_revision}

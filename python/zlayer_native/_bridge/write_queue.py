@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
@@ -42,6 +43,26 @@ class WriteQueue:
         finally:
             self._in_flight -= 1
             self._completions.discard(ticket)
+
+    async def write_many(self, writes: Sequence[ValueWrite]) -> list[int]:
+        """Carry out writes, each by itself, without a task for each. Return their revisions.
+
+        The first error is raised once all are answered.
+        """
+        calls = self._completions.open_many(len(writes))
+        self._queued += zip(calls, writes, strict=True)
+        self._in_flight += len(calls)
+        try:
+            self.flush()
+            for future in calls.values():
+                if not future.done():
+                    with contextlib.suppress(Exception):
+                        await future
+            return [future.result() for future in calls.values()]
+        finally:
+            self._in_flight -= len(calls)
+            for ticket in calls:
+                self._completions.discard(ticket)
 
     def flush(self) -> None:
         """Hand over what has gathered."""

@@ -43,6 +43,9 @@ class Values(Protocol):
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
         """Write a value; return its revision."""
 
+    async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
+        """Write several values, each by itself; return their revisions."""
+
     async def delete_value(self, key: str, if_revision: int | None) -> int:
         """Delete a key; return the revision that it had, 0 if there was no such key."""
 

@@ -514,3 +514,12 @@ async def test_a_client_writes_as_large_a_transaction_as_a_server(
             with pytest.raises(zl.InvalidRequest):
                 await one.values.transact({f"more/{key}": bytes(65_536) for key in range(count)})
         assert await one.values.get("more/0") is None
+
+
+async def test_a_client_puts_more_than_a_transaction_holds(client: Callable[..., Options]) -> None:
+    contents = {f"many/{key}": bytes(65_536 if key < 20 else 1) for key in range(200)}
+    async with zl.Client(**client()) as writer:
+        revisions = await writer.values.put_many(contents)
+        found = {stored.key: stored.revision async for stored in writer.values.items("many/")}
+    assert found == revisions
+    assert found.keys() == contents.keys()

@@ -38,6 +38,10 @@ class KV(ProcessBound):
         """Write a value; it is durable on a majority when this returns."""
         return self._loop.run(self._inner.put(key, value, if_revision=if_revision, bound=bound))
 
+    def put_many(self, values: Mapping[str, bytes | str]) -> dict[str, int]:
+        """Write any number of values, and return the new revision of each key; raises as `put`."""
+        return self._loop.run(self._inner.put_many(values))
+
     def delete(self, key: str, *, if_revision: int | None = None) -> int:
         """Delete a key; raises as `put`."""
         return self._loop.run(self._inner.delete(key, if_revision=if_revision))

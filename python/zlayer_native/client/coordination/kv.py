@@ -16,6 +16,9 @@ from zlayer_native.model.coordination import Values, watch_numbers
 from zlayer_native.model.generated.coordination import Binding, HeldLock, ValueDocument
 from zlayer_native.system.process_bound import ProcessBound
 
+#: Writes that one `put_many` has in flight: as many as share a log entry.
+_PUTS_IN_FLIGHT = 128
+
 
 class Bound(Protocol):
     """What a value can be bound to: a lock or a leadership, also of `zlayer_native.blocking`."""
@@ -125,6 +128,19 @@ class KV(ProcessBound):
         binding = json.dumps(await self._binding(bound))
         condition = [] if if_revision is None else [(key, if_revision)]
         return await self._core.transact([(key, content, binding)], condition)
+
+    async def put_many(self, values: Mapping[str, bytes | str]) -> dict[str, int]:
+        """Write any number of values, and return the new revision of each key; raises as `put`.
+
+        This costs less than a task for each `put`. It is not atomic, as `transact` is: after an
+        error, some of the values may have been written. `connect()` sends a request for each.
+        """
+        contents = {key: _encoded(value) for key, value in values.items()}
+        pairs = list(contents.items())
+        revisions: list[int] = []
+        for start in range(0, len(pairs), _PUTS_IN_FLIGHT):
+            revisions += await self._core.put_values(pairs[start : start + _PUTS_IN_FLIGHT])
+        return dict(zip(contents, revisions, strict=True))
 
     async def _binding(self, bound: bool | Bound) -> Binding:
         if isinstance(bound, bool):

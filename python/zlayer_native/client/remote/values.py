@@ -46,6 +46,9 @@ class RemoteValues:
         body = {"value": _text(value), **query_of({"if_revision": if_revision})}
         return int((await self._backend.call(self._api.put, value_path(key), body))["revision"])
 
+    async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
+        return [await self.put_value(key, value, None) for key, value in values]
+
     async def delete_value(self, key: str, if_revision: int | None) -> int:
         query = query_of({"if_revision": if_revision})
         return int((await self._backend.call(self._api.delete, value_path(key), query))["revision"])

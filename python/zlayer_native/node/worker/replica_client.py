@@ -7,9 +7,9 @@ import contextlib
 import json
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 from zlayer_native._bridge.client import Client
 from zlayer_native.errors import ConfigError, IdentityError, NotGranted, WorkerRemoved, ZLayerError
@@ -18,7 +18,8 @@ from zlayer_native.replicas.supplying.identities import IDENTITY_FILE, SERVERS_F
 if TYPE_CHECKING:
     from zlayer_native.model.coordination import LockLease
     from zlayer_native.model.generated.coordination import LockRequest
-    from zlayer_native.model.values import ValueWrite
+
+_T = TypeVar("_T")
 
 #: Seconds between two reads of the files. Chosen: far less than a call waits for a connection.
 _FOLLOW_SECS = 1.0
@@ -106,9 +107,9 @@ class ReplicaClient(Client):
         with _explained():
             return await super()._call(send)
 
-    async def _write(self, write: ValueWrite) -> int:
+    async def _await_write(self, writing: Awaitable[_T]) -> _T:
         with _explained():
-            return await super()._write(write)
+            return await super()._await_write(writing)
 
     async def acquire_lock(self, wanted: LockRequest) -> LockLease:
         """Acquire a lock; see `Coordination.acquire_lock`."""
