@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.lease import ExpiredLease as ExpiredLease
     from zlayer_native._bridge.lease import LeaseTable as LeaseTable
     from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
+    from zlayer_native._bridge.raft_log import RaftLog as RaftLog
     from zlayer_native.advice import Advice as Advice
     from zlayer_native.client.inside.ports import PortForward as PortForward
     from zlayer_native.client.remote.administration import ServerClock as ServerClock
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import CoreStopped as CoreStopped
     from zlayer_native.errors import DrainTimeout as DrainTimeout
     from zlayer_native.errors import EnrollmentError as EnrollmentError
+    from zlayer_native.errors import EntryTooLarge as EntryTooLarge
     from zlayer_native.errors import ExecTimeout as ExecTimeout
     from zlayer_native.errors import FeatureLevelHeld as FeatureLevelHeld
     from zlayer_native.errors import FeatureLevelNotSpoken as FeatureLevelNotSpoken
@@ -80,6 +82,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import NodeNotFound as NodeNotFound
     from zlayer_native.errors import NoLeader as NoLeader
     from zlayer_native.errors import NoQuorum as NoQuorum
+    from zlayer_native.errors import NotARaftLog as NotARaftLog
     from zlayer_native.errors import NotAssigned as NotAssigned
     from zlayer_native.errors import NotGranted as NotGranted
     from zlayer_native.errors import NotLeader as NotLeader
@@ -90,6 +93,12 @@ if TYPE_CHECKING:
     from zlayer_native.errors import ProjectInUse as ProjectInUse
     from zlayer_native.errors import ProjectNotFound as ProjectNotFound
     from zlayer_native.errors import ProofRefused as ProofRefused
+    from zlayer_native.errors import RaftLogDamaged as RaftLogDamaged
+    from zlayer_native.errors import RaftLogError as RaftLogError
+    from zlayer_native.errors import RaftLogFailed as RaftLogFailed
+    from zlayer_native.errors import RaftLogFull as RaftLogFull
+    from zlayer_native.errors import RaftLogGap as RaftLogGap
+    from zlayer_native.errors import RaftLogInUse as RaftLogInUse
     from zlayer_native.errors import Refused as Refused
     from zlayer_native.errors import RemovedFromCluster as RemovedFromCluster
     from zlayer_native.errors import RevisionMismatch as RevisionMismatch

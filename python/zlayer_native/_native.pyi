@@ -4,8 +4,9 @@ Every class is a frozen handle; every call that may take longer than some micros
 GIL. JSON documents cross as `bytes`. Errors are the classes of `zlayer_native.errors`.
 """
 
-from collections.abc import Sequence
-from typing import final
+from collections.abc import Iterable, Sequence
+from os import PathLike
+from typing import Self, final
 
 from typing_extensions import Buffer
 
@@ -15,6 +16,7 @@ __all__ = [
     "ClusterClient",
     "ExpiredLease",
     "LeaseTable",
+    "RaftLog",
     "Selector",
     "ServerNode",
     "WorkerSession",
@@ -199,22 +201,116 @@ class LeaseTable:
     """
 
     def __new__(cls, capacity_max: int = 1_000_000) -> LeaseTable: ...
-    def grant(self, *, now_ms: int, window_ms: int) -> int: ...
-    def grant_many(self, count: int, *, now_ms: int, window_ms: int) -> bytes: ...
+    def grant(self, *, now_ms: int, window_ms: int) -> int:
+        """Grant a lease until `now_ms + window_ms`; return its handle. Raises `LeaseTableFull`."""
+    def grant_many(self, count: int, *, now_ms: int, window_ms: int) -> bytes:
+        """Grant `count` leases or none; return their handles as packed native 64-bit numbers."""
     def renew(self, handle: int, *, now_ms: int, window_ms: int) -> int:
         """Move the deadline to `now_ms + window_ms` and return it. Raises `StaleLease`."""
     def renew_many(self, handles: Buffer, *, now_ms: int, window_ms: int) -> list[int]:
         """Renew a buffer of native 64-bit handles without the GIL; return the stale ones."""
-    def revoke(self, handle: int) -> None: ...
+    def revoke(self, handle: int) -> None:
+        """End a lease before its deadline. Raises `StaleLease`."""
     def expire(self, *, now_ms: int, max: int = 1000) -> list[ExpiredLease]:
         """Expire at most `max` leases that are due, in order of (deadline, slot)."""
-    def next_deadline_ms(self) -> int | None: ...
-    def deadline_ms(self, handle: int) -> int | None: ...
-    def shift_by(self, ms: int) -> None: ...
-    def promote(self, *, now_ms: int, window_ms: int, spread_ms: int = 0) -> None: ...
-    def freeze(self, *, now_ms: int) -> None: ...
-    def thaw(self, *, now_ms: int) -> None: ...
-    def stats(self) -> dict[str, int]: ...
+    def expire_many(self, *, now_ms: int, max: int = 1000) -> bytes:
+        """Expire as `expire` does, and return only the handles, packed as `grant_many` does."""
+    def next_deadline_ms(self) -> int | None:
+        """Return a time before which no lease is due; None if the table is empty or frozen."""
+    def deadline_ms(self, handle: int) -> int | None:
+        """Return a lease's deadline, or None if it has ended."""
+    def shift_by(self, ms: int) -> None:
+        """Postpone every deadline."""
+    def promote(self, *, now_ms: int, window_ms: int, spread_ms: int = 0) -> None:
+        """Give every lease at least a new window, and an even share of `spread_ms`."""
+    def freeze(self, *, now_ms: int) -> None:
+        """Stop expiry until `thaw`."""
+    def thaw(self, *, now_ms: int) -> None:
+        """Resume expiry, with the deadlines postponed by the time since `freeze`."""
+    def stats(self) -> dict[str, int]:
+        """Return the counters `live`, `granted`, `expired`, `revoked` and `rearmed`."""
+    def __len__(self) -> int: ...
+
+@final
+class RaftLog:
+    """Durable log of entries and a vote, in a folder: the servers' own log, without consensus.
+
+    Every change is synced before its call returns. Calls release the GIL, and threads share syncs.
+    They raise `RaftLogFailed` once a write or sync has failed, `Closed` after `close`, and
+    `ForkedProcess` in a forked child.
+
+    Args:
+        folder: holds a log, is empty, or is created.
+        bytes_max: limit of all entries, which are also kept in memory. Each counts 20 bytes extra.
+
+    Raises:
+        RaftLogInUse: the log is open already.
+        NotARaftLog: the folder is a server's, or has other files and no log.
+        RaftLogDamaged: stored entries are damaged or missing.
+        RaftLogFailed: the folder can't be read or written.
+    """
+
+    def __new__(cls, folder: str | PathLike[str], *, bytes_max: int = 1073741824) -> RaftLog: ...
+    def append(self, term: int, data: bytes | bytearray, *, index: int | None = None) -> int:
+        """Append one entry, and return its index. Indices count from 1.
+
+        Raises:
+            RaftLogGap: `index` is given, and is not the next one.
+            EntryTooLarge: the data is longer than 1 MiB.
+            RaftLogFull: the log would exceed `bytes_max`.
+            ValueError: the term is below that of the entry before.
+        """
+    def append_many(
+        self, entries: Iterable[tuple[int, bytes | bytearray]], *, index: int | None = None
+    ) -> int:
+        """Append `(term, data)` pairs with one sync, and return the last index; raises as `append`.
+
+        All are stored or none, even in a crash. They may take 32 MiB. `index` is that of the first.
+        """
+    def read(self, start: int | None = None, stop: int | None = None) -> list[tuple[int, bytes]]:
+        """Return the `(term, data)` pairs from index `start` on and before `stop`, or the end.
+
+        Raises:
+            RaftLogGap: `start` is below `first_index`.
+        """
+    def term_at(self, index: int) -> int:
+        """Return the term of an entry from `first_index - 1` on. That of index 0 is 0.
+
+        Raises:
+            RaftLogGap: there is no such entry.
+        """
+    def truncate_after(self, index: int) -> None:
+        """Drop the entries after `index`.
+
+        Raises:
+            RaftLogGap: some of them were purged.
+        """
+    def purge_through(self, index: int, *, term: int | None = None) -> None:
+        """Drop the entries up to and including `index`, and delete the files that this frees.
+
+        With its `term`, the index may lie beyond the end. The log then continues after it.
+
+        Raises:
+            RaftLogGap: the index lies beyond the end, and there is no `term`.
+            ValueError: the term contradicts the log.
+        """
+    def save_vote(self, term: int, candidate: int | None = None) -> None:
+        """Store the current term, and the id of the candidate that has the vote in it."""
+    @property
+    def vote(self) -> tuple[int, int | None]:
+        """The term and the candidate that were saved last; `(0, None)` in a new log."""
+    @property
+    def first_index(self) -> int:
+        """Index of the first entry, or of the next one if the log is empty."""
+    @property
+    def last_index(self) -> int:
+        """Index of the last entry, even if it was purged; 0 in a new log."""
+    def stats(self) -> dict[str, int]:
+        """Return `bytes`, as `bytes_max` counts them, `disk_bytes`, and `syncs` since opening."""
+    def close(self) -> None:
+        """Close the log and unlock its folder, as the end of a `with` block does."""
+    def __enter__(self) -> Self: ...
+    def __exit__(self, *exception: object) -> None: ...
     def __len__(self) -> int: ...
 
 @final

@@ -59,6 +59,14 @@
     ├── LeaseError
     │   ├── LeaseTableFull
     │   └── StaleLease                    .handle
+    ├── RaftLogError
+    │   ├── RaftLogInUse
+    │   ├── NotARaftLog
+    │   ├── RaftLogDamaged
+    │   ├── RaftLogGap
+    │   ├── EntryTooLarge
+    │   ├── RaftLogFull
+    │   └── RaftLogFailed
     ├── CoreError                         the Rust core could not start or do what was asked
     │   └── CoreStopped                   the core ended for good (fail-stop)
     │       ├── RemovedFromCluster        because this server was removed
@@ -426,6 +434,38 @@ class StaleLease(LeaseError):
         self.handle = handle
 
 
+class RaftLogError(ZLayerError):
+    """Base class of the errors of a `RaftLog`."""
+
+
+class RaftLogInUse(RaftLogError):
+    """Another `RaftLog` has the folder open, in this process or another."""
+
+
+class NotARaftLog(RaftLogError):
+    """The folder holds a server's log, other files, or a newer format. It was not changed."""
+
+
+class RaftLogDamaged(RaftLogError):
+    """Stored entries are damaged or missing. Nothing was repaired or skipped."""
+
+
+class RaftLogGap(RaftLogError):
+    """An index would leave a gap, is taken, or is not in the log. Nothing was changed."""
+
+
+class EntryTooLarge(RaftLogError):
+    """An entry, or the entries of one call, are over the limit. Nothing was appended."""
+
+
+class RaftLogFull(RaftLogError):
+    """The entries would exceed the log's `bytes_max`. Nothing was appended."""
+
+
+class RaftLogFailed(RaftLogError):
+    """The file system failed. An open log stops for good, and its last change may be stored."""
+
+
 class CoreError(ZLayerError):
     """The Rust core could not start, or could not do what was asked."""
 
@@ -443,7 +483,7 @@ class ServerCopied(CoreStopped):
 
 
 class Closed(CoreStopped):
-    """The cluster, client or worker was closed before or during the call."""
+    """The cluster, client, worker or log was closed before or during the call."""
 
     def __init__(self, message: str = "", *, is_meanwhile: bool = False) -> None:
         """Create the error.

@@ -139,3 +139,16 @@ def test_a_table_shows_how_many_leases_it_has():
     table = LeaseTable()
     table.grant_many(3, now_ms=0, window_ms=10)
     assert repr(table) == "<LeaseTable of 3 leases>"
+
+
+@settings(deadline=None, max_examples=50)
+@given(windows=st.lists(st.integers(1, 2000)), most=st.integers(0, 20))
+def test_expire_many_packs_the_due_handles_in_order(windows: list[int], most: int) -> None:
+    table = LeaseTable()
+    deadlines = {table.grant(now_ms=0, window_ms=window): window for window in windows}
+    waiting = sorted(deadlines, key=deadlines.__getitem__)
+    for now_ms in range(0, 2400, 300):
+        due = [handle for handle in waiting if deadlines[handle] <= now_ms][:most]
+        assert array.array("Q", table.expire_many(now_ms=now_ms, max=most)).tolist() == due
+        del waiting[: len(due)]
+        assert len(table) == len(waiting)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Iterator
+from pathlib import Path
 from types import FunctionType
 from typing import Any
 
@@ -16,7 +17,7 @@ _GROUPS = {
     "Cluster, clients and workers": ("client.", "node.cluster", "node.worker"),
     "Services and jobs": ("model.services", "model.jobs"),
     "Configuration": ("node.config",),
-    "Leases and logging": ("_bridge",),
+    "Leases, the Raft log and logging": ("_bridge",),
     "Errors": ("errors",),
 }
 
@@ -37,16 +38,25 @@ def page() -> str:
     parts = [f"# Python API\n\n{docstring(about)}"]
     homes = zlayer_native._EXPORTS.homes()
     names = [name for name in dir(zlayer_native) if name not in ("__version__", "blocking")]
+    stubs = _stubs()
     for title, packages in _GROUPS.items():
         parts.append(f"## {title}\n\n")
         for name in names:
             if homes[name][0].removeprefix("zlayer_native.").startswith(packages):
-                parts += _of(name, getattr(zlayer_native, name))
+                parts += _of(name, stubs.get(name, getattr(zlayer_native, name)))
     parts.append(f"## Without asyncio\n\n{docstring(inspect.getdoc(zlayer_native.blocking) or '')}")
     for name in dir(zlayer_native.blocking):
         parts += _of(f"blocking.{name}", getattr(zlayer_native.blocking, name))
     parts += ["## The pytest fixture\n\n", *_of("TemporaryCluster", TemporaryCluster)]
     return "".join(parts)
+
+
+def _stubs() -> dict[str, Any]:
+    """Return the core's classes as their stub declares them: only that has their types."""
+    source = Path(zlayer_native.__file__).with_name("_native.pyi").read_text()
+    declared: dict[str, Any] = {"__name__": "zlayer_native"}
+    exec(f"from __future__ import annotations\n{source}", declared)  # noqa: S102
+    return {name: declared[name] for name in declared["__all__"]}
 
 
 def _of(name: str, value: Any) -> Iterator[str]:

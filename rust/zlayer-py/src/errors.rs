@@ -1,18 +1,30 @@
 //! Map of the crates' errors to the classes of `zlayer_native.errors`. Twin of `_bridge/errors.py`. Exhaustive: without
 //! a `_ =>` arm a new error does not compile until its Python class is chosen.
 
+use std::path::Path;
+
+use pyo3::exceptions::PyValueError;
 use pyo3::{import_exception, prelude::*};
 use zlayer_core::lease;
 use zlayer_core::selector::SelectorError;
 use zlayer_core::ttl::TtlConfigError;
 use zlayer_node::{AdminError, MembershipError, ProposeError};
+use zlayer_raft::{StandaloneError, WalError};
 
+import_exception!(zlayer_native.errors, Closed);
 import_exception!(zlayer_native.errors, ConfigError);
 import_exception!(zlayer_native.errors, CoreError);
 import_exception!(zlayer_native.errors, CoreStopped);
+import_exception!(zlayer_native.errors, EntryTooLarge);
 import_exception!(zlayer_native.errors, ForkedProcess);
 import_exception!(zlayer_native.errors, LeaseTableFull);
 import_exception!(zlayer_native.errors, LoadError);
+import_exception!(zlayer_native.errors, NotARaftLog);
+import_exception!(zlayer_native.errors, RaftLogDamaged);
+import_exception!(zlayer_native.errors, RaftLogFailed);
+import_exception!(zlayer_native.errors, RaftLogFull);
+import_exception!(zlayer_native.errors, RaftLogGap);
+import_exception!(zlayer_native.errors, RaftLogInUse);
 import_exception!(zlayer_native.errors, StaleLease);
 
 /// Convert the error of a lease call.
@@ -24,6 +36,49 @@ pub(crate) fn lease_error(py: Python<'_>, error: lease::LeaseError) -> PyErr {
             // A field of an exception that was just made; failing to set it would hide the error itself.
             let _ = raised.value(py).setattr("handle", handle.as_u64());
             raised
+        }
+    }
+}
+
+/// Convert the error of the Raft log in `folder`.
+pub(crate) fn raft_log_error(folder: &Path, error: &StandaloneError) -> PyErr {
+    let folder = folder.display();
+    let message = format!("{folder}: {error}");
+    match error {
+        StandaloneError::Open(error) => open_error(error),
+        StandaloneError::Ended(WalError::ShutDown) => {
+            Closed::new_err(format!("the log in {folder} is closed: open it again"))
+        }
+        StandaloneError::Ended(error) => RaftLogFailed::new_err(format!(
+            "{error}. The log has stopped: free or repair the disk, and restart this process"
+        )),
+        StandaloneError::Gap(_) => RaftLogGap::new_err(message),
+        StandaloneError::TooLarge(_) => EntryTooLarge::new_err(message),
+        StandaloneError::Full { .. } => RaftLogFull::new_err(message),
+        StandaloneError::Invalid(_) => PyValueError::new_err(message),
+    }
+}
+
+fn open_error(error: &WalError) -> PyErr {
+    match error {
+        WalError::Locked { .. } => RaftLogInUse::new_err(format!(
+            "{error}: close the log there, or end that process if its log has failed"
+        )),
+        WalError::WrongOwner { file, found, .. } => NotARaftLog::new_err(format!(
+            "{} is the log of a server, {found}: choose a new or empty folder",
+            file.display()
+        )),
+        WalError::NotEmpty { .. } => {
+            NotARaftLog::new_err(format!("{error}: choose a new or empty folder"))
+        }
+        WalError::Unsupported { .. } => {
+            NotARaftLog::new_err(format!("{error}: open it with the version that wrote it"))
+        }
+        WalError::Corrupt { .. } | WalError::Missing { .. } | WalError::Unreadable { .. } => {
+            RaftLogDamaged::new_err(format!("{error}. Restore the folder from a copy"))
+        }
+        WalError::Io { .. } | WalError::Panicked(_) | WalError::ShutDown => {
+            RaftLogFailed::new_err(format!("the log can't be opened: {error}"))
         }
     }
 }

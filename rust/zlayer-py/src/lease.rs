@@ -211,6 +211,18 @@ impl LeaseTable {
             .collect()
     }
 
+    /// Expire as `expire` does, and return only the handles, packed as `grant_many` packs them.
+    #[pyo3(signature = (*, now_ms, max=1000))]
+    fn expire_many<'py>(&self, py: Python<'py>, now_ms: u64, max: usize) -> Bound<'py, PyBytes> {
+        let mut handles = Vec::new();
+        self.with(py, |table| {
+            table.expire_each(MonoMs(now_ms), max, &mut |lease| {
+                handles.push(lease.handle.as_u64().to_ne_bytes());
+            })
+        });
+        PyBytes::new(py, handles.as_flattened())
+    }
+
     fn next_deadline_ms(&self, py: Python<'_>) -> Option<u64> {
         self.with(py, |table| table.next_deadline().map(|deadline| deadline.0))
     }

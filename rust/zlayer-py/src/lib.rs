@@ -17,6 +17,7 @@ mod lease;
 mod load;
 mod logs;
 mod owner_process;
+mod raft_log;
 mod schedule;
 mod selector;
 mod server;
@@ -45,6 +46,8 @@ mod _native {
     use crate::load::run_load;
     #[pymodule_export]
     use crate::logs::{drain_logs, log_test_event, start_logs};
+    #[pymodule_export]
+    use crate::raft_log::RaftLog;
     #[pymodule_export]
     use crate::schedule::schedule_instants;
     #[pymodule_export]

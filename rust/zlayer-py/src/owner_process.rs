@@ -15,6 +15,11 @@ impl OwnerProcess {
         Self(std::process::id())
     }
 
+    /// Return false in a forked child.
+    pub(crate) fn is_current(self) -> bool {
+        std::process::id() == self.0
+    }
+
     /// Fail in a forked child.
     pub(crate) fn check(self) -> PyResult<()> {
         let here = std::process::id();

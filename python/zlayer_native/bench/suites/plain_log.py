@@ -27,6 +27,22 @@ def record(key: str, value: str) -> bytes:
     return _HEAD.pack(len(body), zlib.crc32(body)) + body
 
 
+def bytes_record(body: bytes) -> bytes:
+    """Frame an entry that needs no encoding."""
+    return _HEAD.pack(len(body), zlib.crc32(body)) + body
+
+
+def replay_bytes(path: Path) -> list[bytes]:
+    """Read and check the records of a file; return them without decoding them."""
+    bodies: list[bytes] = []
+    with path.open("rb") as file:
+        while True:
+            size, checksum = _HEAD.unpack(file.read(_HEAD.size))
+            if not size or zlib.crc32(body := file.read(size)) != checksum:
+                return bodies
+            bodies.append(body)
+
+
 def replay(path: Path) -> dict[str, str]:
     """Read and check the records of a file; return the last value of each key."""
     data, at = path.read_bytes(), 0

@@ -159,6 +159,14 @@ def test_expire_rust(benchmark: BenchmarkFixture) -> None:
 
 
 @expiries
+def test_expire_many_rust(benchmark: BenchmarkFixture) -> None:
+    def expire(table: LeaseTable) -> int:
+        return len(array.array("Q", table.expire_many(now_ms=2 * WINDOW_MS, max=DUE)))
+
+    assert measure(benchmark, expire, lambda: granted(DUE)[:1], rounds=20) == DUE
+
+
+@expiries
 def test_expire_dict_and_heap(benchmark: BenchmarkFixture) -> None:
     def expire(table: DictHeap) -> int:
         return len(table.expire(2 * WINDOW_MS))

@@ -1,7 +1,9 @@
 """The Raft log from Python: durable puts of 100 bytes, each beside the plainest code that syncs.
 
-Our figures include the event loop, the call into Rust and applying the entry. The files are in
-pytest's temporary folder; choose the disk with `--basetemp`, because a tmpfs does not sync.
+`raftlog`, `sqlite` and `plain_bytes` store the same bytes, and `plain_file` also encodes a key and
+its value as JSON. The others go through a server, and include the event loop and applying the
+entry. All sync before they return. The files are in pytest's temporary folder; choose the disk with
+`--basetemp`, because a tmpfs does not sync.
 """
 
 from __future__ import annotations
@@ -11,23 +13,42 @@ import base64
 import contextlib
 import os
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.raft_log import RaftLog
 from zlayer_native._bridge.server import Server
 from zlayer_native.bench.server_options import server_options
-from zlayer_native.bench.suites.plain_log import PlainLog, PlainTrio, record, replay
+from zlayer_native.bench.suites.plain_log import (
+    PlainLog,
+    PlainTrio,
+    bytes_record,
+    record,
+    replay,
+    replay_bytes,
+)
 from zlayer_native.bench.suites.rounds import measure
+from zlayer_native.client.coordination.kv import KV
 from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.node.cluster import Cluster
+from zlayer_native.node.config import Config
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts
 from zlayer_native.system.time_limits import time_limit
 
+if TYPE_CHECKING:
+    from zlayer_native.bench.suites.sqlite_log import SqliteLog
+
+    OpenSqlite = Callable[[], contextlib.closing[SqliteLog]]
+
 GROUP, ENTRIES = 64, 5_000
-VALUE = base64.b64encode(bytes(100)).decode()
+DATA = bytes(100)
+VALUE = base64.b64encode(DATA).decode()
+BATCH = [(1, DATA)] * GROUP
 KEYS = [f"key-{number}" for number in range(ENTRIES)]
 #: Seconds for an election. Chosen: far beyond every one.
 _ELECTION_SECS = 60.0
@@ -112,6 +133,49 @@ def plain(folder: Path) -> Iterator[PlainLog]:
         yield log
 
 
+@pytest.fixture
+def log(folder: Path) -> Iterator[RaftLog]:
+    with RaftLog(folder, bytes_max=1 << 40) as opened:
+        yield opened
+
+
+@pytest.fixture
+def open_sqlite(folder: Path) -> OpenSqlite:
+    pytest.importorskip("sqlite3")  # CPython can be built without it.
+    from zlayer_native.bench.suites.sqlite_log import SqliteLog
+
+    return lambda: contextlib.closing(SqliteLog(folder / "log.db"))
+
+
+@pytest.fixture
+def values(servers: Servers, folder: Path) -> Iterator[KV]:
+    """The values of a whole embedded server, as a program has them."""
+    run, stack = servers.loop.run_until_complete, contextlib.AsyncExitStack()
+    cluster = run(stack.enter_async_context(Cluster.open(Config(data_dir=folder))))
+    run(cluster.values.transact({KEYS[0]: DATA}))  # It waits for the feature level.
+    yield cluster.values
+    run(stack.aclose())
+
+
+@append
+def test_append_raftlog(benchmark: BenchmarkFixture, log: RaftLog) -> None:
+    benchmark(log.append, 1, DATA)
+    assert log.stats()["syncs"] >= len(log) > 0
+
+
+@append
+def test_append_sqlite(benchmark: BenchmarkFixture, open_sqlite: OpenSqlite) -> None:
+    with open_sqlite() as table:
+        benchmark(table.append_many, BATCH[:1])
+        assert table.read(1, 2) == BATCH[:1]
+
+
+@append
+def test_append_plain_bytes(benchmark: BenchmarkFixture, plain: PlainLog, folder: Path) -> None:
+    benchmark(lambda: plain.append([bytes_record(DATA)]))
+    assert set(replay_bytes(folder / "plain.log")) == {DATA}
+
+
 @append
 def test_append(benchmark: BenchmarkFixture, servers: Servers, folder: Path) -> None:
     server = servers.start(server_options(folder))
@@ -123,6 +187,42 @@ def test_append(benchmark: BenchmarkFixture, servers: Servers, folder: Path) -> 
 def test_append_plain_file(benchmark: BenchmarkFixture, plain: PlainLog, folder: Path) -> None:
     benchmark(lambda: plain.append([record(KEYS[0], VALUE)]))
     assert replay(folder / "plain.log") == {KEYS[0]: VALUE}
+
+
+@group_commit
+def test_group_commit_raftlog(benchmark: BenchmarkFixture, log: RaftLog) -> None:
+    benchmark(log.append_many, BATCH)
+    assert log.stats()["syncs"] >= len(log) / GROUP > 0
+
+
+@group_commit
+def test_group_commit_sqlite(benchmark: BenchmarkFixture, open_sqlite: OpenSqlite) -> None:
+    with open_sqlite() as table:
+        benchmark(table.append_many, BATCH)
+        assert table.read(1, GROUP + 1) == BATCH
+
+
+@group_commit
+def test_group_commit_plain_bytes(
+    benchmark: BenchmarkFixture, plain: PlainLog, folder: Path
+) -> None:
+    benchmark(lambda: plain.append([bytes_record(data) for _, data in BATCH]))
+    assert set(replay_bytes(folder / "plain.log")) == {DATA}
+
+
+@group_commit
+def test_group_commit_put_many(benchmark: BenchmarkFixture, servers: Servers, values: KV) -> None:
+    contents = dict.fromkeys(KEYS[:GROUP], DATA)
+    revisions = benchmark(lambda: servers.loop.run_until_complete(values.put_many(contents)))
+    assert len(set(revisions.values())) == GROUP
+
+
+@group_commit
+def test_group_commit_put_tasks(benchmark: BenchmarkFixture, servers: Servers, values: KV) -> None:
+    async def put_each() -> list[int]:
+        return await asyncio.gather(*(values.put(key, DATA) for key in KEYS[:GROUP]))
+
+    assert len(set(benchmark(lambda: servers.loop.run_until_complete(put_each())))) == GROUP
 
 
 @group_commit
@@ -143,6 +243,42 @@ def test_group_commit_plain_file(
 
     benchmark(commit)
     assert len(replay(folder / "plain.log")) == GROUP
+
+
+@recovery
+@pytest.mark.parametrize("wanted", [1, ENTRIES], ids=["open", "open and read all"])
+def test_recovery_raftlog(
+    benchmark: BenchmarkFixture, log: RaftLog, folder: Path, wanted: int
+) -> None:
+    """Opening checks every entry. Unlike its rivals, it reads the disk and not the page cache."""
+    for _ in range(ENTRIES):
+        log.append(1, DATA)
+    log.close()  # It writes nothing, so the files are those that a crash would leave.
+
+    def recover() -> list[tuple[int, bytes]]:
+        with RaftLog(folder) as recovered:
+            return recovered.read(ENTRIES + 1 - wanted)
+
+    assert benchmark(recover) == [(1, DATA)] * wanted
+
+
+@recovery
+def test_recovery_sqlite(benchmark: BenchmarkFixture, open_sqlite: OpenSqlite) -> None:
+    """After a clean close, which leaves SQLite nothing to replay or check."""
+    with open_sqlite() as table:
+        table.append_many([(1, DATA)] * ENTRIES)
+
+    def recover() -> list[tuple[int, bytes]]:
+        with open_sqlite() as recovered:
+            return recovered.read(1, ENTRIES + 1)
+
+    assert len(benchmark(recover)) == ENTRIES
+
+
+@recovery
+def test_recovery_plain_bytes(benchmark: BenchmarkFixture, plain: PlainLog, folder: Path) -> None:
+    plain.append([bytes_record(DATA)] * ENTRIES)
+    assert len(benchmark(replay_bytes, folder / "plain.log")) == ENTRIES
 
 
 @recovery

@@ -21,6 +21,7 @@
 //! | `membership/` | changes of the members |
 //! | `rpc/` | requests between the servers |
 //! | `storage/` | the log and the snapshots on disk |
+//! | `standalone/` | that log without consensus, for other programs |
 //! | `state_machine/` | applying, and making snapshots |
 //! | `async_runtime` `running_instant` | how openraft starts tasks and sleeps, and its clock |
 //! | `types` `encoded_entry` `byte_codec` `log_position` | openraft's type parameters, and bytes |
@@ -51,6 +52,7 @@ mod rpc;
 mod running_instant;
 mod shared_rounds;
 mod stalled_disk;
+mod standalone;
 mod state_machine;
 mod storage;
 mod supervisor;
@@ -71,6 +73,9 @@ pub use rpc::transport::{
     AppendAnswers, AppendRequests, Lane, RequestKind, Target, Transport, TransportError,
     TransportFuture,
 };
+pub use standalone::entry::OpaqueEntry;
+pub use standalone::error::StandaloneError;
+pub use standalone::log::StandaloneLog;
 pub(crate) use storage::stopped_log::{StoppedLog, read_stopped};
 #[cfg(any(test, feature = "sim"))]
 pub use testing::{bare_log, memory_network};

@@ -13,7 +13,8 @@
 //! the log of a single voter is taken over.
 
 use crate::codec::CodecError;
-use crate::replicated::byte_codec::{ByteReader, ByteWriter, ENTRY_HEADER, entries_len};
+use crate::replicated::byte_codec::{ByteReader, ByteWriter, ENTRY_HEADER};
+use crate::replicated::storage::stored_entry::StoredEntry;
 use crate::replicated::types::{LogEntry, LogId, Vote};
 
 /// First byte of a single voter's record.
@@ -28,9 +29,9 @@ const VERSION: u8 = 1;
 
 /// A record, without its committed position.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum LogRecord {
+pub(crate) enum LogRecord<E = LogEntry> {
     /// Appends entries.
-    Entries(Vec<LogEntry>),
+    Entries(Vec<E>),
     /// Sets the vote.
     Vote(Vote),
     /// Voids the entries behind this one; all entries if it is `None`.
@@ -60,8 +61,8 @@ fn begin(kind: u8, committed: Option<&LogId>) -> ByteWriter {
 }
 
 /// Encodes entries into records of about `bytes_max`, at least one entry each.
-pub(crate) fn encode_entries(
-    entries: &[LogEntry],
+pub(crate) fn encode_entries<E: StoredEntry>(
+    entries: &[E],
     committed: Option<&LogId>,
     bytes_max: usize,
 ) -> Result<Vec<Vec<u8>>, CodecError> {
@@ -69,13 +70,13 @@ pub(crate) fn encode_entries(
     let mut rest = entries;
     while !rest.is_empty() {
         let mut put = begin(ENTRIES, committed);
-        put.0.reserve(entries_len(rest).min(bytes_max) + ENTRY_HEADER);
+        put.0.reserve(rest.iter().map(E::stored_len).sum::<usize>().min(bytes_max) + ENTRY_HEADER);
         let count_at = put.0.len();
         put.u32(0);
         let mut count: u32 = 0;
         while let Some((entry, behind)) = rest.split_first() {
             let before = put.0.len();
-            put.entry(entry)?;
+            entry.encode(&mut put)?;
             if put.0.len() > bytes_max && count > 0 {
                 put.0.truncate(before);
                 break;
@@ -109,8 +110,16 @@ pub(crate) fn encode_header(header: &LogHeader, committed: Option<&LogId>) -> Ve
     put.0
 }
 
-/// Decodes a record. Returns it and its committed position.
+/// Decodes a record of a server's log.
+#[cfg(test)]
 pub(crate) fn decode(bytes: &[u8]) -> Result<(LogRecord, Option<LogId>), CodecError> {
+    decode_as(bytes)
+}
+
+/// Decodes a record. Returns it and its committed position.
+pub(crate) fn decode_as<E: StoredEntry>(
+    bytes: &[u8],
+) -> Result<(LogRecord<E>, Option<LogId>), CodecError> {
     let mut get = ByteReader(bytes);
     let kind = get.u8()?;
     if !(ENTRIES..=HEADER).contains(&kind) {
@@ -128,7 +137,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(LogRecord, Option<LogId>), CodecEr
     let record = match kind {
         ENTRIES => {
             let count = get.u32()?;
-            LogRecord::Entries((0..count).map(|_| get.entry()).collect::<Result<_, _>>()?)
+            LogRecord::Entries((0..count).map(|_| E::decode(&mut get)).collect::<Result<_, _>>()?)
         }
         VOTE => LogRecord::Vote(get.vote()?),
         TRUNCATE => LogRecord::Truncate(get.optional_log_id()?),

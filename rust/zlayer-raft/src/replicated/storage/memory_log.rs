@@ -6,27 +6,27 @@ use std::ops::Range;
 use openraft::LogIdOptionExt;
 
 use crate::codec::CodecError;
-use crate::replicated::byte_codec::{ENTRY_HEADER, payload_len};
 use crate::replicated::storage::log_record::{self, LogHeader, LogRecord};
+use crate::replicated::storage::stored_entry::StoredEntry;
 use crate::replicated::types::{LogEntry, LogId, Vote};
 
 /// An entry, and the number of the record that holds it.
 #[derive(Debug, Clone)]
-struct KeptEntry {
-    entry: LogEntry,
+struct KeptEntry<E> {
+    entry: E,
     record: u64,
 }
 
 /// Returns the bytes that an entry is counted with.
-fn entry_bytes(entry: &LogEntry) -> u64 {
-    (payload_len(entry) + ENTRY_HEADER) as u64
+fn entry_bytes(entry: &impl StoredEntry) -> u64 {
+    entry.stored_len() as u64
 }
 
 /// The log in memory, as its records describe it.
-#[derive(Debug, Default)]
-pub(crate) struct MemoryLog {
+#[derive(Debug)]
+pub(crate) struct MemoryLog<E = LogEntry> {
     /// Entries without holes. The first one follows `header.purged`, if anything was purged.
-    entries: VecDeque<KeptEntry>,
+    entries: VecDeque<KeptEntry<E>>,
     /// Bytes of the entries.
     bytes: u64,
     pub(crate) header: LogHeader,
@@ -35,15 +35,22 @@ pub(crate) struct MemoryLog {
     pub(crate) committed: Option<LogId>,
 }
 
-impl MemoryLog {
+impl<E> Default for MemoryLog<E> {
+    fn default() -> Self {
+        let header = LogHeader::default();
+        Self { entries: VecDeque::new(), bytes: 0, header, header_record: 0, committed: None }
+    }
+}
+
+impl<E: StoredEntry> MemoryLog<E> {
     /// Takes the next record of a stream that is read back. If older records were purged, the stream may refer to entries
     /// that it no longer holds; a later header corrects that ([`MemoryLog::check_whole`]).
     pub(crate) fn replay(&mut self, number: u64, bytes: &[u8]) -> Result<(), CodecError> {
-        let (record, committed) = log_record::decode(bytes)?;
+        let (record, committed) = log_record::decode_as::<E>(bytes)?;
         match record {
             LogRecord::Entries(entries) => {
-                let first = entries.first().map_or(0, |entry| entry.log_id.index);
-                let next = self.entries.back().map_or(first, |kept| kept.entry.log_id.index + 1);
+                let first = entries.first().map_or(0, |entry| entry.id().index);
+                let next = self.entries.back().map_or(first, |kept| kept.entry.id().index + 1);
                 self.push(entries, next, number)?;
             }
             LogRecord::Vote(vote) => self.header.vote = Some(vote),
@@ -69,8 +76,8 @@ impl MemoryLog {
     pub(crate) fn check_whole(&self) -> Result<(), CodecError> {
         let next = self.header.purged.next_index();
         match self.entries.front() {
-            Some(kept) if self.header.purged.is_some() && kept.entry.log_id.index != next => {
-                let first = kept.entry.log_id.index;
+            Some(kept) if self.header.purged.is_some() && kept.entry.id().index != next => {
+                let first = kept.entry.id().index;
                 Err(format!("entries {next} to {} are missing", first - 1))
             }
             _ => Ok(()),
@@ -83,15 +90,15 @@ impl MemoryLog {
     }
 
     /// Appends entries, which must follow the last one without a hole.
-    pub(crate) fn append(&mut self, entries: Vec<LogEntry>, record: u64) -> Result<(), CodecError> {
-        let first = entries.first().map_or(0, |entry| entry.log_id.index);
+    pub(crate) fn append(&mut self, entries: Vec<E>, record: u64) -> Result<(), CodecError> {
+        let first = entries.first().map_or(0, |entry| entry.id().index);
         let next = self.last_log_id().map_or(first, |last| last.index + 1);
         self.push(entries, next, record)
     }
 
-    fn push(&mut self, entries: Vec<LogEntry>, next: u64, record: u64) -> Result<(), CodecError> {
+    fn push(&mut self, entries: Vec<E>, next: u64, record: u64) -> Result<(), CodecError> {
         for (entry, next) in entries.into_iter().zip(next..) {
-            let index = entry.log_id.index;
+            let index = entry.id().index;
             if index != next {
                 return Err(format!("expected entry {next}, found entry {index}"));
             }
@@ -121,7 +128,7 @@ impl MemoryLog {
     }
 
     fn drop_up_to(&mut self, index: u64) {
-        while self.entries.front().is_some_and(|kept| kept.entry.log_id.index <= index) {
+        while self.entries.front().is_some_and(|kept| kept.entry.id().index <= index) {
             let gone = self.entries.pop_front();
             self.bytes -= gone.map_or(0, |kept| entry_bytes(&kept.entry));
         }
@@ -138,7 +145,7 @@ impl MemoryLog {
     }
 
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        self.entries.back().map(|kept| kept.entry.log_id).or(self.header.purged)
+        self.entries.back().map(|kept| kept.entry.id()).or(self.header.purged)
     }
 
     /// Returns the committed position, if its entry is in this log.
@@ -153,9 +160,40 @@ impl MemoryLog {
         }
         let at = id.index.checked_sub(self.first_index());
         let kept = at.and_then(|at| self.entries.get(usize::try_from(at).ok()?));
-        kept.is_some_and(|kept| kept.entry.log_id == *id)
+        kept.is_some_and(|kept| kept.entry.id() == *id)
     }
 
+    /// Returns the index of the first entry, or that of the next one if there is none.
+    pub(crate) fn first_index(&self) -> u64 {
+        match self.entries.front() {
+            Some(kept) => kept.entry.id().index,
+            None => self.header.purged.next_index(),
+        }
+    }
+
+    /// Returns the entries of a range, as far as they are in the log.
+    pub(crate) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &E> {
+        let first = self.first_index();
+        let at = |index: u64| {
+            let at = usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX);
+            at.min(self.entries.len())
+        };
+        let (start, end) = (at(range.start), at(range.end));
+        self.entries.range(start..end.max(start)).map(|kept| &kept.entry)
+    }
+
+    /// Returns the bytes of the entries.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the number of entries.
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+}
+
+impl MemoryLog<LogEntry> {
     /// Returns the committed position if a leader's log differs from this one at or before it.
     ///
     /// `before` and `entries` are of the leader's log. A leader with an older vote may lack what was committed after its time.
@@ -180,34 +218,5 @@ impl MemoryLog {
             && (before.is_some_and(differs)
                 || known.any(|entry| differs(&entry.log_id) || is_other(entry)));
         is_contradicted.then_some(committed)
-    }
-
-    /// Returns the index of the first entry, or that of the next one if there is none.
-    pub(crate) fn first_index(&self) -> u64 {
-        match self.entries.front() {
-            Some(kept) => kept.entry.log_id.index,
-            None => self.header.purged.next_index(),
-        }
-    }
-
-    /// Returns the entries of a range, as far as they are in the log.
-    pub(crate) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &LogEntry> {
-        let first = self.first_index();
-        let at = |index: u64| {
-            let at = usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX);
-            at.min(self.entries.len())
-        };
-        let (start, end) = (at(range.start), at(range.end));
-        self.entries.range(start..end.max(start)).map(|kept| &kept.entry)
-    }
-
-    /// Returns the bytes of the entries.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// Returns the number of entries.
-    pub(crate) fn len(&self) -> usize {
-        self.entries.len()
     }
 }

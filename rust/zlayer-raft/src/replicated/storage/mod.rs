@@ -2,6 +2,7 @@
 //!
 //! | file | holds |
 //! |---|---|
+//! | `stored_entry` | what the log needs to know of an entry |
 //! | `log_record` | the records of the log, and their bytes |
 //! | `memory_log` | what the records say, in memory: entries, vote, marks |
 //! | `log_store` | openraft's log storage, over zlayer-wal and `memory_log` |
@@ -21,3 +22,4 @@ pub(crate) mod single_voter_log;
 pub(crate) mod snapshot_contents;
 pub(crate) mod snapshot_store;
 pub(crate) mod stopped_log;
+pub(crate) mod stored_entry;

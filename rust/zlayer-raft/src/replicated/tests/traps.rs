@@ -316,7 +316,7 @@ fn t6_a_truncation_is_durable_before_a_snapshot_takes_its_place() {
 
 /// A committed position that is ahead of the entries, as one in a file of its own may be.
 fn committed_is_not_believed(bug: Option<RaftBug>) {
-    let mut log = MemoryLog::default();
+    let mut log: MemoryLog = MemoryLog::default();
     let header = log_record::encode_header(
         &log_record::LogHeader { store: 7, ..log_record::LogHeader::default() },
         None,

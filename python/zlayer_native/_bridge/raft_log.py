@@ -1,0 +1,5 @@
+"""The servers' durable log, as a class of its own."""
+
+from zlayer_native._native import RaftLog
+
+__all__ = ["RaftLog"]

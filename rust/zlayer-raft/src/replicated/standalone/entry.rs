@@ -1,0 +1,48 @@
+//! An entry whose content the log does not read.
+
+use std::sync::Arc;
+
+use crate::codec::CodecError;
+use crate::replicated::byte_codec::{ByteReader, ByteWriter};
+use crate::replicated::storage::stored_entry::StoredEntry;
+use crate::replicated::types::{LogId, log_id};
+
+/// Bytes of an entry beside its data: term, index and length.
+pub(super) const OVERHEAD: usize = 8 + 8 + 4;
+
+/// An entry of a standalone log.
+#[derive(Debug, Clone)]
+pub struct OpaqueEntry {
+    /// The term that it was appended with.
+    pub term: u64,
+    /// Its place in the log, from 1 on.
+    pub index: u64,
+    /// Its content.
+    pub data: Arc<[u8]>,
+}
+
+/// Returns the position of an entry. It names no leader: a term has only one.
+pub(super) fn position(term: u64, index: u64) -> LogId {
+    log_id(term, 0, index)
+}
+
+impl StoredEntry for OpaqueEntry {
+    fn id(&self) -> LogId {
+        position(self.term, self.index)
+    }
+
+    fn stored_len(&self) -> usize {
+        OVERHEAD + self.data.len()
+    }
+
+    fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError> {
+        put.u64(self.term);
+        put.u64(self.index);
+        put.bytes(&self.data);
+        Ok(())
+    }
+
+    fn decode(get: &mut ByteReader<'_>) -> Result<Self, CodecError> {
+        Ok(Self { term: get.u64()?, index: get.u64()?, data: get.bytes()?.into() })
+    }
+}

@@ -1,0 +1,36 @@
+//! What the log needs to know of an entry.
+
+use crate::codec::CodecError;
+use crate::replicated::byte_codec::{ByteReader, ByteWriter, ENTRY_HEADER, payload_len};
+use crate::replicated::types::{LogEntry, LogId};
+
+/// An entry that the log can store: a server's, or the bytes of another program.
+pub(crate) trait StoredEntry: Sized {
+    /// Returns the position of the entry.
+    fn id(&self) -> LogId;
+
+    /// Returns the bytes that the entry is counted with.
+    fn stored_len(&self) -> usize;
+
+    fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError>;
+
+    fn decode(get: &mut ByteReader<'_>) -> Result<Self, CodecError>;
+}
+
+impl StoredEntry for LogEntry {
+    fn id(&self) -> LogId {
+        self.log_id
+    }
+
+    fn stored_len(&self) -> usize {
+        ENTRY_HEADER + payload_len(self)
+    }
+
+    fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError> {
+        put.entry(self)
+    }
+
+    fn decode(get: &mut ByteReader<'_>) -> Result<Self, CodecError> {
+        get.entry()
+    }
+}
