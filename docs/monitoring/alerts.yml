@@ -75,7 +75,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} nodes are stalled, or have a full disk or no connection"
+          summary: "{{ $labels.job }}: {{ $value }} nodes are stalled or cloned, or have a full disk or no connection"
           runbook: docs/guides/monitoring.md#zlayernodesdegraded
 
       - alert: ZlayerServiceDown
