@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 from collections.abc import Iterator
@@ -14,7 +15,9 @@ import pytest
 from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.harness import event_kinds, eventually
 from tests.patience import PATIENCE
-from zlayer_native import EnrollmentError, IdentityInUse, Worker, connect
+from zlayer_native import EnrollmentError, IdentityInUse, ServerCopied, Worker, connect
+from zlayer_native.node.config import Config
+from zlayer_native.node.daemon import late_addresses
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.keys import load_key
@@ -103,7 +106,7 @@ async def test_after_the_grace_a_worker_comes_back_as_the_same_node_with_a_token
     assert await visit(three, tmp_path, token_file=three.token()) == node_id
 
 
-def test_a_copy_of_a_server_ends_before_it_opens_its_log(three, tmp_path):
+async def test_a_copy_of_a_server_ends_before_it_opens_its_log(three, tmp_path, monkeypatch):
     copy = OneServer(tmp_path, 3)
     shutil.copytree(
         three[3].data, copy.data, ignore=shutil.ignore_patterns("*.sock", "*-package", "control")
@@ -117,3 +120,11 @@ def test_a_copy_of_a_server_ends_before_it_opens_its_log(three, tmp_path):
     assert three.launch(copy).wait(PATIENCE) == NOT_ALLOWED
     assert f"another machine is server 3, at {three[3].raft}" in copy.log_tail()
     assert not (copy.data / "control").exists()
+
+    # A clone lacks the original's address, and does not wait for it.
+    monkeypatch.setattr(late_addresses, "_lack", lambda _: "this machine does not have it")
+    config |= {"cluster_id": "known", "http": {"bind": "192.0.2.1:3669"}}
+    stopping = asyncio.Event()
+    stopping.set()
+    with pytest.raises(ServerCopied):
+        await late_addresses.wait_for_addresses(Config(**config), stopping)

@@ -64,21 +64,20 @@ def note_start(options: ServerOptions, raft_address: str | None) -> None:
             files.write_private(data_dir / _FILE, json.dumps(asdict(start)).encode())
 
 
-async def refuse_copy(options: ServerOptions) -> None:
+async def refuse_copy(data_dir: Path, cluster_id: str, node_id: int, ca_pem: str) -> None:
     """Check, before this server listens or votes, that it does not run elsewhere.
 
     Raises:
         ServerCopied: a server with this id answers where the folder was last used.
     """
-    data_dir = Path(options["control_dir"]).parent
     last = LastStart.read(data_dir)
     if (
         last.peer_addr
         and last.place != _place(data_dir)
-        and await _runs_at(last.peer_addr, options)
+        and await _runs_at(last.peer_addr, cluster_id, node_id, ca_pem)
     ):
         raise ServerCopied(
-            f"another machine is server {options['node_id']}, at {last.peer_addr}, and {data_dir}"
+            f"another machine is server {node_id}, at {last.peer_addr}, and {data_dir}"
             " is a copy of its data folder. Set the folder aside, and add this machine as a new"
             " server. To move the server, stop it there, and copy its folder again"
         )
@@ -88,17 +87,16 @@ def _place(data_dir: Path) -> str:
     return f"{fingerprint.boot_id()} {fingerprint.folder_id(data_dir)}"
 
 
-async def _runs_at(address: str, options: ServerOptions) -> bool:
+async def _runs_at(address: str, cluster_id: str, node_id: int, ca_pem: str) -> bool:
     """Whether a certificate of this very server is shown at an address."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.load_verify_locations(cadata=options["ca_pem"])
     context.set_alpn_protocols(["h2"])
-    cluster_id = options["cluster_id"]
     try:
+        context.load_verify_locations(cadata=ca_pem)
         names = await asyncio.to_thread(_names_at, address, context, server_name(cluster_id))
     except (OSError, ValueError):
         return False
-    return ("URI", member_uri(cluster_id, "server", options["node_id"])) in names
+    return ("URI", member_uri(cluster_id, "server", node_id)) in names
 
 
 def _names_at(address: str, context: ssl.SSLContext, name: str) -> tuple[object, ...]:

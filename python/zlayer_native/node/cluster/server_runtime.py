@@ -163,7 +163,8 @@ async def start_core(options: ServerOptions) -> Server:
         CoreError: as `Server.start`.
         ServerCopied: another machine runs as this server.
     """
-    await refuse_copy(options)
+    data_dir = Path(options["control_dir"]).parent
+    await refuse_copy(data_dir, options["cluster_id"], options["node_id"], options["ca_pem"])
     try:
         core = await Server.start(options)
     except CoreError as error:

@@ -7,12 +7,15 @@ import contextlib
 import errno
 import socket
 
+from zlayer_native.errors import IdentityError
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
-from zlayer_native.node.cluster.last_start import LastStart
+from zlayer_native.node.cluster.last_start import LastStart, refuse_copy
 from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer
 from zlayer_native.node.daemon import notify
 from zlayer_native.node.daemon.http.placement import Placement
 from zlayer_native.node.daemon.http.sockets import bind_all, outward_addresses
+from zlayer_native.node.identity.authority_files import CA_PEM, read_cluster_id
+from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import RepeatFilter, get_logger
 from zlayer_native.system.time_limits import time_limit
 
@@ -26,6 +29,9 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
 
     An address that the server has never used may be a mistake. Without `cluster_id` it is not
     waited for, so that the start fails.
+
+    Raises:
+        ServerCopied: the address is missing because this machine is a clone, and the original runs.
     """
     used, repeats = LastStart.read(config.data_dir).hosts, RepeatFilter()
     for address in _needed(config):
@@ -38,6 +44,7 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
             notify.status(text)
             if repeats.due(text) is not None:
                 _log.warning(text)
+            await _refuse_clone(config)
             with contextlib.suppress(TimeoutError):
                 async with time_limit(_RETRY_SECS):
                     await stopping.wait()
@@ -50,6 +57,15 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
                     address=address,
                 )
     return True
+
+
+async def _refuse_clone(config: Config) -> None:
+    cluster = config.cluster
+    if isinstance(cluster, WorkerTierServer | Raft | Static):
+        folder = getattr(cluster, "worker_ca_dir", None) or config.data_dir / "cluster"
+        with contextlib.suppress(IdentityError):  # The start says why.
+            ca_pem = files.read_public(folder / CA_PEM).decode(errors="replace")
+            await refuse_copy(config.data_dir, read_cluster_id(folder), cluster.node_id, ca_pem)
 
 
 def _needed(config: Config) -> list[str]:
