@@ -93,7 +93,7 @@ def test_the_first_server_is_replaced_and_then_moves_to_ipv6(host: Machine):
     host.run(f"{OTHER} --join server.token --server 10.0.0.2:3670 >other.log 2>&1 &")
     host.wait_for("zlayerd raft peers | grep voter")
     again = "zlayerd setup server --as-new --server 10.0.0.1:4670 --token-file server.token --yes"
-    assert "works and votes" in host.run(again, 1)
+    assert "may need its vote" in host.run(again, 1)
     host.run(f"zlayerd kv put kept yes; {OPERATOR} raft remove 1 --yes")
     host.wait_for("systemctl show zlayerd | grep MainPID=0")
     assert "error: server 1 was removed" in host.run("zlayerd doctor", 3)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from dataclasses import asdict
 from typing import Any
 
-from zlayer_native.errors import ApiError, ConfigError, IdentityError, WorkerRemoved, ZLayerError
+from zlayer_native.errors import ConfigError, IdentityError, WorkerRemoved, ZLayerError
 from zlayer_native.node.daemon.worker_config import settings_of
 from zlayer_native.node.enroll.member_client import change_name
 from zlayer_native.node.enroll.reasons import Reason
@@ -16,10 +17,12 @@ from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.daemon import Daemon
-from zlayer_native.node.setup.readiness import server_status
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.target import Rejoin, Target
 from zlayer_native.node.worker.server_list import ServerList
+
+#: Seconds for a server to learn of its removal.
+_EXIT_SECS = 15
 
 
 def rejoin_of(
@@ -44,8 +47,8 @@ def rejoin_of(
         return None
     unit = systemctl.state_of(target.daemon.unit)
     if request.role == "server":
-        if request.as_new and unit.is_active:
-            _check_not_voting(target)
+        if request.as_new:
+            _check_ended(target.daemon.unit)
         return Rejoin.EMPTY if request.as_new or unit.is_refused else None
     if not is_same_cluster or isinstance(failure, WorkerRemoved):
         return Rejoin.WITH_VOLUMES
@@ -67,14 +70,16 @@ def _cluster_of_token(request: Request) -> str | None:
         return None
 
 
-def _check_not_voting(target: Target) -> None:
-    with contextlib.suppress(ApiError):
-        is_ready, status = server_status(target.config)
-        if is_ready:
+def _check_ended(unit: str) -> None:
+    """A server that runs may vote, even while it has no leader. One that was removed soon exits."""
+    deadline = time.monotonic() + _EXIT_SECS
+    while systemctl.state_of(unit).is_active:
+        if time.monotonic() > deadline:
             raise ConfigError(
-                f"--as-new: this server works and votes ({status}): remove it first with"
-                f" `zlayerd raft remove`, or stop {target.daemon.unit} if it is the only one"
+                "--as-new: this server still runs, and the cluster may need its vote: remove it"
+                f" first with `zlayerd raft remove`, or to insist, run `systemctl stop {unit}`"
             )
+        time.sleep(1)
 
 
 def _is_removed(target: Target) -> bool | None:
