@@ -55,6 +55,12 @@ impl Plan<'_> {
             || self.spec.kind == Kind::Service && slot >= self.service.wanted
     }
 
+    /// Whether the service is a singleton, and its one replica has a node. Nothing may stand in for it from then on.
+    fn has_singleton(&self) -> bool {
+        let target = self.service.rollout.target();
+        self.spec.singleton && self.service.replicas().any(|(_, replica)| replica.version == target)
+    }
+
     /// Whether a replica has to stop because one of its volumes is being copied, or is on another node.
     pub(super) fn loses_volume(&self, slot: u32, version: u64, node: NodeId) -> bool {
         self.view.held.contains(&slot) || self.view.evicts(self.service, version, node)
@@ -64,7 +70,7 @@ impl Plan<'_> {
     pub(super) fn reason_to_retire(&self, slot: u32, replica: &ReplicaView) -> Option<StopReason> {
         let Plan { service, spec, view, .. } = *self;
         let is_ordered = self.is_surplus(0)
-            || spec.singleton && self.is_surplus(slot)
+            || self.is_surplus(slot) && self.has_singleton()
             || spec.kind == Kind::PerNode && view.draining.contains(&replica.node)
             || view.forced.contains(&replica.node)
             || self.loses_volume(slot, replica.version, replica.node);
@@ -107,7 +113,7 @@ impl Plan<'_> {
     }
 
     /// Whether the `remaining` slots keep the service up by themselves: a replica serves that does not have to stop first, or more
-    /// slots serve than may stop together. A new version counts once it has settled.
+    /// slots serve than may stop together. A new version counts once it has settled. A singleton has a gap in any case.
     pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
         let (rollout, target) = (&self.service.rollout, self.service.rollout.target());
         let is_on_trial = rollout.phase == Phase::Rolling && rollout.from.is_some();
@@ -117,7 +123,9 @@ impl Plan<'_> {
             replica.serves() && !(is_on_trial && replica.version == target && is_new)
         };
         let stops_first = |replica: &ReplicaView| {
-            order == Order::StopFirst && (replica.version != target || replica.leaves)
+            order == Order::StopFirst
+                && !self.spec.singleton
+                && (replica.version != target || replica.leaves)
         };
         let reliable = remaining.iter().filter_map(|slot| slot.replicas.iter().find(is_reliable));
         let parallel = self.spec.update.parallel.max(1);

@@ -67,6 +67,21 @@ fn a_surplus_replica_stands_in_until_a_remaining_slot_serves() {
 }
 
 #[test]
+fn surplus_replicas_stand_in_until_a_new_singleton_has_a_node() {
+    for (memory_bytes, replicas_left) in [(6_400 << 30, 2), (0, 1)] {
+        let mut world = settled(3, 3, spec());
+        let fence = world.fences()[0];
+        world.service.stop(fence).unwrap();
+        world.end(&[fence]);
+        world.service.scale(1).unwrap();
+        let place = Demand { memory_bytes, ..Demand::default() };
+        world.service.update(version(Spec { singleton: true, place, ..spec() })).unwrap();
+        world.stay_up(2);
+        assert_eq!(world.fences().len(), replicas_left);
+    }
+}
+
+#[test]
 fn a_new_version_with_fewer_replicas_has_no_gap() {
     let mut world = settled(2, 2, stop_first());
     world.update();
