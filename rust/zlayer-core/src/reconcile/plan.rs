@@ -143,7 +143,7 @@ fn advance(
         slots.retain(|slot| slot.replicas.is_empty() && has_one_version(service));
         unsuited.clear();
     }
-    let vacant = set_aside_vacant(plan, &mut slots, fleet, change);
+    let vacant = set_aside_vacant(plan, &mut slots, fleet, stops, change);
     note_mobility(plan, &mut slots, fleet);
 
     let mut room_for = |slot, node, version| plan.room_for(slot, node, version, fleet);

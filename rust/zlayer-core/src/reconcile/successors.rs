@@ -125,7 +125,7 @@ impl Plan<'_> {
     }
 
     /// Return the former replicas that the cluster stopped for a version, a secret or a copy.
-    fn interrupted(&self) -> impl Iterator<Item = &FormerReplica> {
+    pub(super) fn interrupted(&self) -> impl Iterator<Item = &FormerReplica> {
         let rollout = &self.service.rollout;
         self.service.former.iter().filter(|former| match former.stop_cause {
             Some(

@@ -1,11 +1,11 @@
-//! Empty slots that can't be filled now. They hold up no update and no move.
+//! Empty slots that can't be filled now. They hold up no update and no move, unless a drain has just emptied them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::{Departure, Fleet, Outgoing};
 use crate::record::NodeId;
-use crate::rollout::{SlotView, Wait, WaitFor};
-use crate::service::{Kind, ReplicaRecord, Spec};
+use crate::rollout::{SlotView, Stops, Wait, WaitFor};
+use crate::service::{FormerReplica, Kind, ReplicaRecord, Spec, StopCause};
 use crate::sharing::Holder;
 
 use super::change::{Change, STARTS_MAX};
@@ -18,6 +18,7 @@ pub(super) fn set_aside_vacant(
     plan: &Plan<'_>,
     slots: &mut Vec<SlotView>,
     fleet: &mut Fleet,
+    stops: &mut Stops,
     change: &mut Change,
 ) -> Vec<Wait> {
     let (service, rollout) = (plan.service, &plan.service.rollout);
@@ -69,14 +70,27 @@ pub(super) fn set_aside_vacant(
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
         if room < most {
             let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
-            empty.sort_by_key(|slot| !is_emptied(slot));
+            // A new leader knows only from the record which slot has freed the room.
+            let freed = plan.interrupted().filter(|former| fleet.is_available(former.node));
+            let freed: BTreeSet<u32> = freed.map(|former| former.slot).collect();
+            empty.sort_by_key(|slot| (!is_emptied(slot), !freed.contains(slot)));
             let without_room = empty.into_iter().skip(room.saturating_sub(ending));
             vacant.extend(without_room.filter(|slot| !is_emptied(slot)));
         }
         slots.retain(|view| !vacant.contains(&view.slot));
+        let emptied = service.former.iter().filter(|former| vacant.contains(&former.slot));
+        stops.slots_down += emptied.filter(|former| is_stranded(plan, former)).count() as u32;
     }
     let since = change.rollout.note_shortage(!vacant.is_empty(), plan.now);
     change.pending.extend(&vacant);
     let wait = |slot| Wait { what: WaitFor::Place { slot }, since, deadline: None };
     vacant.into_iter().map(wait).collect()
+}
+
+/// Whether a drain stopped this replica for a place that is gone. Its slot counts against `update.parallel` until the drain ends.
+fn is_stranded(plan: &Plan<'_>, former: &FormerReplica) -> bool {
+    former.stop_cause == Some(StopCause::Drain)
+        && plan.view.draining.contains(&former.node)
+        && plan.is_exclusive()
+        && !plan.spec.is_pinned()
 }

@@ -21,6 +21,13 @@ fn no_three_steps_break_a_promise_on_one_node() {
 }
 
 #[test]
+fn after_an_election_freed_room_goes_to_the_slot_that_freed_it() -> Result<(), String> {
+    let shape = Shape::all().find(|shape| shape.to_string() == "max-per-node/3on3");
+    let history = "secret,wait,wait,wait,off:b,wait,wait,new-leader".parse()?;
+    replay(shape.ok_or("no shape")?, &history).map(drop)
+}
+
+#[test]
 fn a_replay_shows_the_entries_and_refuses_a_step_that_is_not_possible() -> Result<(), String> {
     let shape = Shape::all().next().ok_or("no shape")?;
     let trace = replay(shape, &"good,wait,cut:a".parse()?)?;

@@ -82,6 +82,19 @@ fn surplus_replicas_stand_in_until_a_new_singleton_has_a_node() {
 }
 
 #[test]
+fn a_slot_that_lost_its_destination_during_a_drain_counts_as_down() {
+    let mut world = settled(2, 3, stop_first());
+    world.set(1_000, Availability::Draining);
+    assert_eq!(world.stay_up(1), [StopCause::Drain]);
+    world.fleet.set_availability(1_001, Availability::Cordoned);
+    world.update();
+    assert_eq!(world.stay_up(5), []);
+    world.bring_back(1_001);
+    world.settle();
+    assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_001; 3], Phase::Done));
+}
+
+#[test]
 fn a_new_version_with_fewer_replicas_has_no_gap() {
     let mut world = settled(2, 2, stop_first());
     world.update();
