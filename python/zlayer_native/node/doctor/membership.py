@@ -76,7 +76,7 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
             checks.insert(0, failed("configuration", str(error)))
     if isinstance(config.cluster, WorkerTierWorker):
         checks += await check_addresses(subject, config, None)
-        return checks + await _of_worker(subject, config.cluster)
+        return checks + await _of_worker(subject, config.cluster, config.cluster_id)
     checks += await _of_server_network(subject, found)
     can_ask = bool(subject.pid or not subject.unit) and not has_no_address(checks)
     return checks + await asyncio.to_thread(_of_server, config, can_ask=can_ask)
@@ -101,7 +101,9 @@ async def _of_server_network(subject: Subject, found: Resolved) -> list[Check]:
     )
 
 
-async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]:
+async def _of_worker(
+    subject: Subject, cluster: WorkerTierWorker, cluster_id: str | None
+) -> list[Check]:
     try:
         with files.judged_as_after_start():
             identity = IdentityStore(cluster.identity_dir).peek()
@@ -111,6 +113,8 @@ async def _of_worker(subject: Subject, cluster: WorkerTierWorker) -> list[Check]
         return []  # Another check has reported it.
     if identity is None:
         why = "this machine has not joined: run `zlayerd setup worker --token-file FILE`"
+        if cluster_id:
+            why = f"{cluster.identity_dir} lacks this node's identity: mount or restore its disk"
         return [failed("certificate", why)]
     servers = ServerList(cluster.identity_dir).with_configured(cluster.servers)
     trust = Trust(identity.cluster_id, identity.ca_pem)
