@@ -24,6 +24,7 @@ mod record_event;
 mod restore;
 mod rules;
 mod secret_references;
+mod secret_totals;
 mod shared_store;
 mod snapshot;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::digest::Digest;
 use super::events::{ClassCount, EventLog, EventsPage, EventsQuery};
 use super::key_index::KeyIndex;
 use super::secret_references::SecretReferences;
+use super::secret_totals::SecretTotals;
 use super::value_store::ValueStore;
 use crate::api_token::ApiTokenRecord;
 use crate::application::ApplicationRecord;
@@ -56,6 +57,7 @@ pub struct State {
     /// Secrets by name.
     pub(super) secrets: BTreeMap<String, Arc<SecretRecord>>,
     pub(super) secret_references: SecretReferences,
+    pub(super) secret_totals: SecretTotals,
     /// The rotation of the CA that is under way.
     pub(super) ca_rotation: Option<Arc<CaRotation>>,
     /// Certificate of the only CA since the last rotation, PEM; empty if there was none.
@@ -112,6 +114,7 @@ impl State {
             api_tokens: BTreeMap::new(),
             secrets: BTreeMap::new(),
             secret_references: SecretReferences::default(),
+            secret_totals: SecretTotals::default(),
             ca_rotation: None,
             ca_certificate: String::new(),
             feature_level: feature_level::MIN,

@@ -11,6 +11,7 @@ use super::events::EVENTS_KEPT_MAX;
 use super::key_index::{self, KEYS_MAX};
 use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
 use super::secret_references::SecretReferences;
+use super::secret_totals::SecretTotals;
 use super::shared_store::with_reserve;
 use super::value_store::size;
 use crate::feature_level::LevelRange;
@@ -32,6 +33,7 @@ impl State {
         self.check_events();
         self.check_services();
         assert_eq!(self.secret_references, SecretReferences::of(self.services.values()));
+        assert_eq!(self.secret_totals, SecretTotals::of(self.secrets(), &self.secret_references));
         assert_eq!(self.sharers, sharers_of(self.services.values()), "users of shared volumes");
         let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
         assert!(

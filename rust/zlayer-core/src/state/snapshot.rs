@@ -344,7 +344,7 @@ impl TryFrom<StateSnapshot> for State {
         }
         let events = EventLog::from_parts(snapshot.events, dropped, last_revision)
             .ok_or(StateSnapshotError::Events(last_revision))?;
-        Ok(Self {
+        let mut state = Self {
             cluster_id: snapshot.cluster_id,
             applied_index: snapshot.applied_index,
             extra_indexes: snapshot.extra_indexes,
@@ -371,6 +371,7 @@ impl TryFrom<StateSnapshot> for State {
             feature_level_held: snapshot.feature_level_held,
             ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
             secret_references: super::secret_references::SecretReferences::of(services.values()),
+            secret_totals: super::secret_totals::SecretTotals::default(),
             sharers: super::commands::shared_volumes::sharers_of(services.values()),
             services,
             service_ids,
@@ -382,7 +383,9 @@ impl TryFrom<StateSnapshot> for State {
             lineages: snapshot.lineages.into_iter().collect(),
             superseded: snapshot.superseded,
             events,
-        })
+        };
+        state.count_secrets();
+        Ok(state)
     }
 }
 

@@ -4,44 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::line::{Key, Line, Queued};
 use crate::job::{JobRecord, JobSpec};
-use crate::placement::Demand;
 use crate::reconcile::{Change, View};
 use crate::scheduling::memory::ServiceMemory;
 use crate::service::{Kind, ServiceRecord};
-use crate::sharing::{Account, Age};
+use crate::sharing::Account;
 use crate::time::UnixMs;
 
 /// The priority of a run, the highest first; none for a service.
 pub(super) type Priority = Option<Reverse<i32>>;
-
-/// Two new jobs may have the same id until they are committed, so the name is part of the key.
-type Key = (Age, Arc<str>);
-
-/// What one account has at one priority, oldest first.
-pub(super) type Line = BTreeMap<Key, Queued>;
-
-/// A run that has not ended, or a service that holds resources or waits for room.
-#[derive(Debug, Clone)]
-pub struct Queued {
-    /// Qualified name of the job or service.
-    pub name: Arc<str>,
-    /// Number of the run; 0 for a service.
-    pub run: u64,
-    /// What one task or replica asks for.
-    pub demand: Demand,
-    /// Lanes or replicas that it has.
-    pub held: u32,
-    /// Lanes or replicas that it has no room for.
-    pub missing: u32,
-    /// Lanes without which it can't start.
-    pub(super) needed: u32,
-    pub(super) age: Age,
-    pub(super) account: Account,
-    pub(super) is_gang: bool,
-    /// Room can be reserved for it.
-    pub(super) has_turn: bool,
-}
 
 /// All that runs or waits, by priority and account.
 #[derive(Debug, Clone, Default)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::Serialize;
 
-use super::index::Queued;
+use super::line::Queued;
 use super::round::Round;
 use crate::placement::Amounts;
 use crate::project::Quota;

@@ -2,19 +2,20 @@
 //!
 //! Services come first. Runs follow by priority, then by fair share between their owners ([`crate::sharing`]), then by age.
 //!
-//! * `index` has all that runs or waits, as of the last decision about each.
+//! * `index` has all that runs or waits, as of the last decision about each, in a `line` for each account.
 //! * `reserve` decides for whom room and quota are kept, and which lanes have to close.
 //! * `preempt` decides which tasks are stopped for that.
 //! * `listing` shows the queue in the same order.
 
 mod index;
+mod line;
 mod listing;
 mod preempt;
 mod reserve;
 mod round;
 
 pub(super) use index::Queue;
-pub use index::Queued;
+pub use line::Queued;
 pub use listing::{Listed, ProjectTotals};
 pub use preempt::MIN_RUN_MS;
 pub(super) use round::Round;

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::index::{Line, Queued};
+use super::line::{Line, Queued, Rest};
 use super::round::{HeldLane, Round, Waiter, held_lanes};
 use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
@@ -101,16 +101,16 @@ impl<'a> Filling<'a> {
     fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
         let mut lines = BTreeMap::new();
         for (account, line) in level {
-            let (owner, mut rest) = (self.turns.owner(account), line.values());
-            if let Some(current) = rest.find_map(|queued| self.open(owner, queued)) {
+            let (owner, mut rest) = (self.turns.owner(account), line.whole());
+            if let Some(current) = self.open_next(owner, line, &mut rest) {
                 self.enter(owner, &current);
-                lines.insert(owner, (current, rest));
+                lines.insert(owner, (current, line, rest));
             }
         }
         while let Some(owner) = self.turns.take() {
-            let Some((current, rest)) = lines.get_mut(&owner) else { continue };
+            let Some((current, line, rest)) = lines.get_mut(&owner) else { continue };
             if !self.take_turn(owner, current) {
-                let Some(next) = rest.find_map(|queued| self.open(owner, queued)) else { continue };
+                let Some(next) = self.open_next(owner, line, rest) else { continue };
                 *current = next;
             }
             self.enter(owner, current);
@@ -121,12 +121,37 @@ impl<'a> Filling<'a> {
         self.turns.enter(owner, waiter.queued.age, lanes.last().map(|lane| &lane.spec.place));
     }
 
+    /// Look up the next entry of a line that has a use for a turn.
+    fn open_next(
+        &mut self,
+        owner: usize,
+        line: &'a Line,
+        rest: &mut Rest<'a>,
+    ) -> Option<Current<'a>> {
+        let mut looks = 0;
+        loop {
+            let (key, queued) = rest.next()?;
+            if let Some(current) = self.open(owner, queued) {
+                return Some(current);
+            }
+            looks += 1;
+            if looks > line.skip_cost() {
+                let (after, skipped) = line.skip(key, |queued| self.is_hopeless(queued));
+                (*rest, looks) = (after, 0);
+                // Only the largest counts, so one entry stands for its group.
+                for queued in skipped {
+                    self.pass_over(owner, queued);
+                }
+            }
+        }
+    }
+
     /// Look up an entry, unless it has no use for a turn.
     fn open(&mut self, owner: usize, queued: &'a Queued) -> Option<Current<'a>> {
         if !queued.has_turn {
             return None;
         }
-        if queued.held == 0 && queued.missing > 0 && self.is_hopeless(queued) {
+        if queued.is_unstarted() && self.is_hopeless(queued) {
             self.pass_over(owner, queued);
             return None;
         }

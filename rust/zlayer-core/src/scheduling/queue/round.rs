@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::index::{Queue, Queued};
+use super::index::Queue;
+use super::line::Queued;
 use crate::job::JobRecord;
 use crate::placement::{Allocation, Avoid, Fleet};
 use crate::reconcile::{PlanBug, QueuePosition, View};

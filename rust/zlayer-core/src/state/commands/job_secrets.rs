@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::secret::SecretRecord;
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;
 use crate::state::secret_references::named_by;
@@ -14,7 +13,7 @@ impl State {
     /// Remove the secrets that belonged to a job which has just been removed, and to no other.
     pub(super) fn drop_secrets_of(&mut self, removed: &ServiceRecord) {
         for name in named_by(removed).collect::<BTreeSet<_>>() {
-            if self.secret(&name).is_some_and(|secret| self.lacks_job(secret)) {
+            if self.secret_totals.unclaimed.contains(&name) {
                 self.adopt_secret(&name, None);
             }
         }
@@ -22,15 +21,11 @@ impl State {
 
     /// Remove the secrets whose job never came.
     pub(super) fn drop_abandoned_secrets(&mut self) {
-        let abandoned = self.secrets().filter(|secret| {
-            self.now.0.saturating_sub(secret.updated_ms.0) > ABANDONED_MS && self.lacks_job(secret)
-        });
+        let unclaimed = self.secret_totals.unclaimed.iter().filter_map(|name| self.secret(name));
+        let abandoned = unclaimed
+            .filter(|secret| self.now.0.saturating_sub(secret.updated_ms.0) > ABANDONED_MS);
         for name in abandoned.map(|secret| secret.name.clone()).collect::<Vec<_>>() {
             self.adopt_secret(&name, None);
         }
-    }
-
-    fn lacks_job(&self, secret: &SecretRecord) -> bool {
-        secret.value.for_job && !self.secret_references.contains(&secret.name)
     }
 }

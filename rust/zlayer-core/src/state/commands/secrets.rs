@@ -19,6 +19,7 @@ use crate::service::{Intent, ServiceRecord, ServiceStep, ServiceVerb, VersionRec
 use crate::state::control_state::{Applied, State};
 use crate::state::limits::VALUE_BYTES_MAX;
 use crate::state::rules;
+use crate::state::secret_totals::{SecretTotals, sealed_bytes};
 use crate::state::shared_store::{RESERVE_LEVEL, SharedStore};
 
 /// Most secrets. Chosen.
@@ -138,6 +139,12 @@ impl State {
     pub fn reseal_secrets(&mut self, secrets: Vec<SecretRecord>) {
         self.digest.fold(&secrets);
         self.secrets = by_name(secrets);
+        self.count_secrets();
+    }
+
+    /// Derive the totals from all secrets.
+    pub(in crate::state) fn count_secrets(&mut self) {
+        self.secret_totals = SecretTotals::of(self.secrets(), &self.secret_references);
     }
 
     /// Check that the secrets are there for the version that a verb has made the service's target.
@@ -349,22 +356,27 @@ impl State {
         } else {
             (SECRETS_MAX, SECRETS_BYTES_MAX)
         };
-        let admit = |what, limit, size: fn(&SecretRecord) -> usize| {
-            let stored = || self.secrets().filter(|secret| secret.value.for_job == for_job);
+        let admit = |what, limit, used: usize, size: fn(&SecretRecord) -> usize| {
+            let stored = self.secrets().filter(|secret| secret.value.for_job == for_job);
             let replaced: usize =
                 new.iter().filter_map(|secret| self.secret(&secret.name)).map(size).sum();
-            let (added, used): (usize, usize) =
-                (new.iter().map(size).sum(), stored().map(size).sum());
+            let added: usize = new.iter().map(size).sum();
             if level < RESERVE_LEVEL {
                 // Copies in mode `static` can exceed the limit, and these levels then refuse a smaller value too.
                 return SharedStore { what, limit, used: used - replaced }.admit(level, added, []);
             }
-            let held = stored().filter(|secret| project_of(&secret.name) == project).map(size);
+            let held = stored.filter(|secret| project_of(&secret.name) == project).map(size);
             SharedStore { what, limit, used }.admit(level, added.saturating_sub(replaced), held)
         };
-        admit(if for_job { "jobs with sealed variables" } else { "secrets" }, count_max, |_| 1)?;
+        let (count, bytes) = self.secret_totals.used(for_job);
+        admit(
+            if for_job { "jobs with sealed variables" } else { "secrets" },
+            count_max,
+            count,
+            |_| 1,
+        )?;
         let what = if for_job { "bytes of sealed variables" } else { "bytes of secrets" };
-        admit(what, bytes_max, |secret| secret.values().map(|value| value.sealed.0.len()).sum())
+        admit(what, bytes_max, bytes, sealed_bytes)
     }
 
     /// Refuse a binary value for a secret that a service has in a variable.
@@ -466,7 +478,8 @@ impl State {
                 self.record_secret_event(secret);
             }
             self.record_secret(secret.clone());
-        } else if self.secrets.remove(name).is_some() {
+        } else if let Some(removed) = self.secrets.remove(name) {
+            self.secret_totals.remove(&removed);
             self.record_event(EventKind::SecretRemoved, None, None, name);
         }
     }
@@ -478,6 +491,10 @@ impl State {
 
     fn record_secret(&mut self, secret: SecretRecord) {
         self.digest.fold(&secret);
+        if let Some(before) = self.secrets.get(&secret.name) {
+            self.secret_totals.remove(before);
+        }
+        self.secret_totals.add(&secret, &self.secret_references);
         self.secrets.insert(secret.name.clone(), Arc::new(secret));
     }
 }

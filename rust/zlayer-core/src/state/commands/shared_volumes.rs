@@ -8,6 +8,7 @@ use crate::service::{
     NewReplica, ServiceRecord, ServiceStep, SlotVolumes, Spec, VolumeNote, shared_key, shared_name,
 };
 use crate::state::control_state::State;
+use crate::state::secret_references::named_by;
 
 impl State {
     /// Return the services and jobs whose replicas may have the volumes that are recorded under a key.
@@ -26,6 +27,11 @@ impl State {
         after: Option<&ServiceRecord>,
     ) {
         self.secret_references.replace(before, after);
+        for name in before.into_iter().chain(after).flat_map(named_by) {
+            if let Some(secret) = self.secrets.get(&name) {
+                self.secret_totals.note_claim(secret, &self.secret_references);
+            }
+        }
         let keys = after.map(ServiceRecord::shared_keys).unwrap_or_default();
         if let Some(before) = before {
             for key in before.shared_keys().difference(&keys) {

@@ -58,6 +58,7 @@ fn with_secrets(count: usize, value: &SealedSecret) -> Log {
         };
         log.state.secrets.insert(name, Arc::new(secret));
     }
+    log.state.count_secrets();
     log
 }
 

@@ -1,0 +1,193 @@
+//! The entries of one account at one priority. Those that wait for the same are grouped, so that a pass can skip them together.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use crate::placement::Demand;
+use crate::sharing::{Account, Age};
+
+/// Groups of a line; entries with further demands are looked at one by one. Chosen: the steps of a large workflow.
+const GROUPS_MAX: usize = 64;
+
+/// Two new jobs may have the same id until they are committed, so the name is part of the key.
+pub(super) type Key = (Age, Arc<str>);
+
+/// The rest of a line.
+pub(super) type Rest<'a> = btree_map::Range<'a, Key, Queued>;
+
+/// A run that has not ended, or a service that holds resources or waits for room.
+#[derive(Debug, Clone)]
+pub struct Queued {
+    /// Qualified name of the job or service.
+    pub name: Arc<str>,
+    /// Number of the run; 0 for a service.
+    pub run: u64,
+    /// What one task or replica asks for.
+    pub demand: Demand,
+    /// Lanes or replicas that it has.
+    pub held: u32,
+    /// Lanes or replicas that it has no room for.
+    pub missing: u32,
+    /// Lanes without which it can't start.
+    pub(super) needed: u32,
+    pub(super) age: Age,
+    pub(super) account: Account,
+    pub(super) is_gang: bool,
+    /// Room can be reserved for it.
+    pub(super) has_turn: bool,
+}
+
+impl Queued {
+    /// Whether it waits for its first lane or replica.
+    pub(super) fn is_unstarted(&self) -> bool {
+        self.held == 0 && self.missing > 0
+    }
+}
+
+/// Unstarted entries that ask for the same.
+#[derive(Debug, Clone)]
+struct Group {
+    demand: Demand,
+    needed: u32,
+    keys: BTreeSet<Key>,
+}
+
+/// What one account has at one priority, oldest first.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Line {
+    entries: BTreeMap<Key, Queued>,
+    /// Each entry that has a turn is in one of these, or in `ungrouped`.
+    groups: Vec<Group>,
+    ungrouped: BTreeSet<Key>,
+}
+
+impl Line {
+    /// Add an entry under a key that the line does not have.
+    pub(super) fn insert(&mut self, key: Key, queued: Queued) {
+        if queued.has_turn {
+            self.keys_like(&queued).insert(key.clone());
+        }
+        self.entries.insert(key, queued);
+    }
+
+    fn keys_like(&mut self, queued: &Queued) -> &mut BTreeSet<Key> {
+        let is_alike =
+            |group: &Group| group.needed == queued.needed && group.demand == queued.demand;
+        let at = self.groups.iter().position(is_alike).unwrap_or(self.groups.len());
+        if at == GROUPS_MAX || !queued.is_unstarted() {
+            return &mut self.ungrouped;
+        }
+        if at == self.groups.len() {
+            self.groups.push(Group {
+                demand: queued.demand.clone(),
+                needed: queued.needed,
+                keys: BTreeSet::new(),
+            });
+        }
+        &mut self.groups[at].keys
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Queued> {
+        if !self.ungrouped.remove(key) {
+            self.groups.retain_mut(|group| !(group.keys.remove(key) && group.keys.is_empty()));
+        }
+        self.entries.remove(key)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn values(&self) -> impl Iterator<Item = &Queued> {
+        self.entries.values()
+    }
+
+    pub(super) fn whole(&self) -> Rest<'_> {
+        self.entries.range::<Key, _>(..)
+    }
+
+    /// Return about how many entries can be looked at for the cost of [`Line::skip`].
+    pub(super) fn skip_cost(&self) -> usize {
+        2 * self.groups.len()
+    }
+
+    /// Skip the entries after a key that have no turn, or are in a hopeless group. Return the rest, and one skipped entry of each group.
+    pub(super) fn skip(
+        &self,
+        after: &Key,
+        is_hopeless: impl Fn(&Queued) -> bool,
+    ) -> (Rest<'_>, Vec<&Queued>) {
+        let first_of = |keys: &BTreeSet<Key>| {
+            self.entries.get_key_value(keys.range::<Key, _>((Excluded(after), Unbounded)).next()?)
+        };
+        let firsts = self.groups.iter().filter_map(|group| first_of(&group.keys));
+        let (hopeless, others): (Vec<_>, Vec<_>) =
+            firsts.partition(|(_, queued)| is_hopeless(queued));
+        let next = others.into_iter().chain(first_of(&self.ungrouped)).map(|(key, _)| key).min();
+        let skipped = hopeless.into_iter().filter(|(key, _)| next.is_none_or(|next| *key < next));
+        let rest = next.map(|next| self.entries.range::<Key, _>(next..)).unwrap_or_default();
+        (rest, skipped.map(|(_, queued)| queued).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::time::UnixMs;
+
+    fn key(number: u64) -> Key {
+        ((UnixMs(number), number, 1), "job".into())
+    }
+
+    fn add(line: &mut Line, number: u64, cpu_millicores: u32, held: u32, has_turn: bool) {
+        let (age, name) = key(number);
+        let demand = Demand { cpu_millicores, ..Demand::default() };
+        let account = Account { project: String::new(), owner: String::new() };
+        let (run, missing, needed, is_gang) = (1, 1, 1, false);
+        let queued =
+            Queued { name, run, demand, held, missing, needed, age, account, is_gang, has_turn };
+        line.insert(key(number), queued);
+    }
+
+    #[test]
+    fn a_long_line_costs_one_look_for_each_demand() {
+        let (mut line, looks) = (Line::default(), Cell::new(0));
+        for number in 1..=2_000 {
+            add(&mut line, number, number as u32 % 3, 0, number % 5 > 0);
+        }
+        let (rest, skipped) = line.skip(&key(0), |_| {
+            looks.set(looks.get() + 1);
+            true
+        });
+        assert_eq!((rest.count(), skipped.len(), looks.get()), (0, 3, 3));
+    }
+
+    proptest! {
+        #[test]
+        fn only_hopeless_entries_are_skipped_and_each_of_their_demands_is_named(
+            steps in prop::collection::vec((0..150_u64, 0..90_u32, 0..20_u32), 0..300),
+            after in 0..150_u64,
+        ) {
+            let mut line = Line::default();
+            for (number, cpu, kind) in steps {
+                line.remove(&key(number));
+                if kind > 0 {
+                    add(&mut line, number, cpu, u32::from(kind == 1), kind != 2);
+                }
+            }
+            let cpu = |queued: &Queued| queued.demand.cpu_millicores;
+            let (rest, named) = line.skip(&key(after), |queued| cpu(queued) > 3);
+            let mut skipped: Vec<_> = line.values().filter(|queued| queued.age.1 > after).collect();
+            skipped.truncate(skipped.len() - rest.count());
+            skipped.retain(|queued| queued.has_turn);
+            prop_assert!(skipped.iter().all(|queued| queued.held == 0 && cpu(queued) > 3));
+            let demands = |all: Vec<&Queued>| all.into_iter().map(cpu).collect::<BTreeSet<_>>();
+            prop_assert_eq!(demands(named), demands(skipped));
+        }
+    }
+}
