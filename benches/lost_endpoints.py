@@ -23,9 +23,10 @@ from threading import Semaphore
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from tests.cluster.support.servers import OneServer, Servers  # noqa: E402
-from tests.harness import ZLAYERD, Process, eventually  # noqa: E402 - after the path is set
-from tests.ports import free_port, free_ports_for_replicas  # noqa: E402
+from tests.cluster.support.dns import DnsServers  # noqa: E402
+from tests.cluster.support.servers import OneServer  # noqa: E402
+from tests.harness import Process, eventually  # noqa: E402 - after the path is set
+from tests.ports import free_ports_for_replicas  # noqa: E402
 
 SERVICE = {"replicas": 2, "exec": ["sleep", "3600"], "ports": {"http": "auto"}}
 PATH = "/api/v1/services/web"
@@ -34,19 +35,6 @@ QUERY = b"\0\1\0\0\0\1\0\0\0\0\0\0\5_http\4_tcp\3web\7service\6zlayer\10internal
 ASK_SECS = 0.002
 #: Seconds that a node stays Ready before the next loss: that of a flapping node is delayed.
 CALM_SECS = 2.0
-
-
-class DnsServers(Servers):
-    """Servers that each have a DNS port."""
-
-    def __init__(self, root: Path) -> None:
-        super().__init__(root, real_times=True, heartbeat_grace=300)
-        self.dns = {server.node_id: free_port() for server in self.all}
-
-    def start(self, server: OneServer, program=ZLAYERD) -> None:
-        """Start a server with its DNS port."""
-        dns = f"ZLAYER_DNS__BIND=127.0.0.1:{self.dns[server.node_id]}"
-        super().start(server, ["env", dns, *program])
 
 
 def seen_by_stream(server: OneServer, ready: Semaphore) -> float:
@@ -131,7 +119,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=10)
     rounds = parser.parse_args().rounds
     with tempfile.TemporaryDirectory() as root:
-        running = DnsServers(Path(root))
+        running = DnsServers(Path(root), real_times=True, heartbeat_grace=300)
         try:
             running.form()
             found = measure(running, rounds)

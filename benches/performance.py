@@ -40,6 +40,7 @@ from benches.result_files import (  # noqa: E402
     reports,
 )
 from benches.scale.rows import rows as scale_rows  # noqa: E402
+from benches.scale.rows import watcher_rows  # noqa: E402
 from zlayer_native.bench.stats import quantile  # noqa: E402
 
 CHARTS = Path("docs/performance")
@@ -246,10 +247,11 @@ def scale(_: Charts) -> str:
     result, baseline = newest("scale"), newest("scale-baseline")
     if result is None or baseline is None:
         return _missing("make bench-scale")
+    report, unwatched = result["report"], (newest("scale-unwatched") or {}).get("report")
     lines = ["| what | result | target | met |", "|---|---|---|---|"]
     lines += [
         f"| {row.what} | {row.seen} | {row.target} | {'yes' if row.is_met else 'no'} |"
-        for row in scale_rows(result["report"], baseline["report"])
+        for row in (*scale_rows(report, baseline["report"]), *watcher_rows(report, unwatched))
     ]
     return "\n".join([*lines, "", _source(result), f"The baseline is `{baseline['file']}`."])
 

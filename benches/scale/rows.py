@@ -21,9 +21,9 @@ class Row(NamedTuple):
         return f"{verdict:10}  {self.what}: {self.seen} (target: {self.target})"
 
 
-def rate(report: Report) -> float | None:
-    """Return the replicas that became ready in a second, in the first half as far as it got."""
-    tenths = report.get("tenths", [])[:5]
+def rate(report: Report, count: int = 5) -> float | None:
+    """Return the replicas that became ready in a second, in the first tenths as far as it got."""
+    tenths = report.get("tenths", [])[:count]
     ready = sum(one["ready"] for one in tenths)
     return ready / sum(one["seconds"] for one in tenths) if ready else None
 
@@ -48,6 +48,37 @@ def rows(report: Report, baseline: Report | None = None) -> Iterator[Row]:
     yield _failover(report.get("leader_killed", {}))
     what = "bytes of a replica in the largest server"
     yield _beside(what, replica_bytes(report), replica_bytes(other), at_most=0.5)
+
+
+def watcher_rows(report: Report, unwatched: Report | None) -> Iterator[Row]:
+    """Yield the targets of a run with watchers; two of them need the same run without any."""
+    phases = report.get("watchers", {})
+    if "full" not in phases:
+        return
+    answers = [figures for phase in ("filling", "full") for figures in phases[phase].values()]
+    asked, failed = (sum(figures[key] for figures in answers) for key in ("asked", "failed"))
+    slowest = max((figures["slowest_seconds"] for figures in phases["full"].values()), default=0)
+    seen = f"{failed} of {asked:,} failed; the slowest in the full cluster took {slowest} s"
+    yield Row("requests of watchers", seen, "none fails; at most 1 s", not failed and slowest <= 1)
+    if unwatched is None or "full" not in unwatched or unwatched["sizes"] != report["sizes"]:
+        yield Row(
+            "the cost of watchers", "no run of this size without them", "see --unwatched", None
+        )
+        return
+    own, other = rate(report, 10) or 0, rate(unwatched, 10) or 1
+    what = "replicas ready in a second, with watchers over without"
+    yield Row(
+        what,
+        f"{own / other:.2f} ({own:,.0f} over {other:,.0f})",
+        "at least 0.8",
+        own >= 0.8 * other,
+    )
+    pairs = zip(*(sorted(run["full"]["server_mib"]) for run in (report, unwatched)), strict=True)
+    own, other = max(pairs, key=lambda pair: pair[0] / pair[1])
+    what = "memory of a server, with watchers over without"
+    yield Row(
+        what, f"{own / other:.2f} ({own} MiB over {other})", "at most 1.1", own <= 1.1 * other
+    )
 
 
 def _unreached(what: str, target: str) -> Row:

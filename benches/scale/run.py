@@ -2,8 +2,9 @@
 
 Three servers and real mTLS workers of the load program share this machine. The services are
 declared a tenth at a time, and a tenth is updated. Then some workers are killed, the leader is
-killed, and that server is started again. The exit code is 1 if a target is missed or the time limit
-is reached.
+killed, and that server is started again. All the while an ingress, Prometheus, a resolver and a
+dashboard watch at the leader and at a follower. The exit code is 1 if a target is missed or the
+time limit is reached.
 """
 
 from __future__ import annotations
@@ -26,9 +27,11 @@ import httpx
 
 from benches.peers.provenance import ROOT, commit, first_line, machine, require_optimised_core
 from benches.scale.cluster import Cluster, TimeIsUp
-from benches.scale.rows import rows
+from benches.scale.rows import rows, watcher_rows
 from benches.scale.steps import Run, Sizes
+from benches.scale.watchers import Watchers
 from tests.cluster.long_runs.fleet import SWARM_MAX
+from tests.cluster.support.dns import DnsServers
 from tests.cluster.support.servers import Servers
 from tests.harness import ZLAYERD
 from zlayer_native.node.temporary.settling import LEVEL_MAX
@@ -42,16 +45,20 @@ NO_PROCESSES = (
 _OTHER_LEVEL = 5
 
 
-def measure(sizes: Sizes, program: Sequence[str], limit: float) -> dict[str, Any]:
+def measure(
+    sizes: Sizes, program: Sequence[str], limit: float, *, is_watched: bool
+) -> dict[str, Any]:
     """Take the steps, as far as `limit` seconds allow; return their figures."""
     report: dict[str, Any] = {"sizes": dataclasses.asdict(sizes), "stopped_waiting_for": None}
     end, limits = time.monotonic() + limit, {"connections_per_source_max": 20_000}
     with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as stack:
-        running = Servers(Path(root), 3, real_times=True, worker_limits=limits)
+        kind = DnsServers if is_watched else Servers
+        running = kind(Path(root), real_times=True, worker_limits=limits)
+        watchers = Watchers(running) if isinstance(running, DnsServers) else None
         stack.callback(running.close)
         running.form(program, level=LEVEL_MAX if program == ZLAYERD else _OTHER_LEVEL)
         try:
-            Run(Cluster(running, program, end), sizes, report).take_steps(stack)
+            Run(Cluster(running, program, end), sizes, report).take_steps(stack, watchers)
         except (TimeIsUp, httpx.HTTPError) as error:
             report["stopped_waiting_for"] = str(error) or repr(error)
             print(f"stopped early, while waiting for: {report['stopped_waiting_for']}")
@@ -68,6 +75,10 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--limit", type=float, default=1_200, help="seconds for the whole run")
     parser.add_argument("--zlayerd", type=Path, help="run the servers of another build")
     parser.add_argument("--baseline", type=Path, help="the result file of another build")
+    parser.add_argument("--no-watchers", action="store_true", help="let nothing watch the cluster")
+    parser.add_argument(
+        "--unwatched", type=Path, help="the result file of a run with --no-watchers"
+    )
     parser.add_argument("--folder", type=Path, default=ROOT / "benches" / "results")
     parser.add_argument("--trial", action="store_true", help="allow any build, and write no file")
     args = parser.parse_args()
@@ -76,7 +87,7 @@ def _arguments() -> argparse.Namespace:
         parser.error(f"--workers must be 2 to {SWARM_MAX}, and --killed at least 1 and fewer")
     if args.services < 10 or min(args.replicas, args.samples, args.limit) < 1:
         parser.error("--services must be at least 10; --replicas, --samples and --limit at least 1")
-    for path in (args.zlayerd, args.baseline):
+    for path in (args.zlayerd, args.baseline, args.unwatched):
         if path and not path.is_file():
             parser.error(f"there is no file {path}")
     return args
@@ -88,6 +99,7 @@ def main() -> None:
     if not args.trial:
         require_optimised_core()
     baseline = json.loads(args.baseline.read_text())["report"] if args.baseline else None
+    unwatched = json.loads(args.unwatched.read_text())["report"] if args.unwatched else None
     program = [str(args.zlayerd.absolute())] if args.zlayerd else ZLAYERD
     sizes = Sizes(args.workers, args.services, args.replicas, args.killed, args.samples)
     print(NO_PROCESSES, flush=True)
@@ -99,12 +111,13 @@ def main() -> None:
         "servers": first_line(*program, "--version"),
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "machine": {**machine(), "load_average": os.getloadavg()},
-        "report": (report := measure(sizes, program, args.limit)),
+        "report": (report := measure(sizes, program, args.limit, is_watched=not args.no_watchers)),
     }
-    judged = list(rows(report, baseline))
+    judged = [*rows(report, baseline), *watcher_rows(report, unwatched)]
     print(*judged, sep="\n")
     if not args.trial:
-        out = args.folder / f"scale{'-baseline' if args.zlayerd else ''}-{result['date']}.json"
+        kind = "-baseline" if args.zlayerd else "-unwatched" if args.no_watchers else ""
+        out = args.folder / f"scale{kind}-{result['date']}.json"
         result["targets"] = [row._asdict() for row in judged]
         out.write_text(json.dumps(result, indent=1) + "\n")
         print(out)

@@ -13,6 +13,7 @@ from typing import Any
 import httpx
 
 from benches.scale.cluster import Cluster, TimeIsUp
+from benches.scale.watchers import WEB, Watchers
 
 #: The service that single changes are timed on. Its name comes before those of all others.
 _PROBE = "probe"
@@ -49,20 +50,35 @@ class Run:
         self._cluster, self._sizes, self._report = cluster, sizes, report
         self._all = range(sizes.services)
 
-    def take_steps(self, stack: contextlib.ExitStack) -> None:
-        """Take all steps; the workers end with `stack`."""
+    def take_steps(self, stack: contextlib.ExitStack, watchers: Watchers | None) -> None:
+        """Take all steps; the workers and the watchers end with `stack`."""
         with self._step("enrolled"):
             self._cluster.add_workers(stack, self._sizes.workers - self._sizes.killed)
             self._cluster.add_workers(stack, self._sizes.killed)
+        self._cluster.put("services/web", WEB)
+        self._cluster.wait(
+            "web", lambda: self._cluster.request("GET", "services/web")["ready"] == 2
+        )
+        if watchers:
+            stack.enter_context(watchers.watching())
         self._time_changes("empty")
+        self._note_answers("empty", watchers)
         self._declare()
         with self._step("settled"):
             self._wait_done(self._all)
+        self._note_answers("filling", watchers)
         self._time_changes("full")
+        self._note_answers("full", watchers)
         self._update()
         self._kill_workers()
         self._kill_leader()
         self._restart_server()
+        self._note_answers("updates_and_failures", watchers)
+
+    def _note_answers(self, phase: str, watchers: Watchers | None) -> None:
+        if watchers:
+            figures = self._report.setdefault("watchers", {})[phase] = watchers.take_figures()
+            print(f"watchers, {phase}: {figures}", flush=True)
 
     def _step(self, name: str) -> contextlib.AbstractContextManager[None]:
         return self._cluster.step(name, self._report.setdefault(name, {}))

@@ -11,7 +11,8 @@ import psutil
 import pytest
 
 from tests.builds import RELEASES, TODAY, Build, release
-from tests.cluster.support import wall_clock
+from tests.cluster.support import wall_clock, watched_services
+from tests.cluster.support.dns import DnsServers
 from tests.cluster.support.ledger import Trail, check_tokens, check_trails, now
 from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.write_load import WriteLoad
@@ -182,6 +183,24 @@ def test_a_follower_of_a_released_leader_says_that_jobs_need_the_next_level(tmp_
             assert server.process.terminate() == 0
         eventually(lambda: follower.status()["leader"] is None, within=PATIENCE, what="no leader")
         check_monitoring(follower)
+
+
+def test_endpoints_reach_every_server_whichever_release_leads(tmp_path: Path):
+    old = release("d1e3f06e")
+    with contextlib.closing(DnsServers(tmp_path, **QUICK_BEATS)) as running:
+        token = form(running, old)
+        ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
+        beating(running, "a", running.start_worker("a", token, program=old.zlayerd, more=ports))
+        upgraded, released, _ = running.all
+        assert upgraded.process.terminate() == 0
+        running.restart(upgraded)
+        names: list[str] = []
+        for leader in (released, upgraded, released):
+            running.lead(leader)
+            names.append(f"web-{len(names)}")
+            watched_services.declare(running, names[-1])
+            for server in (upgraded, released):
+                watched_services.check_views(running, server, names)
 
 
 def check_monitoring(server: OneServer) -> None:

@@ -72,6 +72,7 @@ impl Schemas {
             .gives::<services::ServiceView>()
             .gives::<service_watch::ServicesNews>()
             .gives::<service_watch::TablePage>()
+            .gives::<service_watch::ReplicasOnNode>()
             .gives::<logs::LogsPart>();
         all.module("jobs", "Requests about jobs, and their answers.")
             .takes::<requests::JobsQuery>()

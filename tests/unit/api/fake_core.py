@@ -101,6 +101,8 @@ class FakeCore(FakeValues):
             raise self.refusal
         if is_about_jobs(request):
             return job_answer(request)
+        if "node_replicas" in request:
+            return {"items": []}
         if "service_watch" in request:
             return self.services.news(request["service_watch"]["after"])
         if request.keys() & {"change_service", "services", "service", "read_logs"}:

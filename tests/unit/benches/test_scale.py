@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from benches.scale.rows import rate, replica_bytes, rows
+from benches.scale.rows import rate, replica_bytes, rows, watcher_rows
 
 
 def report(seconds: list[float], mib_of_a_tenth: float) -> dict[str, Any]:
@@ -46,3 +46,20 @@ def test_a_run_that_was_cut_short_has_a_rate_and_meets_nothing() -> None:
     short["tenths"].append({"ready": 476, "is_whole": False, "seconds": 4, "server_mib": [999]})
     assert (rate(short), replica_bytes(short)) == (300, 1024)
     assert verdicts(short) == verdicts({}) == [None] * 6
+
+
+def test_watchers_are_judged_beside_a_run_of_the_same_size_without_them() -> None:
+    def run(seconds: float, follower_mib: float, failed: int) -> dict[str, Any]:
+        answers = {"DNS": {"asked": 9, "failed": failed, "slowest_seconds": 1.0}}
+        return report([seconds] * 10, 1) | {
+            "sizes": {"workers": 10},
+            "full": {"server_mib": [200, follower_mib]},
+            "watchers": {"filling": answers, "full": answers},
+        }
+
+    def judged(own: dict[str, Any], **other: Any) -> list[bool | None]:
+        return [row.is_met for row in watcher_rows(own, run(4, 100, 0) | other)]
+
+    assert judged(run(5, 110, 0)) == [True] * 3
+    assert judged(run(5.1, 111, 1)) == [False] * 3
+    assert judged(run(5, 110, 0), sizes={}) == [True, None]

@@ -12,6 +12,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.errors import PASSING, ZLayerError
 from zlayer_native.model.generated.jobs import JobSummary
@@ -121,6 +122,14 @@ class ServiceList(LeaderList[ServiceSummary]):
     _GAP_SECS, _GAP_SECS_PER_ROW, _NEWS_SECS = 0.25, 0.0015, 5.0
     _EXPECTED = (*PASSING, TimeoutError)
     counts: ServiceCounts | None = None
+
+    @restarted("the dashboard's watch of services")
+    async def note_changes(self) -> None:
+        """Note each service that changes, or one of whose replicas does."""
+        async for part in services_of_core(self._core, (), all_projects=True, names_only=True):
+            changed = (change["service"] for change in part["changes"])
+            self.note(self.rows if part["reset"] else changed)
+            await asyncio.sleep(self._GAP_SECS)
 
     def _put(self, listed: Iterable[ServiceSummary]) -> None:
         super()._put(listed)

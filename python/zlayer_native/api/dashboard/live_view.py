@@ -14,7 +14,6 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.history import History
 from zlayer_native.api.dashboard.leader_list import JobList, ServiceList, wait_for
 from zlayer_native.api.dashboard.node_index import NodeIndex
-from zlayer_native.api.dashboard.replica_index import ReplicaIndex
 from zlayer_native.api.dashboard.shared_reads import SharedReads
 from zlayer_native.api.dashboard.updates import Changes, DashboardUpdate, FleetSummary, is_news
 from zlayer_native.api.messages.parsing import AcrossProjects
@@ -45,7 +44,6 @@ class LiveView:
         nodes: index of the nodes; `refresh` it before use.
         services: index of the services.
         jobs: index of the jobs.
-        replicas: index of the replicas on each node.
         reads: answers that many pages ask for at the same moment.
         task: keeps all this current, until `is_over`.
         is_over: whether it has ended; it does not start again.
@@ -54,7 +52,7 @@ class LiveView:
     def __init__(self, core: Server, options: ApiOptions, origins: ServerOrigins) -> None:
         self.core, self._options, self._origins = core, options, origins
         self.nodes, self.services, self.jobs = NodeIndex(core), ServiceList(core), JobList(core)
-        self.replicas, self.reads = ReplicaIndex(core, self.services), SharedReads()
+        self.reads = SharedReads()
         self._changes = Changes(core, self.nodes, self.services)
         self._health: ClusterHealth | None = None
         self._was_judged = asyncio.Event()
@@ -112,7 +110,7 @@ class LiveView:
             yield update
 
     async def _run(self) -> None:
-        works = self.services.list_forever(), self.replicas.follow(), self.jobs.list_forever()
+        works = self.services.list_forever(), self.services.note_changes(), self.jobs.list_forever()
         try:
             async with background_tasks(*works, self._ask_health()):
                 try:

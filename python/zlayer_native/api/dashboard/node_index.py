@@ -170,7 +170,9 @@ class NodeIndex:
 
     def _read_batch(self, after: int) -> int:
         """Read the nodes above an id; return the last one's id, or 0 at the end."""
-        nodes = parse(self._core.nodes({"after_id": after, "limit": _BATCH}))["items"]
+        nodes = parse(self._core.nodes({"after_id": after, "limit": _BATCH, "brief": True}))[
+            "items"
+        ]
         rows = {node["id"]: NodeRow.of(node) for node in nodes}
         last = nodes[-1]["id"] if len(nodes) == _BATCH else 0
         known = (one for one in self._rows if after < one and (one <= last or not last))

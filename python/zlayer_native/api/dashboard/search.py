@@ -138,8 +138,6 @@ class NodeSearch(Search):
         With `is_shared`, the answer may be the one to the same request a second ago.
         """
         view = view_of(request)
-        if self.sort == "replicas":
-            await view.replicas.wait_until_whole()
         await view.nodes.refresh()
         if not is_shared:
             return await self._read(view, selector, labels)
@@ -147,6 +145,10 @@ class NodeSearch(Search):
         return await view.reads.get(key, lambda: self._read(view, selector, labels))
 
     async def _read(self, view: LiveView, selector: str, labels: Mapping[str, str]) -> NodesListed:
+        replicas: dict[int, int] = {}
+        if self.sort == "replicas":
+            pairs = await view.core.admin_request({"replica_counts": {}})
+            replicas = {pair[0]: pair[1] for pair in pairs}
         rows, counts = view.nodes.find(
             text=self.q,
             selector=selector,
@@ -154,7 +156,7 @@ class NodeSearch(Search):
             cordoned=self.cordoned,
             states=self.state,
             sort=self.sort,
-            replicas_on=view.replicas.count_on,
+            replicas_on=lambda node_id: replicas.get(node_id, 0),
         )
         # A page without nodes, for its revision and its consistency.
         empty = parse(view.core.nodes({"after_id": fields.ID_MAX}))

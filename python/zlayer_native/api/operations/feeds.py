@@ -9,7 +9,8 @@ from collections.abc import AsyncGenerator, Sequence
 from zlayer_native._bridge.server import Server
 from zlayer_native.client.library.events import NODE_EVENTS, EventsPart
 from zlayer_native.errors import PASSING
-from zlayer_native.model.generated.services import ServicesNews, TablePosition
+from zlayer_native.model.generated.admin import ServiceWatchQuery
+from zlayer_native.model.generated.services import ServicesNews
 
 #: Events of one read.
 _PAGE = 500
@@ -46,26 +47,36 @@ async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]
 
 
 async def services_of_core(
-    core: Server, names: Sequence[str], *, all_projects: bool = False
+    core: Server,
+    names: Sequence[str],
+    *,
+    all_projects: bool = False,
+    port: str | None = None,
+    names_only: bool = False,
 ) -> AsyncGenerator[ServicesNews]:
     """Yield the state of these services, or of all, for as long as the core runs.
 
     With `all_projects`, also those of other projects that the core shows, by qualified names.
+    `port` and `names_only` are described at `ServiceWatchQuery`.
 
     Raises:
         CoreStopped: the core ended.
     """
     core = core if all_projects else core.within(core.project)
-    position: TablePosition = {"table": 0, "change": 0, "begin": 0}
+    query: ServiceWatchQuery = {
+        "after": {"table": 0, "change": 0, "begin": 0},
+        "names": [*names],
+        "port": port,
+        "names_only": names_only,
+    }
+    wanted = set(names)
     while True:
         try:
-            part = await core.admin_request(
-                {"service_watch": {"after": position, "names": [*names]}}
-            )
+            part = await core.admin_request({"service_watch": query})
         except PASSING:
             await asyncio.sleep(_RETRY_SECS)
             continue
-        position = part["position"]
-        seen = part["changes"]
-        part = {**part, "changes": [one for one in seen if not names or one["service"] in names]}
+        query["after"] = part["position"]
+        changes = [change for change in part["changes"] if not names or change["service"] in wanted]
+        part = {**part, "changes": changes}
         yield part

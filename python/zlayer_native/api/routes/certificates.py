@@ -113,7 +113,7 @@ class NodeCertificates:
 
 def _nodes(core: Server, states: list[NodeState]) -> AsyncIterator[tuple[Node, int]]:
     """Yield as `_members` does the nodes in these states, or in all."""
-    wanted: NodesQuery = {"limit": PAGE_MAX, "states": states}
+    wanted: NodesQuery = {"limit": PAGE_MAX, "states": states, "brief": True}
     return _members(lambda after: parse(core.nodes({**wanted, "after_id": after}))["items"])
 
 

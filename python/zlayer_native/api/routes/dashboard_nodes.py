@@ -7,11 +7,11 @@ from starlette.requests import Request
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.live_view import view_of
 from zlayer_native.api.dashboard.node_index import FleetMap, fleet_map
-from zlayer_native.api.dashboard.replica_index import ReplicaOnNode
 from zlayer_native.api.dashboard.search import NodeSearch
 from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.routes.nodes import checked_selector, node_id_of
 from zlayer_native.errors import NodeNotFound
+from zlayer_native.model.generated.services import ReplicaOnNode
 from zlayer_native.model.generated.views import Node
 
 
@@ -57,5 +57,5 @@ async def replicas(request: Request, query: paging.Window) -> Json[NodeReplicas]
     node_id, view = node_id_of(request), view_of(request)
     if view.core.node(node_id) is None:
         raise NodeNotFound(f"there is no node {node_id}")
-    await view.replicas.wait_until_whole()
-    return Json(query.page(view.replicas.replicas_on(node_id)))
+    found = await view.core.admin_request({"node_replicas": {"node_id": node_id}})
+    return Json(query.page(found["items"]))

@@ -118,7 +118,7 @@ class Discovery:
         a project nor a service, all projects are listed.
         """
         names = [query.service] if query.service else []
-        parts = services_of_core(access.core(request), names, all_projects=True)
+        parts = services_of_core(access.core(request), names, all_projects=True, port=query.port)
         groups: list[TargetGroup] = [
             {
                 "targets": [str(one)],

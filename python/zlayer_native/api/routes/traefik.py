@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
-from collections.abc import AsyncIterator
 from typing import TypedDict
 
 from starlette.requests import Request
@@ -14,8 +11,8 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api.ingress_servers import current_urls, listed_urls
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
-from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.protocol import ApiOptions
+from zlayer_native.api.routed_services import RoutedServices
 from zlayer_native.api.security import access
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.traefik_configuration import (
@@ -24,18 +21,10 @@ from zlayer_native.api.traefik_configuration import (
     configuration,
     served,
 )
-from zlayer_native.client.library.service_watch import ServiceState, follow_services
-from zlayer_native.errors import CoreStopped, NoLeader
-from zlayer_native.model.generated.services import ServicesNews
-from zlayer_native.model.generated.views import RouteView
 from zlayer_native.model.scalars.projects import local_name, project_of
 from zlayer_native.model.services.ingress import way_to_servers
 from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
-from zlayer_native.system.supervision import spawn
-from zlayer_native.system.time_limits import time_limit
 
-#: Seconds for which services are followed after the last poll, and that a poll waits for them.
-_FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0
 #: Feature level from which on every server tells an ingress where to poll.
 _SERVERS_LEVEL = 7
 
@@ -86,14 +75,11 @@ class ApiServers(TypedDict):
 
 
 class Traefik:
-    """Follows the services while it is polled, so that a poll does not read all replicas."""
+    """Handlers of routes."""
 
     def __init__(self, core: Server, options: ApiOptions, origins: ServerOrigins) -> None:
         self._core, self._options, self._origins = core, options, origins
-        self._services: dict[str, ServiceState] = {}
-        self._is_listed = asyncio.Event()
-        self._task: asyncio.Task[None] | None = None
-        self._polled = 0.0
+        self._routed = RoutedServices(core)
 
     async def servers(self, request: Request) -> Json[ApiServers]:
         """Get the URLs and CAs of the servers' APIs, for a proxy that polls them."""
@@ -105,7 +91,7 @@ class Traefik:
         """List the routes, with the number of their endpoints."""
         core = access.core(request)
         core = core if access.lists_all(request, query) else core.within(core.project)
-        items = [*map(self._summary, served(await self._routes(core), self._services))]
+        items = [*map(self._summary, served(*await self._routed.read(core)))]
         items.sort(key=lambda one: (one["project"], one["host"], one["path"]))
         return Json({"items": items})
 
@@ -116,11 +102,11 @@ class Traefik:
         answers with an error, so that Traefik keeps the routes that it has. A proxy may list the
         middlewares of its file provider in the header `Zlayer-Middlewares`, separated by commas.
         """
-        routes = await self._routes(access.core(request))
+        routes, services = await self._routed.read(access.core(request))
         address = request.client.host if request.client else "-"
         if (names := request.headers.get(MIDDLEWARES_HEADER)) is not None:
             self._options.proxy_middlewares.note(address, access.named(request), names, routes)
-        answer = configuration(served(routes, self._services, by_service=False), query.ping)
+        answer = configuration(served(routes, services, by_service=False), query.ping)
         if (header := request.headers.get(SERVERS_HEADER)) and self._level() >= _SERVERS_LEVEL:
             urls = self._urls_to_poll(address, header)
             for key, part in way_to_servers(urls, self._options.https_ca(), priority=2).items():
@@ -156,36 +142,3 @@ class Traefik:
             "versions": route.versions,
             "endpoints": len(route.urls),
         }
-
-    async def _routes(self, core: Server) -> list[RouteView]:
-        """Return the routes in the scope of `core`, once the services are known too."""
-        self._polled = time.monotonic()
-        if self._task is None or self._task.done():
-            self._task = spawn(self._follow(), "zlayer-routes")
-        await self._core.read_barrier()
-        try:
-            async with time_limit(_WAIT_SECS):
-                await self._is_listed.wait()
-        except TimeoutError:
-            raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None
-        return parse(core.routes())["items"]
-
-    async def _follow(self) -> None:
-        try:
-            async for service in follow_services(self._parts()):
-                self._services[service.name] = service
-                if not service.replicas:
-                    del self._services[service.name]
-        except CoreStopped:
-            pass
-        finally:
-            self._is_listed.clear()
-            self._services = {}
-
-    async def _parts(self) -> AsyncIterator[ServicesNews]:
-        async for part in services_of_core(self._core, (), all_projects=True):
-            if time.monotonic() - self._polled > _FOLLOW_SECS:
-                return
-            yield part
-            if not part["more"]:
-                self._is_listed.set()

@@ -366,6 +366,31 @@ class ServiceWatchQuery(TypedDict):
     """How far it has read."""
     names: list[str]
     """Qualified names of the services; empty for all."""
+    names_only: NotRequired[bool]
+    """
+    Only tell which services change, each as a change without an item. No server keeps any
+    replicas for that.
+    """
+    port: NotRequired[str | None]
+    """
+    Only the services that have a port of this name now. It suits a listing, and not a lasting
+    watch.
+    """
+    project: NotRequired[str | None]
+    """Without `names`: only the services of this project."""
+
+
+class NodeReplicasQuery(TypedDict):
+    """The replicas of services on one node."""
+
+    node_id: int
+    """Id of the node."""
+    project: NotRequired[str | None]
+    """Only those of this project."""
+
+
+class AdminRequestReplicaCountsFields(TypedDict):
+    pass
 
 
 class StreamQuery(TypedDict):
@@ -447,6 +472,17 @@ class Announced(TypedDict):
     """Its number of replicas; 0 for a job."""
     spec: Spec
     """The declaration that will be applied."""
+
+
+class ServiceSelection(TypedDict):
+    """Services, whether they exist or not. The default has none."""
+
+    all: bool
+    """Every service of the cluster."""
+    projects: list[str]
+    """Every service of these projects."""
+    names: list[str]
+    """The services with these qualified names."""
 
 
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "reserve", "replicate"]
@@ -573,6 +609,21 @@ class AdminRequestServiceWatch(TypedDict):
     """
 
     service_watch: ServiceWatchQuery
+
+
+class AdminRequestNodeReplicas(TypedDict):
+    """List the replicas of services on a node. Answered by a document."""
+
+    node_replicas: NodeReplicasQuery
+
+
+class AdminRequestReplicaCounts(TypedDict):
+    """
+    Count the replicas of each node, as this server knows them. Answered by a document: pairs
+    of id and count.
+    """
+
+    replica_counts: AdminRequestReplicaCountsFields
 
 
 class AdminRequestOpenStream(TypedDict):
@@ -724,6 +775,15 @@ class VolumesQuery(TypedDict):
     """
 
 
+class SelectedNewsQuery(TypedDict):
+    """What a follower wants of the leader's table of services."""
+
+    after: NotRequired[TablePosition | None]
+    """How far it has read; none to read nothing, while another request of the follower waits."""
+    selection: ServiceSelection
+    """The services that the table must have."""
+
+
 class ArtifactRequest(TypedDict):
     """
     A request about one artifact. The server that gets it carries it out, and answers with the
@@ -807,6 +867,15 @@ class AdminRequestVolumes(TypedDict):
     volumes: VolumesQuery
 
 
+class AdminRequestSelectedNews(TypedDict):
+    """
+    The same for the services that are watched anywhere, from a leader that has feature level
+    7.
+    """
+
+    selected_news: SelectedNewsQuery
+
+
 class AdminRequestArtifact(TypedDict):
     """Find, fetch, admit or replicate an artifact. Answered by a document."""
 
@@ -839,7 +908,10 @@ AdminRequest: TypeAlias = (
     | AdminRequestPreviewDrain
     | AdminRequestJob
     | AdminRequestServiceNews
+    | AdminRequestSelectedNews
     | AdminRequestServiceWatch
+    | AdminRequestNodeReplicas
+    | AdminRequestReplicaCounts
     | AdminRequestReadLogs
     | AdminRequestOpenStream
     | AdminRequestProbeSession

@@ -433,6 +433,18 @@ class ReplicaView(TypedDict):
     """Why the cluster is stopping it; absent if it is not, and below feature level 7."""
 
 
+class ReplicaOnNode(TypedDict):
+    """A replica that is assigned to a node."""
+
+    service: str
+    fence: int
+    slot: int
+    version: int
+    state: ReplicaState
+    restarts: int
+    detail: str
+
+
 class Advice(TypedDict):
     """
     A command that may help. It is a suggestion for a person: some, such as `volume_discard`,
@@ -483,6 +495,12 @@ class ItemOfServiceService(TypedDict):
 
 class ItemOfServiceReplica(TypedDict):
     replica: ReplicaItem
+
+
+class ReplicasOnNode(TypedDict):
+    """The replicas of services on a node, by service and slot."""
+
+    items: list[ReplicaOnNode]
 
 
 class Verdict(TypedDict):

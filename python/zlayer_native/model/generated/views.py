@@ -453,6 +453,11 @@ class NodesQuery(TypedDict):
     """Only nodes with all of these labels."""
     selector: NotRequired[str]
     """Only nodes that it selects."""
+    brief: NotRequired[bool]
+    """
+    Leave out what takes a look at each replica of a node: its pinned services, and its
+    devices and volumes in use.
+    """
 
 
 class EventsQuery(TypedDict):

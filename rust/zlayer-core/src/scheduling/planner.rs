@@ -142,17 +142,28 @@ impl Planner {
     }
 
     /// Take the names of the services that may look different from outside since the last call, and return whether they are all.
-    /// Those with workers that have yet to report stay for a later one: what serves would look as if it started.
-    pub fn take_changed(&mut self, state: &State, now: MonoMs) -> (BTreeSet<String>, bool) {
+    /// Watched ones with workers that have yet to report stay for a later one: what serves would look as if it started.
+    pub fn take_changed(
+        &mut self,
+        state: &State,
+        now: MonoMs,
+        is_watched: impl Fn(&str) -> bool,
+    ) -> (BTreeSet<String>, bool) {
         if self.must_load {
             return (BTreeSet::new(), false);
         }
         let fleet = &self.fleet;
-        let is_known =
-            |name: &String| state.service(name).is_none_or(|service| fleet.knows(service, now));
+        let is_known = |name: &String| {
+            !is_watched(name) || state.service(name).is_none_or(|service| fleet.knows(service, now))
+        };
         let (known, unknown) = std::mem::take(&mut self.changed).into_iter().partition(is_known);
         self.changed = unknown;
         (known, self.changed.is_empty())
+    }
+
+    /// Have [`Planner::take_changed`] name these services, which somebody has begun to watch.
+    pub fn note_watched(&mut self, names: impl IntoIterator<Item = String>) {
+        self.changed.extend(names);
     }
 
     /// Whether the next [`Planner::follow`] takes everything over from the control state, in a pass over all replicas.

@@ -98,3 +98,24 @@ pub(crate) struct ServicesNews {
     /// The next part goes on with this one.
     pub(crate) more: bool,
 }
+
+/// A replica that is assigned to a node.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ReplicaOnNode {
+    pub(crate) service: Arc<str>,
+    pub(crate) fence: u64,
+    pub(crate) slot: u32,
+    pub(crate) version: u64,
+    #[cfg_attr(feature = "schema", schemars(with = "super::services::ShownState"))]
+    pub(crate) state: String,
+    pub(crate) restarts: u32,
+    pub(crate) detail: String,
+}
+
+/// The replicas of services on a node, by service and slot.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ReplicasOnNode {
+    pub(crate) items: Vec<ReplicaOnNode>,
+}

@@ -13,8 +13,8 @@ use super::artifacts::ArtifactRequest;
 use super::jobs::{JobQuery, JobsQuery};
 use super::queue::{AccountingQuery, QueueQuery};
 use super::services::{
-    LogsQuery, ServiceQuery, ServiceRequest, ServiceWatchQuery, ServicesQuery, StreamQuery,
-    TablePosition,
+    LogsQuery, NodeReplicasQuery, SelectedNewsQuery, ServiceQuery, ServiceRequest,
+    ServiceWatchQuery, ServicesQuery, StreamQuery, TablePosition,
 };
 use super::values::ValueAnswer;
 use super::volumes::VolumesQuery;
@@ -108,8 +108,14 @@ pub enum AdminRequest {
     Job(JobQuery),
     /// Wait for changes of services since a position; all 0 for all services. Answered by a document.
     ServiceNews(TablePosition),
+    /// The same for the services that are watched anywhere, from a leader that has feature level 7.
+    SelectedNews(SelectedNewsQuery),
     /// The same from this server's copy, which all its watches share. Never sent to another server.
     ServiceWatch(ServiceWatchQuery),
+    /// List the replicas of services on a node. Answered by a document.
+    NodeReplicas(NodeReplicasQuery),
+    /// Count the replicas of each node, as this server knows them. Answered by a document: pairs of id and count.
+    ReplicaCounts {},
     /// Read a part of a replica's output. Answered by a document, of the server that the worker has a session with; null on
     /// another one.
     ReadLogs(LogsQuery),
@@ -166,6 +172,7 @@ impl AdminRequest {
                 | Self::Barrier {}
                 | Self::KeepCode(_)
                 | Self::Sources(_)
+                | Self::ReplicaCounts {}
                 | Self::Snapshot { .. }
         )
     }

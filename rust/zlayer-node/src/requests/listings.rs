@@ -20,6 +20,8 @@ pub struct NodesQuery {
     pub labels: Labels,
     /// Only nodes that it selects.
     pub selector: Selector,
+    /// Leave out what takes a look at each replica of a node: its pinned services, and its devices and volumes in use.
+    pub brief: bool,
 }
 
 /// Which tokens to list. As JSON.

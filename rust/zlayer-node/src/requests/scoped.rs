@@ -87,13 +87,20 @@ impl AdminRequest {
             }
             Self::ServiceWatch(query) => {
                 query.names = query.names.iter().map(|name| scope.qualify(name)).collect();
+                query.project = only;
                 Names::Changes
+            }
+            Self::NodeReplicas(query) => {
+                query.project = only;
+                Names::At(&["items/*/service"])
             }
             Self::Artifacts {} => Names::ArtifactUsers,
             // They name no work. Whose an artifact is, only the control state knows: `server::within` asks it.
-            Self::Barrier {} | Self::Observed { .. } | Self::OpenStream(_) | Self::Artifact(_) => {
-                Names::None
-            }
+            Self::Barrier {}
+            | Self::ReplicaCounts {}
+            | Self::Observed { .. }
+            | Self::OpenStream(_)
+            | Self::Artifact(_) => Names::None,
             Self::Form { .. }
             | Self::Add(_)
             | Self::Promote { .. }
@@ -103,6 +110,7 @@ impl AdminRequest {
             | Self::Members {}
             | Self::RenewLocks { .. }
             | Self::ServiceNews(_)
+            | Self::SelectedNews(_)
             | Self::KeepCode(_)
             | Self::TakeCode { .. }
             | Self::Clock {}

@@ -5,6 +5,8 @@ use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::NodeReport;
 pub use zlayer_core::scheduling::ServiceRequest;
 
+use super::selection::ServiceSelection;
+
 /// A page of services, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -82,6 +84,38 @@ pub struct ServiceWatchQuery {
     pub after: TablePosition,
     /// Qualified names of the services; empty for all.
     pub names: Vec<String>,
+    /// Without `names`: only the services of this project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Only the services that have a port of this name now. It suits a listing, and not a lasting watch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<String>,
+    /// Only tell which services change, each as a change without an item. No server keeps any replicas for that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub names_only: bool,
+}
+
+/// What a follower wants of the leader's table of services.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct SelectedNewsQuery {
+    /// How far it has read; none to read nothing, while another request of the follower waits.
+    pub after: Option<TablePosition>,
+    /// The services that the table must have.
+    pub selection: ServiceSelection,
+}
+
+/// The replicas of services on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NodeReplicasQuery {
+    /// Id of the node.
+    pub node_id: NodeId,
+    /// Only those of this project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
 }
 
 /// Which stream a worker is asked to bring.

@@ -94,6 +94,7 @@ impl ControlRequest {
                 | AdminRequest::Usage(_)
                 | AdminRequest::Volumes(_)
                 | AdminRequest::PreviewDrain(_)
+                | AdminRequest::NodeReplicas(_)
                 | AdminRequest::TakeCode { .. }
                 | AdminRequest::OpenStream(_)
                 | AdminRequest::ReadLogs(_),
@@ -144,6 +145,8 @@ impl ControlRequest {
                         | AdminRequest::Application(_)
                         | AdminRequest::Job(_)
                         | AdminRequest::ServiceNews(_)
+                        | AdminRequest::SelectedNews(_)
+                        | AdminRequest::NodeReplicas(_)
                         | AdminRequest::ReadLogs(_)
                 )
             }

@@ -161,14 +161,14 @@ fn finished_jobs_are_not_looked_at_again_for_new_ones_or_for_time_that_passes() 
     let mut rig = Rig::new(&[2], 100);
     rig.apply("old", job(1, JobSpec { temporary: true, ..array(1) }));
     rig.pass(1_000);
-    rig.planner.take_changed(&rig.state, MonoMs(rig.now));
+    rig.planner.take_changed(&rig.state, MonoMs(rig.now), |_| true);
     // Both are decided on with one id.
     for name in ["a", "b"] {
         let spec = Box::new(job(1, array(1)));
         rig.propose(name, ServiceVerb::Apply { replicas: None, spec }).unwrap();
     }
     rig.pass(1_000);
-    let (changed, _) = rig.planner.take_changed(&rig.state, MonoMs(rig.now));
+    let (changed, _) = rig.planner.take_changed(&rig.state, MonoMs(rig.now), |_| true);
     assert_eq!(Vec::from_iter(changed), ["a", "b"]);
     rig.apply("whole", job(2, array(1)));
     assert_eq!(rig.finish("whole", 1_000).state(), RunState::Succeeded, "all room is free again");

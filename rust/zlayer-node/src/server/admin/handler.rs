@@ -17,8 +17,8 @@ use crate::clock::Clock;
 use crate::options::MemberOptions;
 use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::services::{
-    application_queries, applications, drains, job_queries, news, queue_queries, scheduler,
-    volume_queries,
+    application_queries, applications, drains, job_queries, news, node_replicas, queue_queries,
+    scheduler, volume_queries,
 };
 use crate::server::session::claims::session_answers;
 use crate::server::session::state::Sessions;
@@ -81,6 +81,15 @@ pub(crate) async fn handle_admin_request(
         AdminRequest::Job(query) => return job_queries::job(&admin.services, query).await,
         AdminRequest::ServiceNews(after) => {
             return news::service_news(&admin.services, after).await;
+        }
+        AdminRequest::SelectedNews(query) => {
+            return news::selected_news(&admin.services, query).await;
+        }
+        AdminRequest::NodeReplicas(query) => {
+            return node_replicas::from_planner(&admin.services, query).await;
+        }
+        AdminRequest::ReplicaCounts {} => {
+            return Ok(AdminResponse::document(&views::replica_counts(admin)));
         }
         AdminRequest::ReadLogs(query) => {
             let Sessions { log_requests, registry, .. } = &*admin.sessions;

@@ -195,10 +195,10 @@ fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Ve
 fn devices_in_use(state: &State, scope: &Scope, node: &NodeRecord) -> Vec<DeviceUse> {
     let has_devices = node.inventory.as_ref().is_some_and(|all| !all.devices.is_empty());
     let items = state.assignments(node.id).filter(|_| has_devices).into_iter();
-    let replicas = items.flat_map(|assigned| assigned.items()).filter_map(|item| {
-        let service = state.service_by_id(item.service)?;
-        Some((&service.name, service.replica(item.fence)?.1))
-    });
+    let replicas = items.flat_map(|assigned| assigned.items());
+    let replicas = replicas.filter(|item| !item.grant.devices.is_empty());
+    let replicas =
+        replicas.filter_map(|item| Some((&state.service_by_id(item.service)?.name, item)));
     let uses = replicas.flat_map(|(name, replica)| {
         replica.grant.devices.iter().map(|device| DeviceUse {
             kind: device.kind.clone(),
@@ -227,7 +227,15 @@ fn gpu_counts(state: &State, scope: &Scope) -> Option<GpuCounts> {
 }
 
 pub(crate) fn replicas_on(state: &State, id: NodeId) -> usize {
-    state.assignments(id).map_or(0, |assigned| assigned.items().count())
+    state.assignments(id).map_or(0, |assigned| assigned.fences().len())
+}
+
+/// The id of each node, with the number of its replicas.
+pub(super) fn replica_counts(admin: &Admin) -> Vec<(NodeId, usize)> {
+    let state = &admin.common.state;
+    state.with_state(|state| {
+        state.nodes().map(|node| (node.id, replicas_on(state, node.id))).collect()
+    })
 }
 
 /// Serialise a view. None can fail: keys are text and numbers are finite.
@@ -244,7 +252,19 @@ pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8>
             .nodes_after(query.after_id)
             .filter(|record| query.matches(record))
             .take(limit)
-            .map(|record| node_facts(state, scope, record))
+            .map(|record| {
+                if query.brief {
+                    (
+                        record.clone(),
+                        replicas_on(state, record.id),
+                        Vec::new(),
+                        Vec::new(),
+                        Vec::new(),
+                    )
+                } else {
+                    node_facts(state, scope, record)
+                }
+            })
             .collect();
         (records, state.revision())
     });

@@ -439,7 +439,7 @@ impl CoordinationService for Coordination {
             return Err(invalid("names", &format!("at most {NAMES_MAX}, got {}", names.len())));
         }
         caller.fresh().await?;
-        let cursor = ServiceCursor::new(Arc::clone(&self.services), names);
+        let cursor = ServiceCursor::new(Arc::clone(&self.services), caller.project()?, &names);
         Ok(Response::new(watch(caller, cursor, self.services.feed.subscribe())))
     }
 }

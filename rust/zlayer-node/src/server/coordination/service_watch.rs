@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use tonic::Status;
 use zlayer_core::grant::Grant;
-use zlayer_core::project::{QualifiedName, local_name};
+use zlayer_core::project::local_name;
+use zlayer_core::scope::Scope;
 use zlayer_wire::v1::{self, service_item::Now};
 
 use super::caller::Caller;
 use super::watching::Cursor;
-use crate::requests::TablePosition;
+use crate::requests::{ServiceSelection, TablePosition};
+use crate::server::services::feed_reader::{FeedReader, Shown};
 use crate::server::services::state::Services;
 use crate::server::services::table::{Item, ItemChange, TablePage};
 
@@ -22,14 +24,22 @@ const CHANGES_MAX: usize = 150;
 /// Position of a watch.
 pub(super) struct ServiceCursor {
     services: Arc<Services>,
-    names: Vec<String>,
-    position: TablePosition,
+    reader: FeedReader,
 }
 
 impl ServiceCursor {
-    /// Begin a watch of the services with these names; of all without any.
-    pub(super) fn new(services: Arc<Services>, names: Vec<String>) -> Self {
-        Self { services, names, position: TablePosition::default() }
+    /// Begin a watch of a project's services with these names; of all without any.
+    pub(super) fn new(services: Arc<Services>, project: String, names: &[String]) -> Self {
+        let selection = if names.is_empty() {
+            ServiceSelection::within(Some(project))
+        } else {
+            let scope = Scope::Project(project);
+            ServiceSelection::named(names.iter().map(|name| scope.qualify(name)))
+        };
+        Self {
+            services,
+            reader: FeedReader::new(selection, Shown::Selected, TablePosition::default()),
+        }
     }
 }
 
@@ -38,16 +48,13 @@ impl Cursor for ServiceCursor {
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
         caller.check_now(Grant::ReadServices)?;
-        let own = caller.project()?;
-        let wanted = |service: &str| {
-            let QualifiedName { project, name } = QualifiedName::of(service);
-            project == own && (self.names.is_empty() || self.names.iter().any(|one| one == name))
-        };
-        let Some(page) = self.services.feed.read(self.position, wanted, CHANGES_MAX) else {
+        // A replica's watch ends with its assignment.
+        caller.project()?;
+        let Services { feed, common, .. } = &*self.services;
+        let Some(page) = feed.read(&mut self.reader, &common.state, CHANGES_MAX) else {
             return Ok(None);
         };
-        let TablePage { changes, position, reset, more } = page;
-        self.position = position;
+        let TablePage { changes, reset, more, .. } = page;
         let has_news = reset || !changes.is_empty();
         let changes = changes.into_iter().map(message).collect();
         Ok(has_news.then_some(v1::WatchServicesResponse { changes, reset, more }))

@@ -104,25 +104,27 @@ fn respond(
     if is_transfer || query.query_class != DNSClass::IN {
         return ResponseCode::Refused;
     }
-    let Some(zone) = zone else { return ResponseCode::ServFail };
+    let Some(exists) = zone.and_then(|zone| look_up(zone, query, within, window, response)) else {
+        return ResponseCode::ServFail;
+    };
     response.metadata.authoritative = true;
-    let exists = look_up(zone, query, within, window, response);
     if response.answers.is_empty() {
         response.authorities.extend(soa());
     }
     if exists { ResponseCode::NoError } else { ResponseCode::NXDomain }
 }
 
-/// Add the records of a name, given by its labels within the zone; return whether the name exists.
+/// Add the records of a name, given by its labels within the zone; return whether the name exists. None if the endpoints
+/// of its service are not known.
 fn look_up(
     zone: &Zone,
     query: &Query,
     labels: &[&str],
     window: Window,
     response: &mut Message,
-) -> bool {
+) -> Option<bool> {
     let (project, labels) = match labels {
-        ["project"] | [_, "project"] => return true,
+        ["project"] | [_, "project"] => return Some(true),
         [within @ .., project, "project"] if within.last() == Some(&"service") => {
             (*project, within)
         }
@@ -132,32 +134,32 @@ fn look_up(
     let addresses = match labels {
         [] => {
             response.answers.extend(soa().filter(|_| query.query_type == RecordType::SOA));
-            return true;
+            return Some(true);
         }
-        ["service" | "addr"] => return true,
-        ["_tcp", name @ .., "service"] => return find(name).is_some(),
+        ["service" | "addr"] => return Some(true),
+        ["_tcp", name @ .., "service"] => return Some(find(name).is_some()),
         [port, "_tcp", name @ .., "service"] => {
             let (Some(port), Some(service)) = (port.strip_prefix('_'), find(name)) else {
-                return false;
+                return Some(false);
             };
-            let Some(endpoints) = service.ports.get(port) else {
+            let Some(endpoints) = service.known()?.ports.get(port) else {
                 // Without replicas the names of the ports are not known.
-                return service.ports.is_empty();
+                return Some(service.ports.is_empty());
             };
             if query.query_type == RecordType::SRV {
                 add_srv_records(&query.name, window.of(endpoints), response);
             }
-            return true;
+            return Some(true);
         }
         [name @ .., "service"] => match find(name) {
-            Some(service) => service.addresses.as_slice(),
-            None => return zone.has_below(project, &name.join(".")),
+            Some(service) => service.known()?.addresses.as_slice(),
+            None => return Some(zone.has_below(project, &name.join("."))),
         },
         [label, "addr"] => &[match address_in(label) {
             Some(address) => address,
-            None => return false,
+            None => return Some(false),
         }],
-        _ => return false,
+        _ => return Some(false),
     };
     // They are sorted, IPv4 first.
     let (v4, v6) = addresses.split_at(addresses.partition_point(IpAddr::is_ipv4));
@@ -168,7 +170,7 @@ fn look_up(
         _ => &[],
     };
     response.answers.extend(window.of(wanted).map(|one| address_record(query.name.clone(), one)));
-    true
+    Some(true)
 }
 
 fn add_srv_records(

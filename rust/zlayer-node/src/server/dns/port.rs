@@ -5,29 +5,30 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::task::Poll;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use hickory_proto::op::ResponseCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::runtime::Builder;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use zlayer_core::feature_level::ANNOUNCED_FROM;
 use zlayer_core::state::State;
 
 use super::answer::{Transport, answer};
+use super::live_zone::LiveZone;
 use super::udp;
-use super::zone::Zone;
 use crate::accept::{self, BoundListener, Listener};
 use crate::admission::Admission;
 use crate::error::NodeError;
 use crate::inherited::ForkEntry;
 use crate::limits::RateLimits;
-use crate::requests::TablePosition;
 use crate::server::services::state::Services;
 use crate::server::supervision::panic_text;
 
@@ -43,8 +44,11 @@ const CONNECTIONS_MAX: (usize, usize) = (256, 32);
 /// Time for a query over TCP to arrive and for its answer to be taken. Chosen, as RFC 7766 suggests.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Changes that are read from the feed under one lock. Chosen.
-const PAGE_MAX: usize = 1_000;
+/// Time for which a query waits for the endpoints of a service that was not watched. Chosen: resolvers give up after 2 to 5 s.
+const ENDPOINTS_WAIT: Duration = Duration::from_millis(1_500);
+
+/// Queries over UDP that wait like that; further ones fail at once. Chosen.
+const WAITING_MAX: usize = 1_024;
 
 /// The sockets, bound and not yet served.
 pub(crate) struct DnsPort {
@@ -80,7 +84,7 @@ impl DnsPort {
         let (per_second, per_source) = QUERIES_PER_SECOND;
         let responder = Arc::new(Responder {
             services: Arc::clone(services),
-            zone: RwLock::default(),
+            zone: LiveZone::default(),
             rates: RateLimits::new(common.clock.now(), per_second, per_source),
             turn: AtomicUsize::new(0),
         });
@@ -103,7 +107,7 @@ impl DnsPort {
             let tcp = Listener::new(self.tcp)?;
             tokio::select! {
                 () = stop.cancelled() => Ok(()),
-                never = responder.follow_feed() => match never {},
+                never = responder.zone.follow(&responder.services) => match never {},
                 never = responder.serve_udp(&udp.1) => match never {},
                 never = responder.serve_tcp(tcp) => match never {},
             }
@@ -124,46 +128,47 @@ impl Drop for DnsThread {
 /// What the thread's tasks share.
 struct Responder {
     services: Arc<Services>,
-    /// None until the feed has had all services. It is kept while there is no leader.
-    zone: RwLock<Option<Zone>>,
+    zone: LiveZone,
     rates: RateLimits,
     turn: AtomicUsize,
 }
 
 impl Responder {
-    async fn follow_feed(&self) -> Infallible {
-        let feed = &self.services.feed;
-        let (mut changes, mut position) = (feed.subscribe(), TablePosition::default());
+    /// Whether a source may have another query answered.
+    fn admit(&self, source: IpAddr) -> bool {
+        let is_admitted = self.rates.admit(self.services.common.clock.now(), source);
+        if !is_admitted {
+            self.services.sessions.metrics.dns_port.refused_connections.add("query_rate");
+        }
+        is_admitted
+    }
+
+    /// Answer once the endpoints are known, or [`ENDPOINTS_WAIT`] is over.
+    async fn respond_patiently(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let (mut changes, end) = (self.zone.changes.subscribe(), Instant::now() + ENDPOINTS_WAIT);
         loop {
-            changes.borrow_and_update();
-            let (mut pages, mut has_more) = (Vec::new(), true);
-            while has_more && let Some(page) = feed.read(position, |_| true, PAGE_MAX) {
-                (position, has_more) = (page.position, page.more);
-                pages.push(page);
+            if let Poll::Ready(response) = self.respond(query, transport, Instant::now() < end)? {
+                return Some(response);
             }
-            if pages.iter().any(|page| page.reset || !page.changes.is_empty()) {
-                let mut zone = self.zone.write().unwrap_or_else(PoisonError::into_inner);
-                zone.get_or_insert_default().follow(pages);
-            }
-            // The sender lives as long as the server.
-            let _ = changes.changed().await;
+            let _ = timeout_at(end, changes.changed()).await;
         }
     }
 
-    fn respond(&self, query: &[u8], source: IpAddr, transport: Transport) -> Option<Vec<u8>> {
+    /// Answer a query, unless it `may_wait` for endpoints that are not known yet; none for what is no query.
+    fn respond(&self, query: &[u8], transport: Transport, may_wait: bool) -> Option<Poll<Vec<u8>>> {
         let (common, metrics) = (&self.services.common, &self.services.sessions.metrics);
-        if !self.rates.admit(common.clock.now(), source) {
-            metrics.dns_port.refused_connections.add("query_rate");
-            return None;
-        }
         // Below that level nodes have no addresses, and every service would seem to have no endpoints.
         let has_addresses = common.state.with_state(State::feature_level) >= ANNOUNCED_FROM;
-        let zone = self.zone.read().unwrap_or_else(PoisonError::into_inner);
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         // Scrambled: a client that asks for A and AAAA in turn would otherwise get only every second rotation.
         let turn = ((turn as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize;
-        let (bytes, code) =
-            answer(zone.as_ref().filter(|_| has_addresses), query, transport, turn)?;
+        let ((bytes, code), has_zone) = self.zone.read(|zone| {
+            let zone = zone.filter(|_| has_addresses);
+            Some((answer(zone, query, transport, turn)?, zone.is_some()))
+        })?;
+        if code == ResponseCode::ServFail && has_zone && may_wait {
+            return Some(Poll::Pending);
+        }
         metrics.dns_answers.add(match code {
             ResponseCode::NoError => "noerror",
             ResponseCode::NXDomain => "nxdomain",
@@ -171,18 +176,33 @@ impl Responder {
             ResponseCode::Refused => "refused",
             _ => "invalid",
         });
-        Some(bytes)
+        Some(Poll::Ready(bytes))
     }
 
     async fn serve_udp(&self, socket: &UdpSocket) -> Infallible {
         let mut query = [0; QUERY_BYTES_MAX];
+        let mut waiting = FuturesUnordered::new();
         loop {
+            let received = tokio::select! {
+                received = udp::receive(socket, &mut query) => received,
+                Some(()) = waiting.next() => continue,
+            };
             // An error concerns one datagram, and its client asks again.
-            if let Ok((length, path)) = udp::receive(socket, &mut query).await
-                && let Some(response) =
-                    self.respond(&query[..length], path.source.ip(), Transport::Udp)
-            {
-                let _ = udp::send(socket, &response, &path).await;
+            let Some((length, path)) =
+                received.ok().filter(|(_, path)| self.admit(path.source.ip()))
+            else {
+                continue;
+            };
+            match self.respond(&query[..length], Transport::Udp, waiting.len() < WAITING_MAX) {
+                Some(Poll::Ready(response)) => _ = udp::send(socket, &response, &path).await,
+                Some(Poll::Pending) => waiting.push(async move {
+                    if let Some(response) =
+                        self.respond_patiently(&query[..length], Transport::Udp).await
+                    {
+                        let _ = udp::send(socket, &response, &path).await;
+                    }
+                }),
+                None => {}
             }
         }
     }
@@ -212,7 +232,10 @@ impl Responder {
         let mut buffer = [0; QUERY_BYTES_MAX];
         let query = buffer.get_mut(..usize::from(stream.read_u16().await.ok()?))?;
         stream.read_exact(query).await.ok()?;
-        let response = self.respond(query, source, Transport::Tcp)?;
+        if !self.admit(source) {
+            return None;
+        }
+        let response = self.respond_patiently(query, Transport::Tcp).await?;
         let length = u16::try_from(response.len()).ok()?.to_be_bytes();
         stream.write_all(&[length.as_slice(), &response].concat()).await.ok()
     }

@@ -10,7 +10,7 @@ use super::answer::{Transport, answer};
 use super::udp;
 use super::zone::Zone;
 use crate::requests::TablePosition;
-use crate::server::services::table::{Item, ReplicaSummary, ServiceTable};
+use crate::server::services::table::{Item, ReplicaSummary, ServiceSummary, ServiceTable};
 
 const SRV_NAME: &str = "_http._tcp.web.service.zlayer.internal.";
 
@@ -33,7 +33,8 @@ fn zone(service: &str, addresses: impl IntoIterator<Item = impl AsRef<str>>) -> 
         (fence, Item::Replica(replica))
     });
     let (mut table, mut zone) = (ServiceTable::default(), Zone::default());
-    table.set_service(&service.into(), replicas.collect());
+    let summary = ServiceSummary { version: 1, wanted: 1, ready: 1, phase: "done".into() };
+    table.set_service(&service.into(), replicas.chain([(0, Item::Service(summary))]).collect());
     zone.follow(vec![table.read(TablePosition::default(), |_| true, usize::MAX)]);
     zone
 }
@@ -54,6 +55,22 @@ fn ask(zone: &Zone, name: &str, kind: RecordType) -> Message {
 
 fn data(records: &[Record]) -> Vec<String> {
     records.iter().map(|record| record.data.to_string()).collect()
+}
+
+#[test]
+fn a_large_service_is_watched_from_its_first_query_and_never_looks_empty() {
+    let mut zone = zone("db", ["10.0.0.5"]);
+    let declared = vec![(4_999, "Web".into()), (1, "db".into())];
+    let watched = zone.declare(declared.clone());
+    assert!(watched.contains("db") && !watched.contains("Web"));
+    for (name, kind) in
+        [("web.service.zlayer.internal.", RecordType::A), (SRV_NAME, RecordType::SRV)]
+    {
+        assert_eq!(ask(&zone, name, kind).response_code, ResponseCode::ServFail);
+    }
+    assert!(zone.has_new_query() && zone.declare(declared).contains("Web"));
+    assert!(zone.declare(Vec::new()).names.is_empty());
+    assert_eq!(ask(&zone, SRV_NAME, RecordType::SRV).response_code, ResponseCode::NXDomain);
 }
 
 #[test]

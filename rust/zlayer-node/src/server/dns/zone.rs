@@ -1,24 +1,37 @@
-//! The endpoints of all services, arranged for lookups by name.
+//! The names of all services and the endpoints of the watched ones, arranged for lookups by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use zlayer_core::project::{QualifiedName, qualify};
 
-use crate::server::services::table::{Item, ServiceItems, TablePage};
+use crate::requests::ServiceSelection;
+use crate::server::services::table::{Item, NOTICE, TablePage};
+
+/// Services plus replicas that are watched before any query names them, the smallest services first. They can be answered for even
+/// if the first query comes while there is no leader. Chosen: a few megabytes.
+const PRELOADED_MAX: usize = 5_000;
 
 /// All services, as this server last heard of them.
 #[derive(Debug, Default)]
 pub(super) struct Zone {
     /// By name in lower case, then by name as it is written.
     services: BTreeMap<String, BTreeMap<Arc<str>, ServiceEntry>>,
+    /// The feed has listed the watched services once.
+    pub(super) is_listed: bool,
+    /// A service was looked up for the first time since [`Zone::declare`].
+    has_new_query: AtomicBool,
 }
 
 /// The endpoints of one service.
 #[derive(Debug, Default)]
 pub(super) struct ServiceEntry {
-    items: ServiceItems,
+    items: BTreeMap<u64, Arc<Item>>,
+    is_declared: bool,
+    /// It was looked up, and is watched for as long as it exists.
+    was_queried: AtomicBool,
     /// Each address once.
     pub(super) addresses: Vec<IpAddr>,
     /// By the port's name in lower case. A port of replicas that are no endpoints is there, too.
@@ -26,17 +39,41 @@ pub(super) struct ServiceEntry {
 }
 
 impl Zone {
-    /// Take over consecutive pages of the table of services.
+    /// Take over the services of the control state, each with its number of replicas; return those to watch.
+    pub(super) fn declare(&mut self, mut services: Vec<(usize, Arc<str>)>) -> ServiceSelection {
+        self.entries().for_each(|entry| entry.is_declared = false);
+        *self.has_new_query.get_mut() = false;
+        services.sort_by_key(|(replicas, _)| *replicas);
+        let mut total = 0;
+        services.retain(|(replicas, name)| {
+            let entry = self.entry(name);
+            entry.is_declared = true;
+            total += 1 + replicas;
+            total <= PRELOADED_MAX || *entry.was_queried.get_mut()
+        });
+        self.services.retain(|_, spellings| {
+            spellings.retain(|_, entry| entry.is_declared || !entry.items.is_empty());
+            !spellings.is_empty()
+        });
+        ServiceSelection::named(services.into_iter().map(|(_, name)| name))
+    }
+
+    /// Whether [`Zone::declare`] may select more than it last did.
+    pub(super) fn has_new_query(&self) -> bool {
+        self.has_new_query.load(Ordering::Relaxed)
+    }
+
+    /// Take over consecutive pages of the table of services. The name of one that was removed stays until [`Zone::declare`].
     pub(super) fn follow(&mut self, pages: Vec<TablePage>) {
         let mut changed = BTreeSet::new();
         for page in pages {
             if page.reset {
-                self.services.clear();
+                self.entries().for_each(|entry| entry.items.clear());
             }
-            for change in page.changes {
+            for change in page.changes.into_iter().filter(|change| change.fence != NOTICE) {
                 let items = &mut self.entry(&change.service).items;
                 match change.item {
-                    Some(item) => items.insert(change.fence, Arc::unwrap_or_clone(item)),
+                    Some(item) => items.insert(change.fence, item),
                     None => items.remove(&change.fence),
                 };
                 changed.insert(change.service);
@@ -45,10 +82,11 @@ impl Zone {
         for name in changed {
             self.entry(&name).arrange();
         }
-        self.services.retain(|_, spellings| {
-            spellings.retain(|_, entry| !entry.items.is_empty());
-            !spellings.is_empty()
-        });
+        self.is_listed = true;
+    }
+
+    fn entries(&mut self) -> impl Iterator<Item = &mut ServiceEntry> {
+        self.services.values_mut().flat_map(BTreeMap::values_mut)
     }
 
     fn entry(&mut self, name: &Arc<str>) -> &mut ServiceEntry {
@@ -58,7 +96,11 @@ impl Zone {
 
     /// Find a service by its name in lower case. Of several that differ only in case, one in lower case is preferred.
     pub(super) fn service(&self, project: &str, name: &str) -> Option<&ServiceEntry> {
-        self.services.get(&qualify(project, name))?.values().next_back()
+        let entry = self.services.get(&qualify(project, name))?.values().next_back()?;
+        if !entry.was_queried.swap(true, Ordering::Relaxed) {
+            self.has_new_query.store(true, Ordering::Relaxed);
+        }
+        Some(entry)
     }
 
     /// Whether the name of a service ends with a dot and this name.
@@ -71,11 +113,16 @@ impl Zone {
 }
 
 impl ServiceEntry {
+    /// Return it if its endpoints are known.
+    pub(super) fn known(&self) -> Option<&Self> {
+        self.items.contains_key(&0).then_some(self)
+    }
+
     fn arrange(&mut self) {
         let mut addresses = BTreeSet::new();
         self.ports.clear();
         for item in self.items.values() {
-            let Item::Replica(replica) = item else { continue };
+            let Item::Replica(replica) = &**item else { continue };
             let address = replica.address.parse::<IpAddr>().ok().filter(|_| replica.is_endpoint);
             addresses.extend(address);
             for (name, port) in &replica.ports {

@@ -1,17 +1,19 @@
 //! Fills the feed of services: the leader from what it decides and hears, a follower from the leader.
 
-use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use zlayer_raft::LeaderId;
 
 use super::forward::Forwarder;
-use crate::requests::{AdminRequest, AdminResponse};
+use crate::requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosition};
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 use crate::server::services::feed::Copied;
+use crate::server::services::news::leader_selects;
 use crate::server::services::scheduler::{leader, plan};
 use crate::server::services::state::Services;
 
@@ -60,6 +62,7 @@ impl FeedFiller {
             }
             tokio::select! {
                 () = self.follow(&mut copied) => {}
+                never = self.announce(feed.growth()) => match never {},
                 _ = leadership.changed() => {}
                 () = self.until_leading() => {}
             }
@@ -71,6 +74,7 @@ impl FeedFiller {
     async fn until_leading(&self) {
         while leader(&self.services).is_none() {
             sleep(RETRY_INTERVAL).await;
+            self.services.feed.tick(Instant::now());
         }
     }
 
@@ -80,14 +84,13 @@ impl FeedFiller {
         let (mut decisions, mut events) =
             (services.decisions.subscribe(), services.common.log.watch());
         (_, _) = (decisions.borrow_and_update(), events.borrow_and_update());
-        let begin = Instant::now();
+        let (mut growth, begin) = (services.feed.growth(), Instant::now());
         let updated = plan(services, move |services| {
             let Services { planner, feed, common: Common { state, clock, .. }, .. } = services;
-            let (mut changed, is_all) = planner.changed(state, leader, clock.now());
-            // Some may have been removed while this server did not look.
-            let gone = |name: &Arc<str>| state.with_state(|state| state.service(name).is_none());
-            let gone = feed.unchecked(leader).into_iter().filter(gone);
-            changed.extend(gone.map(|name| (name, BTreeMap::new())));
+            feed.tick(begin);
+            let (selected, unchecked) = feed.begin_look(leader, state);
+            let (changed, is_all) =
+                planner.changed(state, leader, clock.now(), &selected, &unchecked);
             feed.lead(leader, changed, is_all);
         });
         // A panic was logged, and the next round is another try.
@@ -96,14 +99,44 @@ impl FeedFiller {
         tokio::select! {
             _ = decisions.changed() => {}
             _ = events.changed() => {}
+            _ = growth.changed() => {}
             () = sleep_until(services.common.checks.next(LOOK_INTERVAL)) => {}
+        }
+    }
+
+    /// Return the request for what is watched here; none if the leader sends all services anyway.
+    fn selected_news(&self, after: Option<TablePosition>) -> Option<AdminRequest> {
+        leader_selects(&self.services).then(|| {
+            let selection = Arc::unwrap_or_clone(self.services.feed.selected());
+            AdminRequest::SelectedNews(SelectedNewsQuery { after, selection })
+        })
+    }
+
+    /// Tell the leader of each service that is watched from now on, while a request for news waits there.
+    async fn announce(&self, mut growth: watch::Receiver<()>) -> Infallible {
+        loop {
+            // The sender lives as long as the server.
+            let _ = growth.changed().await;
+            if let Some(request) = self.selected_news(None) {
+                // If it is lost, the next request for news has the same selection.
+                let _ = Box::pin(self.forwarder.submit(ControlRequest::Admin(request))).await;
+            }
         }
     }
 
     /// Ask the leader what has changed, and take it over.
     async fn follow(&self, copied: &mut Copied) {
-        let request = ControlRequest::Admin(AdminRequest::ServiceNews(copied.position));
-        let page = match self.forwarder.submit(request).await {
+        self.services.feed.tick(Instant::now());
+        // Readers go by the control state for which services exist, so a server that has just started catches up first.
+        let barrier = ControlRequest::Admin(AdminRequest::Barrier {});
+        if copied.position == TablePosition::default()
+            && self.forwarder.submit(barrier).await.is_err()
+        {
+            return sleep(RETRY_INTERVAL).await;
+        }
+        let request = self.selected_news(Some(copied.position));
+        let request = request.unwrap_or(AdminRequest::ServiceNews(copied.position));
+        let page = match self.forwarder.submit(ControlRequest::Admin(request)).await {
             Ok(AdminResponse::Document(page)) => {
                 serde_json::from_value(page).map_err(|error| error.to_string())
             }

@@ -27,7 +27,7 @@ use crate::requests::{AdminError, AdminRequest, AdminResponse, TablePosition};
 use crate::server::admin::health;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
-use crate::server::services::news;
+use crate::server::services::{news, node_replicas};
 use crate::server::static_cluster::cluster::StaticCluster;
 
 /// Time to wait for a leader. Chosen: several elections, and less than a user waits.
@@ -113,6 +113,11 @@ impl Forwarder {
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::ask(&self.admin, Box::pin(self.route(request))).await;
+        }
+        if let ControlRequest::Admin(AdminRequest::NodeReplicas(query)) = &request
+            && !news::leader_selects(&self.admin.services)
+        {
+            return Box::pin(node_replicas::from_feed(&self.admin.services, query)).await;
         }
         if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = request {
             if query.after == TablePosition::default() {
@@ -347,6 +352,8 @@ impl Forwarder {
                     | AdminRequest::Application(_)
                     | AdminRequest::Job(_)
                     | AdminRequest::ServiceNews(_)
+                    | AdminRequest::SelectedNews(_)
+                    | AdminRequest::NodeReplicas(_)
             ) | ControlRequest::WorkerReports(_)
         );
         match &self.others {

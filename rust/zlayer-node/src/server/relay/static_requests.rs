@@ -137,7 +137,8 @@ fn is_undone(answer: &Answer) -> bool {
 fn is_awaited(request: &ControlRequest) -> bool {
     !matches!(
         request,
-        ControlRequest::WorkerReports(_) | ControlRequest::Admin(AdminRequest::ServiceNews(_))
+        ControlRequest::WorkerReports(_)
+            | ControlRequest::Admin(AdminRequest::ServiceNews(_) | AdminRequest::SelectedNews(_))
     )
 }
 
@@ -198,6 +199,8 @@ fn needs_leader(request: &ControlRequest) -> bool {
                 | AdminRequest::PreviewDrain(_)
                 | AdminRequest::Job(_)
                 | AdminRequest::ServiceNews(_)
+                | AdminRequest::SelectedNews(_)
+                | AdminRequest::NodeReplicas(_)
         ),
         ControlRequest::WorkerReports(_) => true,
         ControlRequest::Announce(_)

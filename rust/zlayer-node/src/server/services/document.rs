@@ -326,7 +326,7 @@ fn since(fleet: &FleetState, record: &ReplicaRecord) -> Option<MonoMs> {
     })
 }
 
-fn replica(
+pub(super) fn replica(
     fleet: &FleetState,
     service: &ServiceRecord,
     slot: u32,

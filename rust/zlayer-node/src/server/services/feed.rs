@@ -1,11 +1,11 @@
-//! The services of the cluster on each server where somebody watches them.
+//! The services that somebody watches, on each server that has a watch.
 //!
 //! ```text
-//!  (leader) planner ──> feed ── ServiceNews ──> feed of a follower ──> its watches
+//!  (leader) planner ──> feed ── SelectedNews ──> feed of a follower ──> its watches
 //! ```
 //!
 //! What replicas do is in no log: the leader alone knows it. A follower asks it once for all of its watches. The task in
-//! `feed_filler` does both.
+//! `feed_filler` does both. The leader's table has what is selected at any server, and a follower copies all of that.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,12 +15,16 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use zlayer_raft::LeaderId;
 
-use super::planner::ChangedServices;
-use super::table::{ItemKey, ServiceTable, TablePage};
-use crate::requests::TablePosition;
+use super::feed_reader::{Declared, FeedReader};
+use super::table::{ItemKey, NOTICE, ServiceItems, ServiceTable, TablePage};
+use crate::requests::{ServiceSelection, TablePosition};
 
-/// Time for which a server keeps its table after a request for it. Derived: a watch asks again at once.
+/// Time for which a server keeps its table after a request for it. A service stays in it for one to two such periods after it was
+/// last asked for. Derived: a watch asks again at once.
 const ASKED_FOR: Duration = Duration::from_secs(30);
+
+/// Services that have changed, with their items if they are selected. One that was removed has an empty set.
+pub(crate) type ChangedServices = Vec<(Arc<str>, Option<ServiceItems>)>;
 
 /// The services as this server knows them.
 #[derive(Debug)]
@@ -28,17 +32,31 @@ pub(crate) struct ServiceFeed {
     inner: Mutex<Inner>,
     /// Changes whenever there may be news, or somebody new wants some.
     changes: watch::Sender<u64>,
+    /// Changes whenever more services are selected.
+    growth: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     table: ServiceTable,
-    /// Leadership of this server for which the table has all services.
+    /// Leadership of this server for which the table is up to date.
     leads: Option<LeaderId>,
+    /// Leadership of this server that has taken the table over.
+    filled_by: Option<LeaderId>,
     /// The table is as new as the cluster's, but for the last moment.
     is_current: bool,
     /// When it was last requested.
     asked: Option<Instant>,
+    /// What readers have asked for in this period and the one before.
+    selected: Arc<ServiceSelection>,
+    /// What they have asked for in this one.
+    renewed: ServiceSelection,
+    /// Number of this period, and its end.
+    period: (u64, Option<Instant>),
+    /// More is selected than at the leader's last look.
+    has_grown: bool,
+    /// A reader waits for the table and the control state to agree.
+    has_waiting: bool,
 }
 
 /// How far a follower has copied the leader's table.
@@ -51,7 +69,7 @@ pub(crate) struct Copied {
 
 impl Default for ServiceFeed {
     fn default() -> Self {
-        Self { inner: Mutex::default(), changes: watch::channel(0).0 }
+        Self { inner: Mutex::default(), changes: watch::channel(0).0, growth: watch::channel(()).0 }
     }
 }
 
@@ -71,15 +89,58 @@ impl ServiceFeed {
         changes
     }
 
+    /// Subscribe to the growth of [`ServiceFeed::selected`].
+    pub(crate) fn growth(&self) -> watch::Receiver<()> {
+        self.growth.subscribe()
+    }
+
+    /// Return what is watched here; on the leader, at any server.
+    pub(crate) fn selected(&self) -> Arc<ServiceSelection> {
+        Arc::clone(&self.inner().selected)
+    }
+
+    /// Have these services in the table for a while.
+    pub(crate) fn select(&self, selection: &ServiceSelection) {
+        self.renew(&mut self.inner(), selection);
+    }
+
+    fn renew(&self, inner: &mut Inner, selection: &ServiceSelection) {
+        inner.renewed.add(selection);
+        if !inner.selected.covers(selection) || inner.renewed.all && !inner.selected.all {
+            Arc::make_mut(&mut inner.selected).add(&inner.renewed);
+            inner.has_grown = true;
+            self.growth.send_replace(());
+        }
+    }
+
     /// Read on in the table; nothing while it is not as new as the cluster's.
     pub(crate) fn read(
         &self,
-        after: TablePosition,
-        wanted: impl Fn(&str) -> bool,
+        reader: &mut FeedReader,
+        declared: &impl Declared,
         limit: usize,
     ) -> Option<TablePage> {
-        let inner = self.inner();
-        inner.is_current.then(|| inner.table.read(after, wanted, limit))
+        self.read_as(None, reader, declared, limit)
+    }
+
+    /// The same; with a `leader`, for another server: nothing until the table is up to date in that leadership.
+    pub(crate) fn read_as(
+        &self,
+        leader: Option<LeaderId>,
+        reader: &mut FeedReader,
+        declared: &impl Declared,
+        limit: usize,
+    ) -> Option<TablePage> {
+        let mut inner = self.inner();
+        if reader.period.replace(inner.period.0) != Some(inner.period.0) {
+            self.renew(&mut inner, &reader.selection);
+        }
+        if !inner.is_current || leader.is_some() && inner.leads != leader {
+            return None;
+        }
+        let page = reader.read(&inner.table, declared, limit);
+        inner.has_waiting |= page.is_none();
+        page
     }
 
     /// Subscribe for a request, whose sender will ask again.
@@ -88,40 +149,69 @@ impl ServiceFeed {
         self.subscribe()
     }
 
-    /// Read on for another server; nothing unless the table has all services of this leadership.
-    pub(crate) fn news(
-        &self,
-        leader: LeaderId,
-        after: TablePosition,
-        limit: usize,
-    ) -> Option<TablePage> {
-        let inner = self.inner();
-        (inner.leads == Some(leader)).then(|| inner.table.read(after, |_| true, limit))
-    }
-
     /// Whether anybody reads the table, besides the task that fills it.
     pub(crate) fn is_wanted(&self) -> bool {
         let is_asked = |asked: Instant| asked.elapsed() < ASKED_FOR;
         self.changes.receiver_count() > 1 || self.inner().asked.is_some_and(is_asked)
     }
 
-    /// Note that nobody keeps the table up to date from here on.
+    /// Drop the table: nobody keeps it up to date from here on.
     pub(crate) fn pause(&self) {
         let mut inner = self.inner();
-        (inner.leads, inner.is_current) = (None, false);
+        *inner =
+            Inner { asked: inner.asked, period: (inner.period.0 + 1, None), ..Inner::default() };
     }
 
-    /// Return the services in the table that the leader has yet to look at: none once it has all of its leadership.
-    pub(crate) fn unchecked(&self, leader: LeaderId) -> BTreeSet<Arc<str>> {
-        let inner = self.inner();
-        if inner.leads == Some(leader) { BTreeSet::new() } else { inner.table.services() }
+    /// Forget what nobody has asked for in a whole period, and wake the readers that have to ask or to look again.
+    pub(crate) fn tick(&self, now: Instant) {
+        let mut inner = self.inner();
+        let is_over = *inner.period.1.get_or_insert(now + ASKED_FOR) <= now;
+        if is_over {
+            let renewed = std::mem::take(&mut inner.renewed);
+            // A follower's copy changes only with the leader's table.
+            if inner.filled_by.is_some() && !renewed.covers(&inner.selected) {
+                for name in inner.table.services().iter().filter(|name| !renewed.contains(name)) {
+                    inner.table.set_service(name, ServiceItems::new());
+                }
+            }
+            inner.selected = Arc::new(renewed);
+            inner.period = (inner.period.0 + 1, Some(now + ASKED_FOR));
+        }
+        if std::mem::take(&mut inner.has_waiting) || is_over {
+            drop(inner);
+            self.notify();
+        }
+    }
+
+    /// Begin a look of the leader: return what is selected, and the services to look at even if they have not changed.
+    pub(crate) fn begin_look(
+        &self,
+        leader: LeaderId,
+        declared: &impl Declared,
+    ) -> (Arc<ServiceSelection>, Vec<Arc<str>>) {
+        let mut inner = self.inner();
+        let mut unchecked = Vec::new();
+        if inner.filled_by.replace(leader) != Some(leader) {
+            // Those who watched them through the former leader will ask this one.
+            unchecked.extend(inner.table.services());
+            self.renew(&mut inner, &ServiceSelection::named(unchecked.iter().cloned()));
+            inner.has_grown = true;
+        }
+        if std::mem::take(&mut inner.has_grown) {
+            let selected = declared.among(&inner.selected);
+            unchecked.extend(selected.into_iter().filter(|name| !inner.table.has(name)));
+        }
+        (Arc::clone(&inner.selected), unchecked)
     }
 
     /// Take over services as this server has them, which leads. `is_all`: of all others the table is right.
     pub(crate) fn lead(&self, leader: LeaderId, services: ChangedServices, is_all: bool) {
         let mut inner = self.inner();
         for (name, items) in services {
-            inner.table.set_service(&name, items);
+            match items {
+                Some(items) => inner.table.set_service(&name, items),
+                None => inner.table.set((name, NOTICE), None),
+            }
         }
         if is_all {
             (inner.leads, inner.is_current) = (Some(leader), true);
@@ -133,6 +223,7 @@ impl ServiceFeed {
     /// Take over a page of the leader's table. What the leader has no more goes last, so that nobody misses what is only late.
     pub(crate) fn follow(&self, copied: &mut Copied, page: TablePage) {
         let mut inner = self.inner();
+        (inner.leads, inner.filled_by) = (None, None);
         if page.reset {
             copied.begun = Some(BTreeSet::new());
         }
@@ -142,15 +233,22 @@ impl ServiceFeed {
             if let Some(begun) = &mut copied.begun {
                 begun.insert(key.clone());
             }
+            if page.more && !inner.table.has(&key.0) {
+                inner.table.partial.insert(Arc::clone(&key.0));
+            }
             inner.table.set(key, change.item);
         }
         if !page.more {
             if let Some(begun) = copied.begun.take() {
                 inner.table.keep_only(&begun);
             }
-            (inner.leads, inner.is_current) = (None, true);
+            inner.table.partial.clear();
+            inner.is_current = true;
         }
         drop(inner);
         self.notify();
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,12 +3,19 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use zlayer_raft::ProposeError;
+use zlayer_core::command::Outcome;
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_core::service::ServiceRecord;
+use zlayer_raft::{LeaderId, ProposeError};
 
+use super::feed_reader::{FeedReader, Shown, selected};
 use super::scheduler::leader_or_error;
 use super::state::Services;
 use super::table::TablePage;
-use crate::requests::{AdminError, AdminResponse, ServiceWatchQuery, TablePosition};
+use crate::requests::{
+    AdminError, AdminResponse, SelectedNewsQuery, ServiceSelection, ServiceWatchQuery,
+    TablePosition,
+};
 
 /// Longest wait for changes of services before an answer without any. Chosen: below the time limit of requests to the leader.
 const NEWS_LIMIT: Duration = Duration::from_secs(10);
@@ -16,62 +23,93 @@ const NEWS_LIMIT: Duration = Duration::from_secs(10);
 /// Changes of services in one answer. Derived: with the longest names and texts below the largest message between servers.
 const NEWS_MAX: usize = 5_000;
 
-/// Wait for changes of services since a position, on the leader.
+/// Feature level of the first release whose leader can be asked for some services, or for the replicas of a node.
+const SELECTION_LEVEL: FeatureLevel = 7;
+
+/// Whether the leader knows those requests. Neither is in the log, so they do not wait for the active level.
+pub(crate) fn leader_selects(services: &Services) -> bool {
+    !services.sessions.mode.is_leader_below(&services.common, SELECTION_LEVEL)
+}
+
+/// Wait for changes of all services since a position, on the leader. Followers of earlier releases ask this.
 pub(crate) async fn service_news(
     services: &Services,
     after: TablePosition,
 ) -> Result<AdminResponse, AdminError> {
-    let feed = &services.feed;
-    let mut changes = feed.subscribe_request();
+    let selection = ServiceSelection::within(None);
+    selected_news(services, SelectedNewsQuery { after: Some(after), selection }).await
+}
+
+/// Have some services in the table, and wait for its changes since a position, on the leader.
+pub(crate) async fn selected_news(
+    services: &Services,
+    SelectedNewsQuery { after, selection }: SelectedNewsQuery,
+) -> Result<AdminResponse, AdminError> {
+    let Some(after) = after else {
+        leader_or_error(services)?;
+        services.feed.select(&selection);
+        return Ok(Outcome::Done.into());
+    };
+    let reader = FeedReader::new(selection, Shown::Everything, after);
+    let page = wait(services, reader, NEWS_MAX, || leader_or_error(services).map(Some)).await?;
+    Ok(AdminResponse::document(&page))
+}
+
+/// Wait for changes of some services since a position, on any server.
+pub(crate) async fn service_watch(
+    services: &Services,
+    ServiceWatchQuery { after, names, project, port, names_only }: ServiceWatchQuery,
+) -> Result<AdminResponse, AdminError> {
+    let (mut selection, shown) = if names_only {
+        (ServiceSelection::default(), Shown::Names)
+    } else if names.is_empty() {
+        (ServiceSelection::within(project), Shown::Selected)
+    } else {
+        (ServiceSelection::named(names), Shown::Selected)
+    };
+    if let Some(port) = port {
+        selection = services.common.state.with_state(|state| {
+            let found = selected(state, &selection).filter(|service| has_port(service, &port));
+            ServiceSelection::named(found.map(|service| service.name.as_str()))
+        });
+    }
+    let page = next_page(services, FeedReader::new(selection, shown, after), NEWS_MAX).await?;
+    Ok(AdminResponse::document(&page))
+}
+
+/// Whether any kept version has a port of this name.
+fn has_port(service: &ServiceRecord, name: &str) -> bool {
+    let mut ports = service.versions.values().flat_map(|version| &version.spec.place.ports);
+    ports.any(|port| port.name == name)
+}
+
+/// Wait for a reader's next page of this server's table; one without changes comes after [`NEWS_LIMIT`].
+pub(super) async fn next_page(
+    services: &Services,
+    reader: FeedReader,
+    limit: usize,
+) -> Result<TablePage, AdminError> {
+    wait(services, reader, limit, || Ok(None)).await
+}
+
+async fn wait(
+    services: &Services,
+    mut reader: FeedReader,
+    limit: usize,
+    leader: impl Fn() -> Result<Option<LeaderId>, AdminError>,
+) -> Result<TablePage, AdminError> {
+    let mut changes = services.feed.subscribe_request();
     let end = Instant::now() + NEWS_LIMIT;
     loop {
         changes.borrow_and_update();
-        let leader = leader_or_error(services)?;
         let is_over = Instant::now() >= end;
-        match feed.news(leader, after, NEWS_MAX) {
-            Some(page) if is_over || page.reset || !page.changes.is_empty() => {
-                return Ok(AdminResponse::document(&page));
-            }
-            // Workers have yet to tell this leader what they run.
+        match services.feed.read_as(leader()?, &mut reader, &services.common.state, limit) {
+            Some(page) if is_over || page.reset || !page.changes.is_empty() => return Ok(page),
+            // Workers have yet to tell the leader what they run.
             None if is_over => return Err(ProposeError::NoLeader.into()),
             _ => {}
         }
         // The sender lives as long as the server.
         let _ = timeout_at(end, changes.changed()).await;
     }
-}
-
-/// Wait for changes of some services since a position, on any server.
-pub(crate) async fn service_watch(
-    services: &Services,
-    ServiceWatchQuery { mut after, names }: ServiceWatchQuery,
-) -> Result<AdminResponse, AdminError> {
-    let mut changes = services.feed.subscribe_request();
-    let end = Instant::now() + NEWS_LIMIT;
-    let wanted = |service: &str| names.is_empty() || names.iter().any(|name| name == service);
-    loop {
-        changes.borrow_and_update();
-        let is_over = Instant::now() >= end;
-        let page = services.feed.read(after, wanted, NEWS_MAX);
-        match page.filter(|page| !is_behind(services, &names, page)) {
-            Some(page) if is_over || page.reset || !page.changes.is_empty() => {
-                return Ok(AdminResponse::document(&page));
-            }
-            Some(page) => after = page.position,
-            None if is_over => return Err(ProposeError::NoLeader.into()),
-            None => {}
-        }
-        // The sender lives as long as the server.
-        let _ = timeout_at(end, changes.changed()).await;
-    }
-}
-
-/// Whether a first listing lacks a named service that the log has: its reader would be told that there is none.
-fn is_behind(services: &Services, names: &[String], page: &TablePage) -> bool {
-    let is_listed = |name: &str| page.changes.iter().any(|change| *change.service == *name);
-    let exists = |name: &str| {
-        let state = &services.common.state;
-        state.with_state(|state| state.service(name).is_some_and(|one| one.job.is_none()))
-    };
-    page.reset && !page.more && names.iter().any(|name| !is_listed(name) && exists(name))
 }

@@ -19,15 +19,15 @@ use zlayer_raft::{LeaderId, StateView};
 
 use super::application_document::on_member;
 use super::document;
+use super::feed::ChangedServices;
 use super::job_document::JobDocument;
 use super::quota::ServiceQuota;
 use super::remarks;
-use super::table::ServiceItems;
 use super::verdicts::{Judge, excuse_return};
 use crate::answers::jobs::{JobView, JobsPage};
 use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::cluster_clock::ClusterClock;
-use crate::requests::{JobQuery, JobsQuery, ServiceQuery, ServicesQuery};
+use crate::requests::{JobQuery, JobsQuery, ServiceQuery, ServiceSelection, ServicesQuery};
 
 /// Services on one page when the query names no limit.
 const SERVICES_DEFAULT: usize = 1_000;
@@ -41,9 +41,6 @@ const TURN_WEIGHT: usize = 4_000;
 
 /// Reports that are taken before others may use the planner. Chosen: as long, if each has some hundred new replicas.
 const TURN_REPORTS: usize = 16;
-
-/// Services as they are; without items if they were removed.
-pub(crate) type ChangedServices = Vec<(Arc<str>, ServiceItems)>;
 
 /// The leader's planner; none while another server leads.
 pub(crate) struct SharedPlanner {
@@ -448,27 +445,39 @@ impl SharedPlanner {
         })
     }
 
-    /// The services that may look different since the last call in this leadership; and whether these are all.
+    /// The services that may look different since the last call in this leadership, and the `unchecked` ones; and whether
+    /// these are all.
     pub(crate) fn changed(
         &self,
         state: &StateView,
         leader: LeaderId,
         now: MonoMs,
+        selected: &ServiceSelection,
+        unchecked: &[Arc<str>],
     ) -> (ChangedServices, bool) {
         let (names, is_all) = self.with(state, leader, now, |planner| {
-            state.with_state(|state| planner.take_changed(state, now))
+            planner.note_watched(unchecked.iter().map(ToString::to_string));
+            state.with_state(|state| {
+                planner.take_changed(state, now, |name| selected.contains(name))
+            })
         });
         let mut changed = Vec::with_capacity(names.len());
         self.in_turns((state, leader, now), names, |Leading { planner, .. }, name| {
             let service = state.with_state(|state| state.service(&name).cloned());
-            let service = service.filter(|one| one.job.is_none());
+            if !selected.contains(&name) {
+                if service.is_none_or(|service| service.job.is_none()) {
+                    changed.push((name.into(), None));
+                }
+                return 1;
+            }
+            let service = service.filter(|service| service.job.is_none());
             let items = service.map(|service| {
                 let nodes = names_of(state, service.replicas().map(|(_, one)| one.grant.node));
                 document::items(planner.fleet(), &service, &nodes)
             });
             let items = items.unwrap_or_default();
             let weight = 1 + items.len();
-            changed.push((name.into(), items));
+            changed.push((name.into(), Some(items)));
             weight
         });
         (changed, is_all)

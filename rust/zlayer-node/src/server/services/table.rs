@@ -1,4 +1,4 @@
-//! The services and their replicas as they are, in the order of their latest changes.
+//! The watched services and their replicas as they are, in the order of their latest changes.
 //!
 //! Whoever reads from position 0 on gets each of them once, and from then on what has changed. What was removed is kept for a
 //! while for those who come back; whoever was away for longer begins anew.
@@ -14,6 +14,10 @@ use crate::requests::TablePosition;
 
 /// Removed services and replicas that are kept. Chosen: a rollout of a large service.
 const REMOVED_MAX: usize = 10_000;
+
+/// The fence of a change that only says that a service has changed whose items are not in the table. It is kept like a removal,
+/// and followers of earlier releases take it for one.
+pub(crate) const NOTICE: u64 = u64::MAX;
 
 /// What an item is found by: the service's name, and the replica's fence; 0 for the service itself.
 pub(crate) type ItemKey = (Arc<str>, u64);
@@ -34,6 +38,8 @@ pub(crate) struct ServiceTable {
     removals: BTreeSet<u64>,
     /// Removals above this are all kept.
     complete_after: u64,
+    /// Services that a follower has begun to copy.
+    pub(super) partial: BTreeSet<Arc<str>>,
 }
 
 impl Default for ServiceTable {
@@ -46,6 +52,7 @@ impl Default for ServiceTable {
             by_change: BTreeMap::new(),
             removals: BTreeSet::new(),
             complete_after: 0,
+            partial: BTreeSet::new(),
         }
     }
 }
@@ -54,7 +61,7 @@ impl ServiceTable {
     /// Set an item, or remove it. What is as it was is no change.
     pub(crate) fn set(&mut self, key: ItemKey, item: Option<Arc<Item>>) {
         let known = self.items.get(&key);
-        if known.map_or(item.is_none(), |(_, known)| *known == item) {
+        if key.1 != NOTICE && known.map_or(item.is_none(), |(_, known)| *known == item) {
             return;
         }
         if let Some((change, _)) = known {
@@ -79,7 +86,8 @@ impl ServiceTable {
 
     /// Set a service with all its replicas, or remove it with them.
     pub(crate) fn set_service(&mut self, name: &Arc<str>, items: ServiceItems) {
-        let of_service = (Arc::clone(name), 0)..=(Arc::clone(name), u64::MAX);
+        self.partial.remove(name);
+        let of_service = (Arc::clone(name), 0)..(Arc::clone(name), NOTICE);
         let known = self.items.range(of_service).map(|((_, fence), _)| *fence);
         let gone: Vec<u64> = known.filter(|fence| !items.contains_key(fence)).collect();
         for fence in gone {
@@ -90,6 +98,12 @@ impl ServiceTable {
         }
     }
 
+    /// Whether it has a service with all its replicas.
+    pub(crate) fn has(&self, name: &Arc<str>) -> bool {
+        let summary = self.items.get(&(Arc::clone(name), 0));
+        summary.is_some_and(|(_, item)| item.is_some()) && !self.partial.contains(name)
+    }
+
     /// Return the names of all services.
     pub(crate) fn services(&self) -> BTreeSet<Arc<str>> {
         let there = self.items.iter().filter(|(_, (_, item))| item.is_some());
@@ -98,35 +112,59 @@ impl ServiceTable {
 
     /// Remove all items but these.
     pub(crate) fn keep_only(&mut self, keys: &BTreeSet<ItemKey>) {
-        let gone: Vec<ItemKey> =
-            self.items.keys().filter(|key| !keys.contains(*key)).cloned().collect();
+        let gone: Vec<ItemKey> = self
+            .items
+            .keys()
+            .filter(|key| key.1 != NOTICE && !keys.contains(*key))
+            .cloned()
+            .collect();
         for key in gone {
             self.set(key, None);
         }
     }
 
-    /// Read on from a position: at most `limit` items of those services that are `wanted`.
+    /// Whether a reader at this position has to begin anew.
+    pub(crate) fn is_reset(&self, after: TablePosition) -> bool {
+        after.table != self.id || after.change.max(after.begin) < self.complete_after
+    }
+
+    /// Name each service that has changed since a position, by one change without an item. A reset names none.
+    pub(crate) fn read_names(&self, after: TablePosition) -> TablePage {
+        let reset = self.is_reset(after);
+        let keys = self.by_change.range(after.change + 1..).take_while(|_| !reset);
+        let names: BTreeSet<&Arc<str>> = keys.map(|(_, (name, _))| name).collect();
+        let changes = names.into_iter().map(|name| ItemChange {
+            service: Arc::clone(name),
+            fence: 0,
+            item: None,
+        });
+        let position = TablePosition { table: self.id, change: self.newest, begin: 0 };
+        TablePage { changes: changes.collect(), position, reset, more: false }
+    }
+
+    /// Read on from a position: at most `limit` of the items that are `wanted`.
     pub(crate) fn read(
         &self,
         after: TablePosition,
-        wanted: impl Fn(&str) -> bool,
+        wanted: impl Fn(&ItemKey) -> bool,
         limit: usize,
     ) -> TablePage {
-        let known = after.change.max(after.begin);
-        let reset = after.table != self.id || known < self.complete_after;
+        let reset = self.is_reset(after);
         let beginning = TablePosition { table: self.id, change: 0, begin: self.newest };
         let position = if reset { beginning } else { after };
         let mut page = TablePage { changes: Vec::new(), position, reset, more: false };
         for (change, key) in self.by_change.range(position.change + 1..) {
-            let item = self.items.get(key).and_then(|(_, item)| item.clone());
+            let found = wanted(key).then(|| self.items.get(key)).flatten();
             // Who began after a removal has not read what was removed.
-            if wanted(&key.0) && (item.is_some() || *change > position.begin) {
+            if let Some((_, item)) = found
+                && (item.is_some() || *change > position.begin)
+            {
                 if page.changes.len() == limit {
                     page.more = true;
                     break;
                 }
                 let (service, fence) = key.clone();
-                page.changes.push(ItemChange { service, fence, item });
+                page.changes.push(ItemChange { service, fence, item: item.clone() });
             }
             page.position.change = *change;
         }

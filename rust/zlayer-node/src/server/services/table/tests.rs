@@ -70,7 +70,7 @@ fn a_reader_gets_everything_once_and_then_what_has_changed() {
     let page = table.read(reader.position, |_| true, 9);
     let changed: Vec<u64> = page.changes.iter().map(|change| change.fence).collect();
     assert_eq!((changed, page.reset, page.more), (vec![6], false, false));
-    assert!(table.read(reader.position, |name| name == "db", 9).changes.is_empty());
+    assert!(table.read(reader.position, |(name, _)| &**name == "db", 9).changes.is_empty());
     table.set_service(&web, ServiceItems::new());
     while reader.read(&table, 1) {}
     assert_eq!((reader.items.len(), reader.resets), (0, 1));

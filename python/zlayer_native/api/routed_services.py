@@ -1,0 +1,90 @@
+"""Follows the services that have routes while a proxy polls, so that a poll reads no replicas."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Mapping
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.operations.feeds import services_of_core
+from zlayer_native.client.library.service_watch import ServiceState, follow_services
+from zlayer_native.errors import CoreStopped, NoLeader
+from zlayer_native.model.generated.services import ServicesNews
+from zlayer_native.model.generated.views import RouteView
+from zlayer_native.system.supervision import spawn
+from zlayer_native.system.time_limits import time_limit
+
+#: Seconds for which services are followed after the last poll, and that a poll waits for them.
+_FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0
+
+
+class RoutedServices:
+    """One watch for the polls of all projects. It is replaced when other services have routes."""
+
+    def __init__(self, core: Server) -> None:
+        self._core = core
+        self._watch: _Watch | None = None
+
+    async def read(self, core: Server) -> tuple[list[RouteView], Mapping[str, ServiceState]]:
+        """Return the routes in the scope of `core`, and their services by qualified name.
+
+        Raises:
+            NoLeader: no server leads, or none has listed the services in time.
+        """
+        if self._watch is not None:
+            self._watch.keep()  # Also while no server leads.
+        await self._core.read_barrier()
+        routes = parse(core.routes())["items"]
+        if not routes:
+            return [], {}
+        others = [] if core.scope is None else parse(self._core.routes())["items"]
+        watch = self._watch_of({route["service"] for route in (*routes, *others)})
+        try:
+            async with time_limit(_WAIT_SECS):
+                await watch.is_listed.wait()
+        except TimeoutError:
+            raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None
+        return routes, watch.services
+
+    def _watch_of(self, names: set[str]) -> _Watch:
+        if self._watch is not None:
+            if self._watch.names == names and not self._watch.task.done():
+                return self._watch
+            self._watch.until = 0.0
+        self._watch = _Watch(self._core, names)
+        self._watch.task.add_done_callback(self._forget)
+        return self._watch
+
+    def _forget(self, task: object) -> None:
+        if self._watch is not None and self._watch.task is task:
+            self._watch = None
+
+
+class _Watch:
+    """Follows some services up to the time `until`, and at least until they are listed."""
+
+    def __init__(self, core: Server, names: set[str]) -> None:
+        self._core, self.names = core, names
+        self.services: dict[str, ServiceState] = {}
+        self.is_listed = asyncio.Event()
+        self.keep()
+        self.task = spawn(self._follow(), "zlayer-routes")
+
+    def keep(self) -> None:
+        self.until = time.monotonic() + _FOLLOW_SECS
+
+    async def _follow(self) -> None:
+        with contextlib.suppress(CoreStopped):
+            async for service in follow_services(self._parts()):
+                self.services[service.name] = service
+
+    async def _parts(self) -> AsyncIterator[ServicesNews]:
+        async for part in services_of_core(self._core, sorted(self.names), all_projects=True):
+            yield part
+            if not part["more"]:
+                self.is_listed.set()
+                if time.monotonic() > self.until:
+                    return

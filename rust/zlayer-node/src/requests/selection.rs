@@ -1,0 +1,57 @@
+//! Which services somebody watches.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use zlayer_core::project::{is_qualified, project_of};
+
+/// Most names in a union of selections; one with more selects everything. Derived: below the largest message between servers.
+const UNION_NAMES_MAX: usize = 20_000;
+
+/// Services, whether they exist or not. The default has none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ServiceSelection {
+    /// Every service of the cluster.
+    pub all: bool,
+    /// Every service of these projects.
+    pub projects: BTreeSet<String>,
+    /// The services with these qualified names.
+    pub names: BTreeSet<Arc<str>>,
+}
+
+impl ServiceSelection {
+    /// Select the services of a project, or of the cluster.
+    pub(crate) fn within(project: Option<String>) -> Self {
+        Self { all: project.is_none(), projects: project.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Select services by their qualified names. A text that no service can have as its name selects nothing.
+    pub(crate) fn named(names: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Self {
+        let names = names.into_iter().map(Into::into).filter(|name: &Arc<str>| is_qualified(name));
+        Self { names: names.collect(), ..Self::default() }
+    }
+
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.all || self.names.contains(name) || self.projects.contains(project_of(name))
+    }
+
+    /// Whether it has all services of another selection.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.all
+            || !other.all
+                && other.projects.is_subset(&self.projects)
+                && other.names.iter().all(|name| self.contains(name))
+    }
+
+    /// Add the services of another selection.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.projects.extend(other.projects.iter().cloned());
+        self.names.extend(other.names.iter().cloned());
+        if self.all || other.all || self.names.len() > UNION_NAMES_MAX {
+            *self = Self::within(None);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Keeps the zone up to date: its names from the control state, and its endpoints from the feed.
+
+use std::convert::Infallible;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
+use zlayer_core::state::State;
+
+use super::zone::Zone;
+use crate::requests::{ServiceSelection, TablePosition};
+use crate::server::services::feed_reader::{FeedReader, Shown, selected};
+use crate::server::services::state::Services;
+
+/// Changes that are read from the feed under one lock. Chosen.
+const PAGE_MAX: usize = 1_000;
+
+/// The rest after a scan of the services' names: this many times as long as the scan, and at most so long. Chosen.
+const REST: (u32, Duration) = (100, Duration::from_millis(500));
+
+/// The zone. It is kept while there is no leader.
+#[derive(Default)]
+pub(super) struct LiveZone {
+    zone: RwLock<Zone>,
+    new_query: Notify,
+    /// Changes whenever the zone may have.
+    pub(super) changes: watch::Sender<()>,
+}
+
+impl LiveZone {
+    /// Use the zone, once the feed has filled it. A service that is looked up is watched from then on.
+    pub(super) fn read<T>(&self, look: impl FnOnce(Option<&Zone>) -> T) -> T {
+        let zone = self.zone.read().unwrap_or_else(PoisonError::into_inner);
+        let found = look(zone.is_listed.then_some(&*zone));
+        if zone.has_new_query() {
+            self.new_query.notify_one();
+        }
+        found
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Zone> {
+        self.zone.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn follow(&self, Services { feed, common, .. }: &Services) -> Infallible {
+        let (mut changes, mut events) = (feed.subscribe(), common.log.watch());
+        let mut reader = FeedReader::new(
+            ServiceSelection::default(),
+            Shown::Everything,
+            TablePosition::default(),
+        );
+        let (mut must_scan, mut next_scan) = (true, Instant::now());
+        let mut pages = Vec::new();
+        loop {
+            changes.borrow_and_update();
+            let mut has_more = true;
+            while has_more && let Some(page) = feed.read(&mut reader, &common.state, PAGE_MAX) {
+                has_more = page.more;
+                if page.reset {
+                    // No query may find the first listing without the names.
+                    next_scan = Instant::now();
+                }
+                if page.reset || !page.changes.is_empty() {
+                    pages.push(page);
+                }
+            }
+            if !has_more && !pages.is_empty() {
+                self.write().follow(std::mem::take(&mut pages));
+                must_scan = true;
+            }
+            let begin = Instant::now();
+            if must_scan && begin >= next_scan {
+                let selection = self.write().declare(common.state.with_state(sizes));
+                feed.select(&selection);
+                reader.select(selection);
+                (must_scan, next_scan) =
+                    (false, Instant::now() + (begin.elapsed() * REST.0).min(REST.1));
+            }
+            self.changes.send_replace(());
+            tokio::select! {
+                // The sender lives as long as the server.
+                _ = changes.changed() => {}
+                Ok(()) = events.changed(), if !must_scan => must_scan = true,
+                () = self.new_query.notified(), if !must_scan => must_scan = true,
+                () = sleep_until(next_scan), if must_scan => {}
+            }
+        }
+    }
+}
+
+/// Return the number of replicas and the name of each service.
+fn sizes(state: &State) -> Vec<(usize, Arc<str>)> {
+    let all = ServiceSelection::within(None);
+    let sizes = selected(state, &all).map(|service| {
+        (service.slots.len().max(service.wanted as usize), service.name.as_str().into())
+    });
+    sizes.collect()
+}

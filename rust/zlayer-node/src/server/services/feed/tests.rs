@@ -1,0 +1,120 @@
+//! The table has only what is watched, and no reader takes a gap in it for a removal.
+
+#![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+use super::super::feed_reader::Shown;
+use super::super::table::{Item, ServiceSummary};
+use super::*;
+
+const ALL: &[&str] = &["db", "red..web", "web"];
+
+impl Declared for &[&str] {
+    fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
+        self.iter().copied().filter(|name| selection.contains(name)).map(Arc::from).collect()
+    }
+}
+
+/// Take a look as the leader does. Each service that exists has three items.
+fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
+    let leader = LeaderId { term: 1, node: 1 };
+    let (selected, unchecked) = feed.begin_look(leader, &declared);
+    let item =
+        Item::Service(ServiceSummary { version: 1, wanted: 2, ready: 2, phase: "done".into() });
+    let names = unchecked.into_iter().chain(changed.iter().copied().map(Arc::from));
+    let services = names.map(|name| {
+        let fences = (0..3).filter(|_| declared.contains(&&*name));
+        let items =
+            selected.contains(&name).then(|| fences.map(|fence| (fence, item.clone())).collect());
+        (name, items)
+    });
+    feed.lead(leader, services.collect(), true);
+}
+
+fn reader(names: &[&str], shown: Shown) -> FeedReader {
+    FeedReader::new(ServiceSelection::named(names.iter().copied()), shown, TablePosition::default())
+}
+
+/// Read on; return the number of items that are set, and of those that are removed.
+fn read(feed: &ServiceFeed, reader: &mut FeedReader, declared: &[&str]) -> Option<(usize, usize)> {
+    let changes = feed.read(reader, &declared, 100)?.changes;
+    let set = changes.iter().filter(|change| change.item.is_some()).count();
+    Some((set, changes.len() - set))
+}
+
+fn kept(feed: &ServiceFeed) -> Vec<String> {
+    feed.inner().table.services().iter().map(ToString::to_string).collect()
+}
+
+/// Make the feed of a leader that has these services.
+fn leading(names: &[&str]) -> ServiceFeed {
+    let feed = ServiceFeed::default();
+    feed.select(&ServiceSelection::named(names.iter().copied()));
+    look(&feed, ALL, ALL);
+    feed
+}
+
+fn copy(leader: &ServiceFeed, follower: &ServiceFeed, copied: &mut Copied, limit: usize) {
+    let mut reader =
+        FeedReader::new(ServiceSelection::default(), Shown::Everything, copied.position);
+    follower.follow(copied, leader.read(&mut reader, &ALL, limit).unwrap());
+}
+
+#[test]
+fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
+    let (feed, start) = (leading(&[]), Instant::now());
+    let mut web = reader(&["web", "unknown"], Shown::Selected);
+    let project = ServiceSelection::within(Some("red".into()));
+    let mut red = FeedReader::new(project, Shown::Selected, TablePosition::default());
+    assert_eq!((read(&feed, &mut web, ALL), read(&feed, &mut red, ALL)), (None, None));
+    look(&feed, ALL, &["db"]);
+    assert_eq!(kept(&feed), ["red..web", "web"]);
+    assert_eq!(read(&feed, &mut red, ALL), Some((3, 0)));
+    for period in 0..4 {
+        feed.tick(start + ASKED_FOR * period);
+        assert_eq!(read(&feed, &mut web, ALL), Some((if period == 0 { 3 } else { 0 }, 0)));
+    }
+    assert_eq!(kept(&feed), ["web"]);
+    assert_eq!(read(&feed, &mut red, ALL), None);
+    look(&feed, ALL, &[]);
+    assert_eq!(read(&feed, &mut red, ALL), Some((3, 0)));
+    look(&feed, &[], &["web"]);
+    assert_eq!(read(&feed, &mut web, &[]), Some((0, 3)));
+}
+
+#[test]
+fn a_follower_shows_neither_a_part_of_a_service_nor_the_gap_in_a_new_leaders_table() {
+    let (follower, mut copied) = (ServiceFeed::default(), Copied::default());
+    let mut web = reader(&["web"], Shown::Selected);
+    for leader in [leading(&["db"]), leading(&[])] {
+        copy(&leader, &follower, &mut copied, 100);
+        assert_eq!(read(&follower, &mut web, ALL), None);
+        leader.select(&follower.selected());
+        look(&leader, ALL, &[]);
+        copy(&leader, &follower, &mut copied, 2);
+        assert_eq!(read(&follower, &mut web, ALL), None);
+        copy(&leader, &follower, &mut copied, 2);
+        assert_eq!(read(&follower, &mut web, ALL), Some((3, 0)));
+    }
+}
+
+#[test]
+fn a_new_leader_checks_and_keeps_what_it_has_copied() {
+    let follower = ServiceFeed::default();
+    copy(&leading(&["db", "web"]), &follower, &mut Copied::default(), 100);
+    look(&follower, &["red..web", "web"], &[]);
+    assert_eq!(kept(&follower), ["web"]);
+    assert!(follower.selected().contains("web"));
+}
+
+#[test]
+fn each_change_is_named_at_a_follower_without_any_replicas() {
+    let (leader, follower, mut copied) = (leading(&[]), ServiceFeed::default(), Copied::default());
+    let mut names = reader(&[], Shown::Names);
+    for changed in [&[][..], &["web"], &["db", "web"], &[]] {
+        look(&leader, ALL, changed);
+        copy(&leader, &follower, &mut copied, 100);
+        let page = follower.read(&mut names, &ALL, 100).unwrap();
+        assert!(page.changes.iter().map(|change| &*change.service).eq(changed.iter().copied()));
+    }
+    assert!(kept(&leader).is_empty() && kept(&follower).is_empty());
+}

@@ -1,0 +1,114 @@
+//! A position in the table of watched services.
+//!
+//! The table has a service only while it is watched. So a reader gets no page that would make a service look absent while the
+//! control state has it: it waits, and keeps the endpoints that it knows.
+
+use std::sync::Arc;
+
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::State;
+use zlayer_raft::StateView;
+
+use super::table::{ItemKey, NOTICE, ServiceTable, TablePage};
+use crate::requests::{ServiceSelection, TablePosition};
+
+/// Tells which services exist. Jobs are no services here.
+pub(crate) trait Declared {
+    /// Return the names of those in a selection.
+    fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>>;
+}
+
+impl Declared for Arc<StateView> {
+    fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
+        self.with_state(|state| {
+            selected(state, selection).map(|service| service.name.as_str().into()).collect()
+        })
+    }
+}
+
+/// Return the services of a selection; one that it selects twice comes twice.
+pub(crate) fn selected<'a>(
+    state: &'a State,
+    selection: &'a ServiceSelection,
+) -> impl Iterator<Item = &'a Arc<ServiceRecord>> {
+    let all = state.services_after("").take_while(move |_| selection.all);
+    let of_projects =
+        selection.projects.iter().flat_map(move |project| state.services_in(project, ""));
+    let named = selection.names.iter().filter_map(move |name| state.service(name));
+    all.chain(of_projects).chain(named).filter(|service| service.job.is_none())
+}
+
+/// What a reader's pages have.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Shown {
+    /// The items of its own selection.
+    Selected,
+    /// The whole table: also what others watch, and the notices.
+    Everything,
+    /// The names of all services that change.
+    Names,
+}
+
+/// What somebody watches, and how far it has read.
+#[derive(Debug)]
+pub(crate) struct FeedReader {
+    pub(super) selection: ServiceSelection,
+    /// The period of the feed in which it last asked for its selection.
+    pub(super) period: Option<u64>,
+    shown: Shown,
+    position: TablePosition,
+    /// The services that its next listing waits for. Those that are declared later do not prolong the wait.
+    awaited: Option<Vec<Arc<str>>>,
+}
+
+impl FeedReader {
+    pub(crate) fn new(selection: ServiceSelection, shown: Shown, position: TablePosition) -> Self {
+        Self { selection, period: None, shown, position, awaited: None }
+    }
+
+    /// Change the selection of a reader of [`Shown::Everything`].
+    pub(crate) fn select(&mut self, selection: ServiceSelection) {
+        (self.selection, self.period, self.awaited) = (selection, None, None);
+    }
+
+    /// Read on; nothing while the page would lack a selected service, or remove one that exists.
+    pub(super) fn read(
+        &mut self,
+        table: &ServiceTable,
+        declared: &impl Declared,
+        limit: usize,
+    ) -> Option<TablePage> {
+        let selection = &self.selection;
+        if table.is_reset(self.position) {
+            let awaited = self.awaited.get_or_insert_with(|| declared.among(selection));
+            if lacks_any(table, declared, awaited.iter()) {
+                return None;
+            }
+            self.awaited = None;
+        }
+        let is_selected = |name: &str, fence: u64| fence != NOTICE && selection.contains(name);
+        let page = match self.shown {
+            Shown::Selected => {
+                table.read(self.position, |key: &ItemKey| is_selected(&key.0, key.1), limit)
+            }
+            Shown::Everything => table.read(self.position, |_| true, limit),
+            Shown::Names => table.read_names(self.position),
+        };
+        let own = page.changes.iter().filter(|change| is_selected(&change.service, change.fence));
+        if lacks_any(table, declared, own.map(|change| &change.service)) {
+            return None;
+        }
+        self.position = page.position;
+        Some(page)
+    }
+}
+
+/// Whether any of these services exists, and is not in the table.
+fn lacks_any<'a>(
+    table: &ServiceTable,
+    declared: &impl Declared,
+    names: impl Iterator<Item = &'a Arc<str>>,
+) -> bool {
+    let lacking = ServiceSelection::named(names.filter(|name| !table.has(name)).cloned());
+    !lacking.names.is_empty() && !declared.among(&lacking).is_empty()
+}

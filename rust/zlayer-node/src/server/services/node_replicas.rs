@@ -1,0 +1,78 @@
+//! Lists the replicas of services on one node.
+
+use std::sync::Arc;
+
+use zlayer_core::scope::Scope;
+use zlayer_core::service::ServiceRecord;
+use zlayer_raft::StateView;
+
+use super::feed_reader::{FeedReader, Shown};
+use super::queue_queries::answer;
+use super::state::Services;
+use super::table::{Item, ReplicaSummary};
+use super::{document, news};
+use crate::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
+use crate::requests::{
+    AdminError, AdminResponse, NodeReplicasQuery, ServiceSelection, TablePosition,
+};
+
+/// Answer on the leader.
+pub(crate) async fn from_planner(
+    services: &Arc<Services>,
+    query: NodeReplicasQuery,
+) -> Result<AdminResponse, AdminError> {
+    answer(services, None, move |planner, state, _| {
+        let replicas = assigned(state, &query).into_iter().filter_map(|(service, slot, fence)| {
+            let record =
+                service.slots.get(&slot)?.replicas.iter().find(|record| record.fence == fence)?;
+            let replica = document::replica(planner.fleet(), &service, slot, record, "", false);
+            Some(row(service.name.as_str().into(), fence, replica))
+        });
+        Some(sorted(replicas.collect()))
+    })
+    .await
+}
+
+/// Answer on a follower whose leader is of an earlier release, and sends it all replicas.
+pub(crate) async fn from_feed(
+    services: &Services,
+    query: &NodeReplicasQuery,
+) -> Result<AdminResponse, AdminError> {
+    let assigned = assigned(&services.common.state, query);
+    let names: Vec<String> =
+        assigned.into_iter().map(|(service, ..)| service.name.clone()).collect();
+    let reader =
+        FeedReader::new(ServiceSelection::named(names), Shown::Selected, TablePosition::default());
+    let page = news::next_page(services, reader, usize::MAX).await?;
+    let replicas = page.changes.into_iter().filter_map(|change| match change.item.as_deref()? {
+        Item::Replica(replica) if replica.node_id == query.node_id => {
+            Some(row(change.service, change.fence, replica.clone()))
+        }
+        _ => None,
+    });
+    Ok(sorted(replicas.collect()))
+}
+
+/// Return the service, the slot and the fence of each replica.
+fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRecord>, u32, u64)> {
+    let scope = Scope::of(query.project.as_deref());
+    state.with_state(|state| {
+        let items = state.assignments(query.node_id).into_iter().flat_map(|all| all.items());
+        let found = items.filter_map(|item| {
+            let service = state.service_by_id(item.service)?;
+            let is_listed = service.job.is_none() && scope.contains(&service.name);
+            is_listed.then(|| (Arc::clone(service), item.slot, item.fence))
+        });
+        found.collect()
+    })
+}
+
+fn row(service: Arc<str>, fence: u64, replica: ReplicaSummary) -> ReplicaOnNode {
+    let ReplicaSummary { slot, version, state, restarts, detail, .. } = replica;
+    ReplicaOnNode { service, fence, slot, version, state, restarts, detail }
+}
+
+fn sorted(mut items: Vec<ReplicaOnNode>) -> AdminResponse {
+    items.sort_by(|a, b| (&a.service, a.slot, a.fence).cmp(&(&b.service, b.slot, b.fence)));
+    AdminResponse::document(&ReplicasOnNode { items })
+}
