@@ -67,6 +67,6 @@ def install_key_file(
     if (there := read_cluster_id(folder)) != authority.cluster_id:
         raise IdentityError(
             f"{folder} belongs to cluster {there}, but {source} belongs to {authority.cluster_id};"
-            " to move this machine to that cluster, empty its data folder first"
+            " to move this machine to that cluster, set its data folder aside first"
         )
     return Authority.open(folder, passphrase=passphrase)

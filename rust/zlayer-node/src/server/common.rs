@@ -94,8 +94,8 @@ impl Common {
     pub(crate) fn fail_removed(&self) {
         self.failure.removed.store(true, Ordering::Release);
         self.fail(format!(
-            "server {} was removed from cluster {}, for good: ids are not used again; to join once more, empty its data \
-             folder and add it as a new server: with a token for servers, or in mode raft with {}",
+            "server {} was removed from cluster {}, for good: ids are not used again; to join once more, move its data \
+             folder aside and add it as a new server: with a token for servers, or in mode raft with {}",
             self.node_id, self.cluster_id, Advice::new(AdviceVerb::RaftAdd, "")
         ));
     }
