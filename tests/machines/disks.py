@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import base64
+import contextlib
+import fcntl
 import functools
 import hashlib
 import json
@@ -87,9 +89,11 @@ def installed_tree(system: str, wheel: Path) -> Path:
     version = wheel.name.split("-")[1]
     kept = folder / f"{version}-{hashlib.sha256(wheel.read_bytes()).hexdigest()[:12]}"
     if (kept / "tree").exists():
-        return kept / "tree"
-    for stale in folder.glob(f"{version}-*"):
-        shutil.rmtree(stale)
+        return _in_use(kept / "tree")
+    for stale in folder.glob(f"{version}-*/"):
+        with (stale / "lock").open("a") as lock, contextlib.suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            shutil.rmtree(stale)
     with tempfile.TemporaryDirectory(dir=folder) as work:
         tree = Path(work, "tree")
         subprocess.run(["cp", "--archive", "--link", folder / "tree", tree], check=True)
@@ -101,7 +105,13 @@ def installed_tree(system: str, wheel: Path) -> Path:
         env = {"PATH": "/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
         subprocess.run(["chroot", tree, "sh", "-c", install], env=env, umask=0o022, check=True)
         kept.mkdir()
-        return tree.rename(kept / "tree")
+        return _in_use(tree.rename(kept / "tree"))
+
+
+def _in_use(tree: Path) -> Path:
+    """Keeps other runs from deleting a tree until this process ends."""
+    fcntl.flock(os.open(tree.with_name("lock"), os.O_CREAT, 0o600), fcntl.LOCK_SH)
+    return tree
 
 
 def disk(system: str, wheel: Path) -> Path:
