@@ -245,6 +245,7 @@ def _unit_files(target: Target) -> Iterator[tuple[ManagedFile, str]]:
         profile=name if has_profile else None,
         variable_lines=daemon.variable_lines,
         late_mounts=late_mount_units(target.config.data_dir),
+        identity=getattr(target.config.cluster, "identity_dir", None),
     )
     if has_profile:
         yield ManagedFile.read(_PROFILES / name), units.PROFILE.format(name=name)

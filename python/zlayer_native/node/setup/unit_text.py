@@ -179,6 +179,7 @@ class Unit:
         profile: name of its AppArmor profile, if it needs one.
         variable_lines: lines that set its variables, from the unit that this one replaces.
         late_mounts: units of its folders' mounts that a boot does not wait for.
+        identity: the identity folder of a worker that has joined before its first start.
 
     Raises:
         ConfigError: the user is not a user's name, or a folder is relative.
@@ -195,6 +196,7 @@ class Unit:
     profile: str | None = None
     variable_lines: Sequence[str] = ()
     late_mounts: Sequence[str] = ()
+    identity: Path | None = None
 
     def __post_init__(self) -> None:
         if not _USER.fullmatch(self.user):
@@ -253,9 +255,16 @@ class Unit:
             mounts=self._mounts(),
             command=" ".join(map(_quoted, command)),
             user=self.user,
-            settings="\n".join([*self._folders(), *self._profile()]),
+            settings="\n".join([*self._folders(), *self._profile(), *self._wait_for_disk()]),
         )
         return head + self._of_replicas() + _TAIL.format(late_mounts="", wanted_by=daemon)
+
+    def _wait_for_disk(self) -> Iterator[str]:
+        if self.identity is not None:
+            script = 'until test -e "$0"; do sleep 1; done'
+            words = ("/bin/sh", "-c", script, str(self.identity))
+            yield "# A disk that is mounted later would hide the guard from the daemon."
+            yield "ExecStartPre=" + " ".join(map(_quoted, words))
 
     def _mounts(self) -> str:
         """Name the folders, the program and its configuration, and where their links lead."""
