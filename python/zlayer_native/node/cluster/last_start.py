@@ -79,7 +79,8 @@ async def refuse_copy(data_dir: Path, cluster_id: str, node_id: int, ca_pem: str
         raise ServerCopied(
             f"another machine is server {node_id}, at {last.peer_addr}, and {data_dir}"
             " is a copy of its data folder. Set the folder aside, and add this machine as a new"
-            " server. To move the server, stop it there, and copy its folder again"
+            " server; `zlayerd setup server --as-new` with a server token does both. To move the"
+            " server, stop it there, and copy its folder again"
         )
 
 
