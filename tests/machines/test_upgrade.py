@@ -29,7 +29,9 @@ def test_the_database_runs_on_and_a_second_setup_brings_the_new_units(tmp_path: 
                 fleet.wait_status(0)
             for machine, unit in units.items():
                 machine.sh(f"zlayerd setup {'server' if machine in fleet.servers else 'worker'}")
-                assert "remote-fs.target" in machine.sh(f"systemctl show -p After {unit}")
+                after = machine.sh(f"systemctl show -p After {unit}")
+                assert "nss-user-lookup.target" in after
+                assert ("remote-fs.target" in after) == (machine in fleet.workers)
         assert (fleet.workload.database_start(), fleet.workload.task_log()) == before
 
         with fleet.changing():
