@@ -37,7 +37,8 @@ fn what_ends_while_no_daemon_is_there_is_restarted_and_told_of_later() {
 fn a_watcher_is_told_of_all_and_then_of_each_change() {
     let guarded = Guarded::start();
     let mut daemon = guarded.connect();
-    daemon.start(script("web.1", 1, "exec sleep 1000"));
+    daemon.start(script("web.1", 1, "echo up; exec sleep 1000"));
+    daemon.until_output("web.1", "up\n"); // The end of its start is a change too.
     let mut watcher = guarded.connect();
     watcher.ask(json!({"do": "watch"}));
     let mut next = move || match watcher.events.pop_front() {
