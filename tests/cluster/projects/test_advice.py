@@ -58,6 +58,7 @@ VALUES = {
     "{kind}": ["service", "job"],
     "{noun}": ["service", "job"],
     "{expect.role}": ["client"],
+    "{subject.role}": ["server", "worker"],
     "{words[0]} …": ["true"],
     "--var {name}=VALUE": ["--var size=1"],
     "--fetch PATH -- COMMAND": ["--fetch made -- touch made"],

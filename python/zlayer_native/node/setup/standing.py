@@ -77,7 +77,7 @@ def _check_ended(unit: str) -> None:
         if time.monotonic() > deadline:
             raise ConfigError(
                 "--as-new: this server still runs, and the cluster may need its vote: remove it"
-                f" first with `zlayerd raft remove`, or to insist, run `systemctl stop {unit}`"
+                f" first with `zlayerd raft remove ID`, or to insist, run `systemctl stop {unit}`"
             )
         time.sleep(1)
 
