@@ -23,7 +23,7 @@ class Machine(abc.ABC):
     address: str
     #: Has its logs.
     folder: Path
-    #: Seconds for any one thing to happen, and between two looks for it.
+    #: Seconds for any one thing to happen, and between two checks for it.
     patience: float
     poll_interval: float
 

@@ -54,7 +54,7 @@ from zlayer_native.system.supervision import first_of, spawn, start
 _RETRY_SECS = 1.0
 #: Seconds between two looks while a stop waits for replicas to move.
 _LOOK_SECS = 0.2
-#: Seconds that the announcement of a restart may take, and between two looks for its answer.
+#: Seconds that the announcement of a restart may take, and between two checks for its answer.
 _ANNOUNCE_SECS, _ANNOUNCE_LOOK_SECS = 1.0, 0.02
 #: Seconds that a stop waits for the last outcomes of tasks to be recorded. Chosen: an election.
 _RECORD_SECS = 3.0

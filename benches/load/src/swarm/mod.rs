@@ -21,7 +21,7 @@ use crate::report::{Assigned, Beats, Report};
 use crate::report_turn::{ReportTurn, Target};
 use crate::turn_driver::{TurnPlan, drive_in_turn};
 
-/// Time between two looks for the file that ends the paced phase. Chosen.
+/// Time between two checks for the file that ends the paced phase. Chosen.
 const UNTIL_FILE_STEP: Duration = Duration::from_millis(100);
 
 /// Sessions that are replaced together. Chosen.

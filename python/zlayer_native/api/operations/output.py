@@ -27,7 +27,7 @@ from zlayer_native.system.supervision import start
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
 
-#: Seconds between two looks for new replicas of a service.
+#: Seconds between two checks for new replicas of a service.
 _SERVICE_SECS = 0.5
 #: Longest wait for a change of a job. Why a run waits may change without a new revision.
 _JOB_MS = 1000

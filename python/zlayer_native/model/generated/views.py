@@ -455,7 +455,7 @@ class NodesQuery(TypedDict):
     """Only nodes that it selects."""
     brief: NotRequired[bool]
     """
-    Leave out what takes a look at each replica of a node: its pinned services, and its
+    Leave out what needs a scan of all replicas of a node: its pinned services, and its
     devices and volumes in use.
     """
 

@@ -35,7 +35,7 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds after its last use at which an image goes, and between two looks for such. Chosen.
+#: Seconds after its last use at which an image goes, and between two checks for such. Chosen.
 _UNUSED_SECS, _LOOK_SECS = 30 * 86400, 86400
 #: Seconds between two lines of progress in a replica's log.
 _NOTE_SECS = 5.0

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 #: Requests of one stream at a time: a wait and a read for each replica that a reader may follow.
 _REQUESTS_MAX = 256
-#: Seconds between two looks for a log that is not there yet: at first, and at most.
+#: Seconds between two checks for a log that is not there yet: at first, and at most.
 _LOOK_SECS_MIN, _LOOK_SECS_MAX = 0.005, 0.25
 
 

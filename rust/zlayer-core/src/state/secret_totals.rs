@@ -1,4 +1,4 @@
-//! What a new secret has to know of all others, so that storing it does not take a look at each.
+//! What a new secret has to know of all others, so that storing it does not read each of them.
 
 use std::collections::BTreeSet;
 

@@ -20,7 +20,7 @@ pub struct NodesQuery {
     pub labels: Labels,
     /// Only nodes that it selects.
     pub selector: Selector,
-    /// Leave out what takes a look at each replica of a node: its pinned services, and its devices and volumes in use.
+    /// Leave out what needs a scan of all replicas of a node: its pinned services, and its devices and volumes in use.
     pub brief: bool,
 }
 

@@ -156,15 +156,15 @@ mod tests {
 
     #[test]
     fn a_long_line_costs_one_look_for_each_demand() {
-        let (mut line, looks) = (Line::default(), Cell::new(0));
+        let (mut line, visits) = (Line::default(), Cell::new(0));
         for number in 1..=2_000 {
             add(&mut line, number, number as u32 % 3, 0, number % 5 > 0);
         }
         let (rest, skipped) = line.skip(&key(0), |_| {
-            looks.set(looks.get() + 1);
+            visits.set(visits.get() + 1);
             true
         });
-        assert_eq!((rest.count(), skipped.len(), looks.get()), (0, 3, 3));
+        assert_eq!((rest.count(), skipped.len(), visits.get()), (0, 3, 3));
     }
 
     proptest! {

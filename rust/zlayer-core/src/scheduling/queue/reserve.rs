@@ -128,16 +128,16 @@ impl<'a> Filling<'a> {
         line: &'a Line,
         rest: &mut Rest<'a>,
     ) -> Option<Current<'a>> {
-        let mut looks = 0;
+        let mut visits = 0;
         loop {
             let (key, queued) = rest.next()?;
             if let Some(current) = self.open(owner, queued) {
                 return Some(current);
             }
-            looks += 1;
-            if looks > line.skip_cost() {
+            visits += 1;
+            if visits > line.skip_cost() {
                 let (after, skipped) = line.skip(key, |queued| self.is_hopeless(queued));
-                (*rest, looks) = (after, 0);
+                (*rest, visits) = (after, 0);
                 // Only the largest counts, so one entry stands for its group.
                 for queued in skipped {
                     self.pass_over(owner, queued);

@@ -183,7 +183,7 @@ impl ServiceFeed {
         }
     }
 
-    /// Begin a look of the leader: return what is selected, and the services to look at even if they have not changed.
+    /// Begin a pass of the leader: return what is selected, and the services to look at even if they have not changed.
     pub(crate) fn begin_look(
         &self,
         leader: LeaderId,

@@ -18,7 +18,7 @@ use crate::refusal::Refused;
 /// Time for a worker to send a heartbeat that it is asked for. Chosen: a machine that has rebooted behind a proxy waits as long.
 pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
 
-/// Time between two looks for that heartbeat.
+/// Time between two checks for that heartbeat.
 const BEAT_CHECK: Duration = Duration::from_millis(10);
 
 /// A machine that says that it is a node.

@@ -26,7 +26,7 @@ use crate::replicated::types::{LogEntry, LogId, Types, Vote};
 /// Bytes of a record of entries. Chosen: a fraction of what the log writes at once, and more than most batches.
 const RECORD_BYTES: usize = 256 << 10;
 
-/// Time between two looks for room in the log's queue. Only a flood of entries from a peer fills the queue.
+/// Time between two checks for room in the log's queue. Only a flood of entries from a peer fills the queue.
 const ROOM_WAIT: Duration = Duration::from_millis(1);
 
 /// The callback of a record: called when the record is durable, or never will be.

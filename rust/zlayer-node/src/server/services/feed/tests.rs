@@ -14,7 +14,7 @@ impl Declared for &[&str] {
     }
 }
 
-/// Take a look as the leader does. Each service that exists has three items.
+/// Make a pass as the leader does. Each service that exists has three items.
 fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
     let leader = LeaderId { term: 1, node: 1 };
     let (selected, unchecked) = feed.begin_look(leader, &declared);
