@@ -375,7 +375,8 @@ def test_a_failed_release_is_undone_as_a_whole_and_said(
         ("succeeded", commit, "First"),
     ]
     assert re.search(rf"1 +succeeded .* {commit[:8]} ", cluster.zlayerd("app", "status", "unit"))
-    with pytest.raises(zl.ConfigError, match=r"app.yaml:2.* unit-api belongs to application unit"):
+    taken = r"app.yaml:2.* unit-api belongs to application unit: give each application a project"
+    with pytest.raises(zl.ConfigError, match=taken):
         remote.apply(unit, app="other")
     cluster.zlayerd("app", "rm", "unit", "--yes", "--wait")
     assert not [one.name for one in remote.services.list() if one.name.startswith("unit-")]

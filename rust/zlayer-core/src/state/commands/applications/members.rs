@@ -48,7 +48,7 @@ impl State {
     ) -> Result<(), Refusal> {
         self.application_of(service).filter(|other| other.name != app).map_or(Ok(()), |other| {
             let why = format!(
-                "{} belongs to application {}: rename it, or remove it there first; see {}",
+                "{} belongs to application {}: give each application a project of its own, rename it, or remove it there first; see {}",
                 local_name(&service.name),
                 local_name(&other.name),
                 Advice::new(AdviceVerb::AppStatus, &other.name)
