@@ -40,8 +40,7 @@ for name, module, _ in VERBS:
         App.of_verb(module)
 for wing in (client, model):
     for found in pkgutil.walk_packages(wing.__path__, wing.__name__ + "."):
-        if not found.name.endswith(".launcher"):  # It is sent to a node as a file.
-            importlib.import_module(found.name)
+        importlib.import_module(found.name)
 """
 
 

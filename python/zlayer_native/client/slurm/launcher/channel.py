@@ -1,0 +1,110 @@
+"""Messages over a socket. Each is a JSON object with a `kind`, and may have bytes as its `data`.
+
+Sending never blocks. Buffers stay small all the same, because a step's input and output wait for
+acknowledgements. So a reader that is stuck holds up neither signals nor other steps.
+"""
+
+from __future__ import annotations
+
+import json
+import socket
+import struct
+from collections.abc import Callable
+from typing import Any
+
+from zlayer_native.client.slurm.launcher.loop import Loop
+
+Message = dict[str, Any]
+
+CHUNK_BYTES = 1 << 16
+#: The lengths of the object and of the data.
+_HEADER = struct.Struct("!II")
+#: Most bytes of a message. Linux allows a command and its variables 6 MiB, which JSON may expand.
+_MESSAGE_BYTES_MAX = 64 << 20
+
+
+class Channel:
+    """One connection. Its end, for whatever reason, arrives as a message of the kind `closed`."""
+
+    #: The errors that ask for another try.
+    not_ready: tuple[type[OSError], ...] = (BlockingIOError,)
+
+    def __init__(
+        self, loop: Loop, connection: socket.socket, receive: Callable[[Channel, Message], object]
+    ) -> None:
+        self.receive, self.is_open = receive, True
+        self._loop, self._socket = loop, connection
+        self._incoming, self._outgoing = bytearray(), bytearray()
+        connection.setblocking(False)
+        loop.readers[connection.fileno()] = self._read
+
+    def send(self, message: Message) -> None:
+        """Send a message, unless the connection has ended."""
+        if self.is_open:
+            text, data = json.dumps({**message, "data": None}).encode(), message.get("data", b"")
+            self._outgoing += _HEADER.pack(len(text), len(data)) + text + data
+            self._write()
+
+    def close(self) -> None:
+        """End the connection."""
+        if self.is_open:
+            self.is_open = False
+            self._loop.forget(self._socket.fileno())
+            self._socket.close()
+            self.receive(self, {"kind": "closed"})
+
+    def _write(self) -> None:
+        self._loop.writers.pop(self._socket.fileno(), None)
+        try:
+            while self._outgoing:
+                del self._outgoing[: self._socket.send(self._outgoing[:CHUNK_BYTES])]
+        except self.not_ready:
+            self._loop.writers[self._socket.fileno()] = self._write
+        except OSError:  # Reading finds the end, after the peer's last messages.
+            self._outgoing.clear()
+
+    def _read(self) -> None:
+        try:
+            chunk = self._socket.recv(CHUNK_BYTES)  # More than a record, so TLS holds nothing back.
+        except self.not_ready:
+            return
+        except OSError:
+            chunk = b""
+        if not chunk:
+            self.close()
+        self._incoming += chunk
+        while self.is_open and (message := self._next()):
+            self.receive(self, message)
+
+    def _next(self) -> Message | None:
+        if len(self._incoming) < _HEADER.size:
+            return None
+        text_bytes, data_bytes = _HEADER.unpack_from(self._incoming)
+        middle = _HEADER.size + text_bytes
+        if (end := middle + data_bytes) > _MESSAGE_BYTES_MAX:
+            self.close()
+        if len(self._incoming) < end:
+            return None
+        text, data = self._incoming[_HEADER.size : middle], bytes(self._incoming[middle:end])
+        del self._incoming[:end]
+        return {**json.loads(text), "data": data}
+
+
+def accept_all(
+    loop: Loop, listener: socket.socket, take: Callable[[socket.socket], object]
+) -> None:
+    """Pass on each connection that a listener gets."""
+
+    def watch() -> None:
+        if listener.fileno() >= 0:
+            loop.readers[listener.fileno()] = accept
+
+    def accept() -> None:
+        try:
+            take(listener.accept()[0])
+        except OSError:  # The caller has gone, or there is no descriptor until a step ends.
+            loop.forget(listener.fileno())
+            loop.after(0.1, watch)
+
+    listener.setblocking(False)
+    watch()

@@ -1,0 +1,132 @@
+"""The variables of a script, and those that a node adds to the tasks of a step."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from zlayer_native.client.slurm.launcher.layout import Host
+from zlayer_native.client.slurm.launcher.plan import Plan, Refusal
+
+#: Names the launcher's folder on this node.
+FOLDER = "ZLAYER_SBATCH_DIR"
+VISIBLE_GPUS, GPU_NUMBERS = "CUDA_VISIBLE_DEVICES", "ZLAYER_DEVICES_GPU_INDICES"
+#: The worker's variables that Slurm does not set, and that a script may use for itself.
+_NOT_OF_SLURM = (
+    *("JOB_", "TASK_", "REPLICA_", "PYTHONUNBUFFERED", "SBATCH_"),
+    *("RANK", "WORLD_SIZE", "NODE_RANK", "NNODES", "LOCAL_", "MASTER_", "PORT_MASTER"),
+)
+#: Variables that describe the node, so the caller's would be wrong.
+_OF_NODE = (VISIBLE_GPUS, "CUDA_DEVICE_ORDER", "ZLAYER_")
+#: Seconds for a login's profile, which may load modules from a slow file system.
+_LOGIN_SECS = 120
+
+
+def read_variables(path: str = "/proc/self/environ") -> dict[str, str]:
+    """Return the variables that this process started with; Python may have added a locale."""
+    with open(path, "rb") as file:
+        items = os.fsdecode(file.read()).split("\0")
+    return dict(item.split("=", 1) for item in items if "=" in item[1:] and item[0] != "=")
+
+
+def node_variables(plan: Plan, task: dict[str, str], folder: str) -> dict[str, str]:
+    """Return those of the task's variables that the job's programs get."""
+    found = {name: one for name, one in task.items() if not name.startswith(_NOT_OF_SLURM)}
+    if plan.get("as_slurm") and GPU_NUMBERS in task:
+        found[VISIBLE_GPUS] = task[GPU_NUMBERS]
+    return {**found, FOLDER: folder}
+
+
+def slurm_variables(plan: Plan, task: dict[str, str]) -> dict[str, str]:
+    """Return Slurm's variables, except for those that depend on the other nodes."""
+    assert sys.platform == "linux"
+    import pwd
+
+    found, job, host = dict(plan["slurm"]), task["JOB_NAME"], os.uname().nodename
+    if plan["array"]:
+        position = int(task["TASK_INDEX"])
+        for first, stop, step in plan["array"]:
+            if position < len(indices := range(first, stop, step)):
+                break
+            position -= len(indices)
+        index = indices[position]
+        found.update(SLURM_ARRAY_JOB_ID=job, SLURM_ARRAY_TASK_ID=str(index))
+        job += f"{index:07d}"  # Each task has a number of its own, far above those of other jobs.
+    try:
+        user = pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        user = str(os.getuid())
+    found.update(SLURM_JOB_ID=job, SLURM_JOBID=job, SLURMD_NODENAME=host.partition(".")[0])
+    found.update(SLURM_JOB_USER=user, SLURM_JOB_UID=str(os.getuid()))
+    found.update(SLURM_JOB_GID=str(os.getgid()), HOSTNAME=host, ENVIRONMENT="BATCH")
+    if GPU_NUMBERS in task:
+        found["SLURM_JOB_GPUS"] = task[GPU_NUMBERS]
+    if task.get("TASK_RESTARTS", "0") != "0":
+        found["SLURM_RESTART_COUNT"] = task["TASK_RESTARTS"]
+    return found
+
+
+def host_variables(hosts: list[Host]) -> dict[str, str]:
+    """Return those of Slurm's variables that describe the job's nodes."""
+    names = ",".join(host.name for host in hosts)
+    return {
+        **dict.fromkeys(("SLURM_JOB_NODELIST", "SLURM_NODELIST"), names),
+        "SLURMD_NODENAME": hosts[0].name,
+    }
+
+
+def script_variables(plan: Plan, node: dict[str, str]) -> dict[str, str]:
+    """Return the script's variables, without Slurm's."""
+    found = {**node, **(_login_variables(node) if plan.get("login") else {})}
+    if plan.get("keeps_path"):
+        found["PATH"] = node.get("PATH", os.defpath)
+    found = _on_node({**found, **plan["variables"]}, node)
+    path, commands = found.get("PATH", os.defpath), f"{node[FOLDER]}/bin"
+    found["PATH"] = f"{commands}:{path}" if plan.get("as_slurm") else f"{path}:{commands}"
+    return {**found, "PWD": os.getcwd()}
+
+
+def step_variables(exported: dict[str, str], node: dict[str, str]) -> dict[str, str]:
+    """Return the variables of `srun` as they must be on this node."""
+    found = _on_node(exported, node)
+    if VISIBLE_GPUS in exported:  # The script's choice, unless the job has GPUs to hand out.
+        found[VISIBLE_GPUS] = exported[VISIBLE_GPUS]
+    if "PATH" in exported and FOLDER in exported:
+        found["PATH"] = exported["PATH"].replace(exported[FOLDER], node[FOLDER])
+    return found
+
+
+def _on_node(variables: dict[str, str], node: dict[str, str]) -> dict[str, str]:
+    found = {**variables, **{name: one for name, one in node.items() if name.startswith(_OF_NODE)}}
+    if not os.access(found.get("TMPDIR", ""), os.W_OK):  # It is of another machine.
+        found["TMPDIR"] = node["TMPDIR"]
+    return found
+
+
+def _login_variables(node: dict[str, str]) -> dict[str, str]:
+    """Return what the account's login shell exports. Its `PATH` ends with the worker's."""
+    import subprocess
+
+    path = f"{node[FOLDER]}/login"
+    # An account for services has `nologin`, and a profile may replace its shell with another.
+    for shell in filter(os.path.exists, (node.get("SHELL", ""), "/bin/bash", "/bin/sh")):
+        try:
+            subprocess.run(  # noqa: S603
+                [f"-{os.path.basename(shell)}", "-c", f"/bin/cat /proc/self/environ >'{path}'"],
+                executable=shell,
+                env=node,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                timeout=_LOGIN_SECS,
+                check=False,
+            )
+            found = read_variables(path)
+        except OSError:
+            continue
+        except subprocess.TimeoutExpired:
+            why = f"the profile of {shell} has not ended within {_LOGIN_SECS} s"
+            raise Refusal(f"{why}; repair it, or submit with --export=ALL") from None
+        folders = f"{found.get('PATH', '')}:{node.get('PATH', '')}".split(":")
+        return {**found, "PATH": ":".join(filter(None, dict.fromkeys(folders)))}
+    print("sbatch: warning: no login shell could be run, so its variables are missing", flush=True)
+    return {}

@@ -1,0 +1,57 @@
+"""The input and output files of a script or a step."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from zlayer_native.client.slurm.launcher.plan import Refusal
+
+#: What Slurm has for `%a` outside an array.
+_NO_INDEX = "4294967294"
+
+
+def file_name(pattern: str, env: dict[str, str]) -> str:
+    """Replace `%j` and the like from the variables of a script or task; a backslash prevents it."""
+    if "\\" in pattern:
+        return pattern.replace("\\", "")
+    job, step = env["SLURM_JOB_ID"], env.get("SLURM_STEP_ID")
+    numbers = {"A": env.get("SLURM_ARRAY_JOB_ID", job), "J": job, "j": job}
+    numbers.update(n=env["SLURM_NODEID"], t=env["SLURM_PROCID"])
+    numbers["a"] = env["SLURM_ARRAY_TASK_ID"] if "SLURM_ARRAY_JOB_ID" in env else _NO_INDEX
+    if step:
+        numbers["s"] = step
+    texts = {"N": env["SLURMD_NODENAME"], "u": env["SLURM_JOB_USER"], "x": env["SLURM_JOB_NAME"]}
+    texts.update({"s": "batch", "%": "%"})
+
+    def replaced(found: re.Match[str]) -> str:
+        if found[2] not in numbers:
+            return texts.get(found[2], found[0])
+        number = numbers[found[2]].zfill(min(int(found[1] or 0), 10))
+        return f"{number}.{step}" if step and found[2] == "J" else number
+
+    return re.sub("%([0-9]{0,9})(.)", replaced, pattern)
+
+
+def open_input(path: str, env: dict[str, str]) -> int:
+    """Open a file for reading, or raise `Refusal`."""
+    try:
+        return os.open(os.path.abspath(path), os.O_RDONLY)
+    except OSError as error:
+        raise _refusal(error, env) from None
+
+
+def open_output(path: str, env: dict[str, str], *, appends: bool) -> int:
+    """Open a file for writing, and create its folder; or raise `Refusal`."""
+    mode = os.O_WRONLY | os.O_CREAT | os.O_APPEND | (0 if appends else os.O_TRUNC)
+    path = os.path.abspath(path)
+    try:
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        return os.open(path, mode, 0o666)
+    except OSError as error:
+        raise _refusal(error, env) from None
+
+
+def _refusal(error: OSError, env: dict[str, str]) -> Refusal:
+    who = f"{env['SLURM_JOB_USER']} on {env['SLURMD_NODENAME']}"
+    return Refusal(f"{error.filename} can't be opened by {who}: {error.strerror}")

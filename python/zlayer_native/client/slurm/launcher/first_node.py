@@ -1,0 +1,205 @@
+"""The launcher of the job's first node: the script's parent, which decides how the job ends."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+import time
+
+from zlayer_native.client.slurm.launcher import environment, files, processes, requests
+from zlayer_native.client.slurm.launcher.channel import Channel, Message
+from zlayer_native.client.slurm.launcher.layout import Demand
+from zlayer_native.client.slurm.launcher.node import CHECK_SECS, TIME_LIMIT, Node
+from zlayer_native.client.slurm.launcher.plan import REQUEUE_CODE, Refusal
+from zlayer_native.client.slurm.launcher.steps import Steps
+
+assert sys.platform == "linux"
+
+_PASSED_ON = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+_OF_KEYBOARD = (signal.SIGINT, signal.SIGQUIT)
+
+
+class FirstNode:
+    """Runs the script with these resource limits, once all nodes are there."""
+
+    def __init__(self, node: Node, limits: dict[str, int]) -> None:
+        self._node, self._plan, self._limits = node, node.plan, limits
+        self._links: dict[int, Channel] = {}
+        self._hosts = [node.host()]
+        self._steps = Steps(self._hosts, node.slurm, self._order)
+        node.report = self._steps.report
+        #: The script's process while it runs, and then its exit code.
+        self._script: list[int] = []
+        self._code = -int(signal.SIGTERM)
+        #: Why the job ends before its script, if it does.
+        self._reason: str | None = None
+        self._is_terminated = self._wants_requeue = self._has_killed = False
+        self._log = os.dup(2)
+        self._streams: list[int] = []
+
+    def run(self) -> int:
+        """Run the job; return its exit code, which is negative for a signal."""
+        node = self._node
+        try:
+            self._start()
+        except Refusal as refusal:
+            if self._streams:
+                self._tell(f"sbatch: error: {refusal}")
+            raise
+        node.loop.run_until(lambda: not self._script)
+        if not node.is_stopping:  # The worker stops what else the script has left.
+            self._stop_nodes(only_steps=True)
+            self._kill_later()
+        node.loop.run_until(
+            lambda: self._has_killed or (node.has_stopped() and not self._steps.running), CHECK_SECS
+        )
+        if self._reason == TIME_LIMIT:  # If this node ended before its own, it would seem to fail.
+            node.loop.run_until(lambda: self._is_terminated)
+        return self._exit_code()
+
+    def _exit_code(self) -> int:
+        if self._plan.get("requeue", True):
+            if self._wants_requeue and not self._is_terminated:
+                print(f"the exit code {REQUEUE_CODE} asks for a requeue", flush=True)
+                return REQUEUE_CODE
+            if self._code == REQUEUE_CODE:
+                self._tell(f"sbatch: the exit code {REQUEUE_CODE} is reserved, and counts as 1")
+                return 1
+        return self._code or int(self._reason is not None)
+
+    def _start(self) -> None:
+        node, plan = self._node, self._plan
+        is_barred = "SLURM_RESTART_COUNT" in node.slurm and not plan.get("requeue", True)
+        if "command" not in plan:
+            self._open_files(appends=plan["appends"] or is_barred)
+        if is_barred:
+            raise Refusal("the job was interrupted, and --no-requeue forbids a second start")
+        env = environment.script_variables(plan, node.variables)
+        node.loop.on_signals(self._terminate, signal.SIGTERM)
+        node.loop.on_signals(self._pass_on, *_PASSED_ON, *_OF_KEYBOARD)
+        if "key" in plan:
+            from zlayer_native.client.slurm.launcher.gang import gather
+
+            self._hosts[:] = gather(node, self._links, self._from_node)
+        if node.is_stopping:
+            return
+        node.slurm.update(environment.host_variables(self._hosts))
+        requests.serve(node, self._act)
+        # As the kernel reads it, which would refuse a script on a file system with `noexec`.
+        interpreter = plan["script"].partition("\n")[0][2:].strip().split(None, 1)
+        script = [*interpreter, f"{node.folder}/slurm_script", *plan["arguments"]]
+        command, env = plan.get("command", script), {**env, **node.slurm}
+        program = processes.Program(command, env, ".", plan["umask"], self._limits, self._streams)
+        self._script = [node.children.start(program, self._ended, self._failed)]
+        if plan["signal"]:
+            number, delay = plan["signal"]
+            whom = "steps" if plan.get("signal_steps") else "batch"
+            node.loop.after(max(1, delay - processes.own_age()), lambda: self._signal(number, whom))
+
+    def _open_files(self, *, appends: bool) -> None:
+        """Open the script's input, output and error files, and name the output in the log."""
+        plan, env = self._plan, self._node.slurm
+        os.umask(plan["umask"])
+        patterns = plan["input"], plan["output"], plan["error"]
+        source, *targets = (os.path.abspath(files.file_name(one, env)) for one in patterns)
+        opened = (files.open_output(path, env, appends=appends) for path in targets)
+        self._streams = [files.open_input(source, env), *opened]
+        index = f"array index {env['SLURM_ARRAY_TASK_ID']}: " if plan["array"] else ""
+        print(f"{index}the output is in {' and '.join(dict.fromkeys(targets))}", flush=True)
+
+    def _failed(self, error: OSError) -> int:
+        what = "sbatch: error: the script's interpreter" if self._streams else "srun: error:"
+        line = f"{what} {error.filename} can't be started: {error.strerror}"
+        self._tell(line)
+        if self._streams:
+            os.write(self._log, os.fsencode(f"{line}\n"))
+        return 127
+
+    def _ended(self, code: int) -> None:
+        self._script, self._code = [], code
+
+    def _tell(self, line: str) -> None:
+        with contextlib.suppress(OSError):  # A full disk must not keep the job from stopping.
+            os.write(self._streams[2] if self._streams else self._log, os.fsencode(f"{line}\n"))
+
+    def _order(self, rank: int, order: Message) -> None:
+        if rank:
+            self._links[rank].send(order)
+        else:
+            self._node.obey(order)
+
+    def _from_node(self, link: Channel, message: Message) -> None:
+        if "step" in message:
+            self._steps.report(message)
+        elif message["kind"] == "stopping":
+            self._stop(message["reason"], requeues=True)
+        elif message["kind"] == "closed":
+            self._stop("NODE FAILURE", requeues=True)
+            self._kill_later()
+            self._steps.announce_loss(next(n for n, one in self._links.items() if one is link))
+        else:
+            self._act(link, message)
+
+    def _act(self, caller: Channel, request: Message) -> None:
+        kind = request["kind"]
+        if kind == "step":
+            if self._node.is_stopping:
+                raise Refusal("the job is ending")
+            self._steps.add(caller, Demand(**request["demand"]))
+        elif kind == "requeue":
+            self._stop("JOB REQUEUE", requeues=True)
+            self._kill_later()
+        elif request["only"] is not None:
+            self._steps.signal(request["number"], request["only"])
+        elif kind == "signal":
+            self._signal(request["number"], request["whom"])
+        else:
+            self._stop("")
+            self._kill_later()
+
+    def _terminate(self, _: int) -> None:
+        self._is_terminated = True
+        self._stop(self._node.stop_reason())
+
+    def _pass_on(self, number: int) -> None:
+        if self._streams or number not in _OF_KEYBOARD:  # A terminal has signalled the command.
+            self._signal(number, "batch")
+
+    def _signal(self, number: int, whom: str) -> None:
+        if whom != "batch":
+            self._steps.signal(number)
+        if whom == "batch":
+            processes.send_signal(self._script, number)
+        elif whom == "full":
+            processes.send_signal(self._outside_steps(), number)
+
+    def _outside_steps(self) -> list[int]:
+        """Return the script and its programs, but no `srun`: its tasks would be signalled twice."""
+        return [pid for pid in processes.descendants(self._script) if not processes.is_srun(pid)]
+
+    def _stop(self, reason: str, *, requeues: bool = False) -> None:
+        """End the job before its script has. Tools search the output for this line of Slurm."""
+        if self._node.is_stopping:
+            return
+        self._reason, self._wants_requeue = reason, requeues
+        job = f"JOB {self._node.slurm['SLURM_JOB_ID']} ON {self._hosts[0].name}"
+        when = time.strftime("%Y-%m-%dT%H:%M:%S") + (reason and f" DUE TO {reason}")
+        self._tell(f"slurmstepd: error: *** {job} CANCELLED AT {when} ***")
+        self._stop_nodes(only_steps=False)
+
+    def _stop_nodes(self, *, only_steps: bool) -> None:
+        self._steps.announce_end()
+        for rank in (0, *self._links):
+            self._order(rank, {"kind": "stop", "only_steps": only_steps})
+
+    def _kill_later(self) -> None:
+        """Kill in time: at its time limit, a job that has ended or was requeued would fail."""
+        left, usual = self._node.seconds_left(), processes.KILL_AFTER_SECS
+        self._node.loop.after(left if 0 < left < usual else usual, self._kill)
+
+    def _kill(self) -> None:
+        self._has_killed = True
+        for rank in (0, *self._links):
+            self._order(rank, {"kind": "kill"})

@@ -1,0 +1,27 @@
+"""Resource limits, which pass from `sbatch` to its script, and from `srun` to its tasks."""
+
+from __future__ import annotations
+
+import sys
+
+_NAMES = ("AS", "CORE", "CPU", "DATA", "FSIZE", "MEMLOCK", "NOFILE", "NPROC", "RSS", "STACK")
+
+
+def caller_limits() -> dict[str, int]:
+    """Return this process's soft limits. Those of another system mean nothing on a node."""
+    if sys.platform != "linux":
+        return {}
+    import resource
+
+    return {name: resource.getrlimit(getattr(resource, f"RLIMIT_{name}"))[0] for name in _NAMES}
+
+
+def set_limits(limits: dict[str, int]) -> None:
+    """Set soft limits, each at most to its hard limit; -1 asks for that."""
+    assert sys.platform == "linux"
+    import resource
+
+    for name, soft in limits.items():
+        kind = getattr(resource, f"RLIMIT_{name}")
+        hard = resource.getrlimit(kind)[1]
+        resource.setrlimit(kind, (hard if soft < 0 or 0 <= hard < soft else soft, hard))

@@ -1,0 +1,134 @@
+"""What the launcher does on every node: it runs the tasks of steps, and stops them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from functools import partial
+
+from zlayer_native.client.slurm.launcher import environment, processes
+from zlayer_native.client.slurm.launcher.channel import Message
+from zlayer_native.client.slurm.launcher.layout import Host
+from zlayer_native.client.slurm.launcher.loop import Loop
+from zlayer_native.client.slurm.launcher.plan import Plan
+from zlayer_native.client.slurm.launcher.tasks import Tasks
+
+assert sys.platform == "linux"
+
+#: Seconds by which the worker's count towards the time limit may be ahead of the launcher's.
+_LIMIT_MARGIN_SECS = 2.0
+#: Seconds between checks of the processes that were asked to end.
+CHECK_SECS = 0.1
+TIME_LIMIT = "TIME LIMIT"
+#: Slurm's words for the causes of a stop.
+_REASONS = {
+    "cancelled": "",
+    "removed": "",
+    "preempted": "PREEMPTION",
+    "requeued": "JOB REQUEUE",
+    "gang_broken": "NODE FAILURE",
+}
+
+
+class Node:
+    """The job's part of this node.
+
+    Attributes:
+        task: the variables that the worker has set.
+        variables: those of them that the job's programs get.
+        slurm: Slurm's variables.
+        report: sends a step's message towards its `srun`.
+    """
+
+    def __init__(self, plan: Plan, task: dict[str, str], folder: str) -> None:
+        self.plan, self.task, self.folder = plan, task, folder
+        self.rank = int(task.get("RANK", 0))
+        self.variables = environment.node_variables(plan, task, folder)
+        self.slurm = environment.slurm_variables(plan, task)
+        self.loop = Loop()
+        self.children = processes.Children(self.loop)
+        self.report: Callable[[Message], object] = lambda _: None
+        self.is_stopping = False
+        self._steps: dict[int, Tasks] = {}
+        self._signalled: list[int] = []
+
+    def host(self) -> Host:
+        """Describe this node."""
+        name, gpus = self.slurm["SLURMD_NODENAME"], self.task.get(environment.GPU_NUMBERS)
+        cpus = int(self.slurm["SLURM_CPUS_ON_NODE"])
+        address = self.task.get("REPLICA_ADDRESS", name)
+        return Host(name, name, address, cpus, len(gpus.split(",")) if gpus else 0)
+
+    def seconds_left(self) -> float:
+        """Return for how long the job is sure to stay within its time limit."""
+        limit = self.plan.get("time_limit") or float("inf")
+        return limit - _LIMIT_MARGIN_SECS - processes.own_age()
+
+    def stop_reason(self) -> str:
+        """Return why the worker stops the job, in Slurm's words; empty if that is not known."""
+        try:
+            with open(f"{self.task['REPLICA_FILES']}/.stop-cause", encoding="utf-8") as file:
+                cause = file.read().strip()
+        except OSError:
+            return TIME_LIMIT if self.seconds_left() <= 0 else ""
+        return _REASONS.get(cause, cause.upper().replace("_", " "))
+
+    def obey(self, order: Message) -> None:
+        """Carry out an order of the first node."""
+        kind = order["kind"]
+        if kind == "stop":
+            self.stop(only_steps=order["only_steps"])
+        elif kind == "kill":
+            processes.kill_all()
+        elif kind == "start":
+            self._start(order)
+        elif (tasks := self._steps.get(order["step"])) is None:
+            return
+        elif kind == "signal":
+            tasks.signal(order["number"])
+        elif kind == "input":
+            tasks.feed(order["data"])
+        elif kind == "written":
+            tasks.acknowledge(order["size"])
+        elif kind == "abandon":
+            tasks.abandon()
+
+    def stop(self, *, only_steps: bool = False) -> None:
+        """Ask the job's processes to end, once: many take a second signal as an order to quit."""
+        if self.is_stopping:
+            return
+        self.is_stopping = True
+        for tasks in self._steps.values():
+            tasks.is_stopping = True
+        leaders = {pid for tasks in self._steps.values() for pid in tasks.leaders}
+        self._signalled = processes.descendants(leaders if only_steps else None)
+        processes.terminate(self._signalled)
+
+    def abandon_steps(self) -> None:
+        """Drop the output of all steps from now on."""
+        for tasks in [*self._steps.values()]:
+            tasks.abandon()
+
+    def has_stopped(self) -> bool:
+        """Return whether all processes that were asked to end have done so."""
+        while self._signalled and not processes.is_running(self._signalled[-1]):
+            self._signalled.pop()
+        return not self._signalled
+
+    def _start(self, order: Message) -> None:
+        report = partial(self._report, order["step"])
+        if self.is_stopping:
+            report({"kind": "refused", "why": "the job is ending"})
+            return
+        tasks = self._steps[order["step"]] = Tasks(self.loop, report)
+        try:
+            tasks.start(order, self.children, self.variables)
+        except OSError as error:
+            why = f"the tasks can't be started on {self.host().name}: {error.strerror}"
+            report({"kind": "refused", "why": why})
+            tasks.abandon()
+
+    def _report(self, step: int, message: Message) -> None:
+        if message["kind"] == "done":
+            del self._steps[step]
+        self.report({**message, "step": step, "node": self.rank})

@@ -1,0 +1,44 @@
+"""The launcher's socket, on which Slurm's commands make their requests."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from zlayer_native.client.slurm.launcher.channel import Channel, Message, accept_all
+from zlayer_native.client.slurm.launcher.folder import open_socket
+from zlayer_native.client.slurm.launcher.node import Node
+from zlayer_native.client.slurm.launcher.plan import Refusal
+
+
+def serve(node: Node, act: Callable[[Channel, Message], object]) -> None:
+    """Take requests for a `step`, a `requeue`, a `signal` or a `cancel`; `act` may refuse them."""
+
+    def receive(caller: Channel, request: Message) -> None:
+        try:
+            if request["kind"] == "step":
+                act(caller, request)
+            elif request["kind"] != "closed":
+                _control(node, caller, request, act)
+        except Refusal as refusal:
+            caller.send({"kind": "refused", "why": str(refusal)})
+
+    listener = open_socket(node.folder, listens=True)
+    accept_all(node.loop, listener, lambda connection: Channel(node.loop, connection, receive))
+
+
+def _control(
+    node: Node, caller: Channel, request: Message, act: Callable[[Channel, Message], object]
+) -> None:
+    slurm = node.slurm
+    own = ["self", slurm["SLURM_JOB_ID"]]
+    if node.plan["array"]:
+        own.append(f"{slurm['SLURM_ARRAY_JOB_ID']}_{slurm['SLURM_ARRAY_TASK_ID']}")
+    found = re.fullmatch(r"(\w+)(?:\.([0-9]{1,9}))?", request["job"])
+    if not found or found[1] not in own:
+        caller.send({"kind": "elsewhere"})
+        return
+    if request["kind"] == "requeue" and not node.plan.get("requeue", True):
+        raise Refusal(f"job {slurm['SLURM_JOB_ID']} can't be requeued: it has --no-requeue")
+    act(caller, {**request, "only": found[2] and int(found[2])})
+    caller.send({"kind": "accepted"})

@@ -1,0 +1,185 @@
+"""`srun` inside a job: has the launchers start a step's tasks, and follows them to their end."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+
+from zlayer_native.client.slurm.launcher.channel import CHUNK_BYTES, Channel, Message
+from zlayer_native.client.slurm.launcher.environment import read_variables
+from zlayer_native.client.slurm.launcher.files import file_name, open_input
+from zlayer_native.client.slurm.launcher.folder import open_socket
+from zlayer_native.client.slurm.launcher.limits import caller_limits, set_limits
+from zlayer_native.client.slurm.launcher.loop import Loop
+from zlayer_native.client.slurm.launcher.plan import Refusal
+from zlayer_native.client.slurm.launcher.processes import KILL_AFTER_SECS
+from zlayer_native.client.slurm.launcher.srun_options import Options, usage
+from zlayer_native.client.slurm.launcher.srun_orders import start_orders
+from zlayer_native.client.slurm.launcher.srun_output import Output
+
+assert sys.platform == "linux"
+
+_PASSED_ON = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGINT)
+#: As under Slurm, these kill the step.
+_ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+
+
+def srun(words: list[str], folder: str) -> int:
+    """Run a step in the job of this folder; return the highest exit code of its tasks."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:  # The caller has closed a stream.
+        pass
+    os.close(descriptor)
+    env = read_variables()
+    options = Options(words, env)
+    if "help" in options.given:
+        print(usage())
+        return 0
+    if "pty" in options.given:
+        raise Refusal("--pty: a step has no terminal; enter the job with `zlayerd exec -it`")
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    try:
+        return _Step(options, env, folder).run()
+    except BrokenPipeError:
+        return 128 + signal.SIGPIPE
+    except OSError as error:
+        raise Refusal(f"the step's folder or output can't be used: {error.strerror}") from None
+
+
+class _Step:
+    def __init__(self, options: Options, env: dict[str, str], folder: str) -> None:
+        self._options, self._env, self._limits = options, env, caller_limits()
+        set_limits({"NOFILE": -1})  # Each task may have files of its own.
+        self._loop = Loop()
+        self._channel = Channel(self._loop, open_socket(folder), self._receive)
+        self._number: int | None = None
+        #: The start orders of the nodes that are not done, and the exit codes by rank.
+        self._nodes: dict[int, Message] = {}
+        self._codes: dict[int, int] = {}
+        #: The nodes that read the input, and those that have yet to take its last part.
+        self._readers: set[int] = set()
+        self._behind: set[int] = set()
+        self._input = 0
+        self._is_ending = self._is_cut_short = False
+
+    def run(self) -> int:
+        self._channel.send({"kind": "step", "demand": self._options.demand()._asdict()})
+        self._loop.run_until(lambda: self._number is not None and not self._nodes)
+        # Slurm compares wait statuses, so any exit code outranks a signal.
+        code = max(self._codes.values(), key=lambda one: (one > 0, abs(one)), default=0)
+        return 128 - code if code < 0 else code or int(self._is_cut_short)
+
+    def _receive(self, _: Channel, message: Message) -> None:
+        kind, node = message["kind"], message.get("node", 0)
+        if kind in ("refused", "closed"):
+            raise Refusal(message.get("why", "the job has ended"))
+        if kind == "placed":
+            self._start(message)
+        elif kind == "output":
+            self._output.write(message["rank"], message["stream"], message["data"])
+            self._send(node, {"kind": "written", "size": len(message["data"])})
+        elif kind == "taken":
+            self._taken(node, wants_more=message["wants_more"])
+        elif kind == "exit":
+            self._exited(node, message["rank"], message["code"])
+        elif kind in ("done", "lost") and node in self._nodes:
+            self._done(node, is_lost=kind == "lost")
+        elif kind == "waiting" and "quiet" not in self._options.given:
+            _say("the step waits for cores or GPUs that other steps hold; --overlap shares them")
+        elif kind == "aborted":
+            self._is_ending = True
+        elif kind == "pong" and not self._is_ending:
+            _say("forcing job termination")
+            self._signal(signal.SIGKILL)
+
+    def _start(self, placed: Message) -> None:
+        given = self._options.given
+        orders = start_orders(self._options, self._env, self._limits, placed)
+        tasks = {
+            task["rank"]: {**placed["slurm"], **order["env"], **task["env"]}
+            for order in orders
+            for task in order["tasks"]
+        }
+        source = given.get("input", "all")
+        if source.lower() not in ("all", "none") and not source.isdecimal():
+            path, *others = {file_name(source, env) for env in tasks.values()}
+            if others:
+                raise Refusal("--input: all tasks read one file; let each open its own instead")
+            self._input = open_input(path, tasks[0])
+        self._output = Output(given, tasks)
+        self._number = placed["step"]
+        self._loop.on_signals(self._signal, *_PASSED_ON)
+        # If the whole job ends, the tasks get time to save. That news comes before the answer.
+        self._loop.on_signals(lambda _: self._channel.send({"kind": "ping"}), *_ENDING)
+        for order in orders:
+            self._nodes[order["node"]] = order
+            self._send(order["node"], order)
+            if any(task["has_input"] for task in order["tasks"]):
+                self._readers.add(order["node"])
+        self._watch_input()
+        if seconds := self._options.time_limit():
+            self._loop.after(seconds, lambda: self._end("it has reached its TIME LIMIT"))
+
+    def _send(self, node: int, message: Message) -> None:
+        self._channel.send({**message, "node": node, "step": self._number})
+
+    def _signal(self, number: int) -> None:
+        for node in self._nodes:
+            self._send(node, {"kind": "signal", "number": number})
+
+    def _end(self, why: str, number: int = signal.SIGTERM) -> None:
+        if not self._is_ending:
+            self._is_ending = self._is_cut_short = True
+            _say(f"error: ending step {self._number}: {why}")
+            self._signal(number)
+            self._loop.after(KILL_AFTER_SECS, lambda: self._signal(signal.SIGKILL))
+
+    def _exited(self, node: int, rank: int, code: int) -> None:
+        self._output.flush(rank)
+        if not self._codes and (seconds := self._options.number("wait")):
+            why = f"its first task ended {seconds} s ago"
+            self._loop.after(seconds, lambda: self._end(why, signal.SIGKILL))
+        self._codes[rank] = code
+        if code:
+            how = f"Exited with exit code {code}" if code > 0 else signal.strsignal(-code)
+            _say(f"error: {self._nodes[node]['env']['SLURMD_NODENAME']}: task {rank}: {how}")
+            if self._options.number("kill-on-bad-exit"):
+                self._end(f"task {rank} has failed")
+
+    def _done(self, node: int, *, is_lost: bool) -> None:
+        order = self._nodes.pop(node)
+        for task in order["tasks"]:
+            self._output.flush(task["rank"])
+        self._taken(node, wants_more=False)
+        if is_lost:
+            self._is_cut_short = True
+            _say(f"error: Node failure on {order['env']['SLURMD_NODENAME']}")
+
+    def _taken(self, node: int, *, wants_more: bool) -> None:
+        self._behind.discard(node)
+        if not wants_more:
+            self._readers.discard(node)
+        self._watch_input()
+
+    def _watch_input(self) -> None:
+        self._loop.forget(self._input)
+        if self._readers and not self._behind:
+            self._loop.readers[self._input] = self._read_input
+
+    def _read_input(self) -> None:
+        try:
+            data = os.read(self._input, CHUNK_BYTES)
+        except BlockingIOError:
+            return
+        except OSError:  # As under `nohup`, which leaves an input that can't be read.
+            data = b""
+        self._behind = set(self._readers)
+        self._watch_input()
+        for node in self._readers:
+            self._send(node, {"kind": "input", "data": data})
+
+
+def _say(text: str) -> None:
+    with contextlib.suppress(OSError):
+        os.write(2, os.fsencode(f"srun: {text}\n"))

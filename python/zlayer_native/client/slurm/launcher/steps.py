@@ -1,0 +1,97 @@
+"""The job's steps, as its first node sees them: their queue, and the routes of their messages."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable
+from typing import NamedTuple
+
+from zlayer_native.client.slurm.launcher.channel import Channel, Message
+from zlayer_native.client.slurm.launcher.layout import Demand, Host, Share, place, settled
+
+
+class _Step(NamedTuple):
+    srun: Channel
+    demand: Demand
+    shares: list[Share]
+
+
+class Steps:
+    """A step holds its cores and GPUs for as long as its `srun` is connected.
+
+    Args:
+        hosts: the job's nodes.
+        slurm: the job's variables, which a script may have removed from those of `srun`.
+        order: sends a message to the node with a position.
+    """
+
+    def __init__(
+        self, hosts: list[Host], slurm: dict[str, str], order: Callable[[int, Message], object]
+    ) -> None:
+        self._hosts, self._slurm, self._order = hosts, slurm, order
+        self._numbers = itertools.count()
+        self._waiting: dict[Channel, Demand] = {}
+        self.running: dict[int, _Step] = {}
+
+    def add(self, srun: Channel, demand: Demand) -> None:
+        """Place a step now or later; raise `Refusal` if it could never run."""
+        demand = settled(demand, self._hosts)
+        srun.receive = self._from_srun
+        if not self._place(srun, demand):
+            self._waiting[srun] = demand
+            srun.send({"kind": "waiting"})
+
+    def report(self, message: Message) -> None:
+        """Pass a node's message on to `srun`."""
+        if step := self.running.get(message["step"]):
+            step.srun.send(message)
+
+    def signal(self, number: int, only: int | None = None) -> None:
+        """Signal the tasks of all steps, or of one."""
+        for step in [*self.running] if only is None else [only]:
+            self._to_nodes(step, {"kind": "signal", "number": number})
+
+    def announce_end(self) -> None:
+        """Tell each `srun` that the job ends."""
+        while self._waiting:
+            self._waiting.popitem()[0].send({"kind": "refused", "why": "the job is ending"})
+        for step in self.running.values():
+            step.srun.send({"kind": "aborted"})
+
+    def announce_loss(self, node: int) -> None:
+        """Tell each `srun` not to wait for a node."""
+        for step in self.running.values():
+            step.srun.send({"kind": "lost", "node": node})
+
+    def _place(self, srun: Channel, demand: Demand) -> bool:
+        holding = (step.shares for step in self.running.values() if not step.demand.overlaps)
+        if shares := place(demand, self._hosts, itertools.chain(*holding)):
+            number = next(self._numbers)
+            self.running[number] = _Step(srun, demand, shares)
+            job = {"hosts": self._hosts, "slurm": self._slurm}
+            srun.send({"kind": "placed", "step": number, "shares": shares, **job})
+        return bool(shares)
+
+    def _from_srun(self, srun: Channel, message: Message) -> None:
+        if message["kind"] == "closed":
+            self._remove(srun)
+        elif message["kind"] == "ping":
+            srun.send({"kind": "pong"})
+        else:
+            self._order(message["node"], message)
+
+    def _remove(self, srun: Channel) -> None:
+        self._waiting.pop(srun, None)
+        for number in [number for number, step in self.running.items() if step.srun is srun]:
+            self._to_nodes(number, {"kind": "abandon"})
+            del self.running[number]
+        blocked = None
+        for waiting, demand in [*self._waiting.items()]:
+            if demand != blocked and self._place(waiting, demand):
+                del self._waiting[waiting]
+            else:
+                blocked = demand
+
+    def _to_nodes(self, number: int, message: Message) -> None:
+        for share in self.running[number].shares if number in self.running else ():
+            self._order(share.node, {**message, "step": number})

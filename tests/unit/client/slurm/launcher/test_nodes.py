@@ -1,0 +1,90 @@
+"""The launchers of a job on several nodes, which are addresses of loopback."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+import ssl
+
+import psutil
+import pytest
+
+from tests.harness import eventually
+from tests.patience import PATIENCE
+from tests.unit.client.slurm.launcher.jobs import Job
+from zlayer_native.client.slurm.launching import (
+    REQUEUE_CODE,
+    new_job_key,
+)
+
+
+def test_the_script_runs_once_and_its_steps_everywhere(job: Job):
+    (job.folder / "data").write_bytes(os.urandom(3 << 20))
+    script = """
+        set -e; echo ${RANK-}${LOCAL_RANK-}${MASTER_PORT-} $(scontrol show hostnames)
+        OWN=x srun -ln4 sh -c 'echo $OWN $SLURMD_NODENAME $SLURM_NODEID $SLURM_LOCALID' | sort
+        srun -w 127.0.0.3 cat <data | cmp - data
+        srun -r1 -N1 srun true || echo refused
+    """
+    assert job.run(script, nodes=3) == [
+        "127.0.0.1 127.0.0.2 127.0.0.3",
+        *("0: x 127.0.0.1 0 0", "1: x 127.0.0.1 0 1", "2: x 127.0.0.2 1 0", "3: x 127.0.0.3 2 0"),
+        "refused",
+    ]
+    assert "only the job's first node" in job.text("err")
+
+
+def test_steps_get_signals_and_end_with_the_script(job: Job):
+    script = "srun train & await started-{0,1}; scancel -s USR1 41; await warned-{0,1}"
+    assert sorted(job.run(script, nodes=2)) == ["0 has saved", "1 has saved"]
+    eventually(lambda: not job.processes(), within=PATIENCE, what="no process is left")
+
+
+def test_a_task_on_another_node_can_requeue_the_job(job: Job):
+    job.start("srun -r1 scontrol requeue 41; sleep 900", nodes=2)
+    assert job.codes() == [REQUEUE_CODE, 0]
+
+
+@pytest.mark.parametrize(
+    ("rank", "number", "requeue", "codes"),
+    [
+        (1, signal.SIGKILL, True, [REQUEUE_CODE, -9]),
+        (1, signal.SIGKILL, False, [1, -9]),
+        (1, signal.SIGTERM, True, [REQUEUE_CODE, -15]),
+        (0, signal.SIGKILL, True, [-9, 0]),
+        (0, signal.SIGTERM, True, [1, 0]),
+    ],
+)
+def test_the_end_of_one_node_ends_the_other(job: Job, rank, number, requeue, codes):
+    job.start("trap 'exit 0' TERM; srun train", nodes=2, requeue=requeue)
+    job.wait_for("started-0", "started-1")
+    job.nodes[rank].send_signal(number)
+    assert job.codes() == codes
+    assert job.text(f"saved-{1 - rank}") == "TERM\n"
+
+
+def test_only_a_node_with_the_jobs_key_joins(job: Job):
+    job.plan("srun echo ran; : >joined; await finish", nodes=2)
+    job.start_node(0)
+    assert job.start_node(1, key=new_job_key()).wait(PATIENCE) == 1, "it obeys no other job"
+    address = ("127.0.0.1", job.port)
+    (job.folder / "other.pem").write_text(new_job_key())
+    for has_key in (False, True):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        if has_key:
+            context.load_cert_chain(job.folder / "other.pem")
+        with (
+            context.wrap_socket(socket.create_connection(address, PATIENCE)) as stranger,
+            contextlib.suppress(ssl.SSLError, ConnectionResetError),
+        ):
+            assert stranger.recv(1) == b""
+    with socket.create_connection(address):  # A silent one holds nobody up.
+        job.start_node(1)
+        job.wait_for("joined")
+    for node in job.nodes[::2]:
+        assert [one.status for one in psutil.Process(node.pid).net_connections()] == ["ESTABLISHED"]
+    (job.folder / "finish").touch()
+    assert (job.codes(), job.text("out")) == ([0, 1, 0], "ran\nran\n")
