@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -16,7 +17,10 @@ _ALTERNATIVES = (
     {"gres", "gpus", "gpus-per-node", "gpus-per-task"},
     {"ntasks-per-node", "tasks-per-node"},
     {"nice", "priority"},
+    {"exclusive", "oversubscribe"},
 )
+#: Options that undo each other, even within one source.
+_OPPOSITES = {"requeue": "no-requeue", "no-requeue": "requeue"}
 #: Characters of a user's word that a message quotes.
 _QUOTED_MAX = 60
 
@@ -121,18 +125,36 @@ def _short(word: str, place: str) -> Option:
 
 def of_variables(environment: Mapping[str, str]) -> list[Given]:
     """Return the options that variables such as `SBATCH_PARTITION` set."""
-    return [
-        Given(option, environment[option.variable], option.variable)
-        for option in BY_NAME.values()
-        if option.variable and environment.get(option.variable)
-    ]
+    found = []
+    for option in BY_NAME.values():
+        if not option.variable or (value := environment.get(option.variable)) is None:
+            continue
+        if option.value != "required" and re.fullmatch("|yes|0*[1-9][0-9]*", value.lower()):
+            found.append(Given(option, "", option.variable))
+        elif (option.value == "required" and value) or (
+            option.value == "optional" and value.lower() not in ("0", "no")
+        ):
+            found.append(Given(option, value, option.variable))
+    return found
 
 
 def merged(*sources: Iterable[Given]) -> dict[str, Given]:
     """Return the options by name. A later one wins, and so does a later source."""
     found: dict[str, Given] = {}
     for source in sources:
-        new = {one.option.name: one for one in source}
+        new: dict[str, Given] = {}
+        for one in source:
+            for earlier in (found, new):
+                earlier.pop(_OPPOSITES.get(one.option.name, ""), None)
+            new[one.option.name] = one
         replaced = {name for names in _ALTERNATIVES if names & new.keys() for name in names}
         found = {name: one for name, one in found.items() if name not in replaced} | new
     return found
+
+
+def only_one(given: Mapping[str, Given], *names: str) -> Given | None:
+    """Return the one of these options that is given; raises `ConfigError` if several are."""
+    found = [given[name] for name in names if name in given]
+    if len(found) > 1:
+        raise found[1].error(f"can't be combined with --{found[0].option.name}")
+    return found[0] if found else None

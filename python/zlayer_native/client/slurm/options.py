@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import Literal, NamedTuple
+
+from zlayer_native.model.version import VERSION
 
 #: An option is ignored only if the script does the same work without it.
 Treatment = Literal["honoured", "ignored", "refused"]
@@ -28,16 +31,16 @@ class Option(NamedTuple):
 
 
 def _group(treatment: Treatment, forms: str, text: str) -> list[Option]:
-    """Make options of forms such as `time,t=TIMELIMIT`, `wait,W` and `nice?`.
+    """Make options of forms such as `time,t=TIMELIMIT`, `wait,W!WAIT` and `nice?`.
 
-    `=` marks a required value and `?` an optional one. What follows is the end of its variable.
+    `=` marks a required value, `?` an optional one and `!` none. The end of its variable follows.
     """
     options = []
     for form in forms.split():
-        names, mark, variable = form.partition("?" if "?" in form else "=")
+        names, mark, variable = re.split("([=?!]|$)", form, maxsplit=1)
         name, _, letter = names.partition(",")
         value: Literal["required", "optional", "none"]
-        value = "required" if mark == "=" else "optional" if mark else "none"
+        value = "required" if mark == "=" else "optional" if mark == "?" else "none"
         options.append(
             Option(name, letter, value, variable and f"SBATCH_{variable}", treatment, text)
         )
@@ -53,62 +56,77 @@ _HONOURED = {
     "open-mode=OPEN_MODE": "`append` or `truncate`",
     "chdir,D=": "the folder in which the script starts; by default the current one",
     "export=EXPORT": "`ALL`, `NONE`, or a list of `NAME` and `NAME=VALUE`, which may have `ALL`",
+    "get-user-env?GET_USER_ENV": "the script also gets the variables of a login on its node",
+    "propagate?": "which of your `ulimit` values the script gets; by default all",
     "time,t=TIMELIMIT": "the time limit, rounded up to minutes",
     "signal=SIGNAL": (
-        "`B:SIGNAL@SECONDS` signals the script before its time limit; without `B:` it is ignored"
+        "`SIGNAL@SECONDS` signals the steps before the time limit; with `B:`, the script instead"
     ),
-    "cpus-per-task,c= ntasks,n= ntasks-per-node= tasks-per-node= cpus-per-gpu= mincpus=": (
-        "the cores of all tasks are reserved on one node, where the script runs once"
+    "ntasks,n= ntasks-per-node= tasks-per-node= ntasks-per-gpu=": (
+        "the tasks that `srun` starts; the script itself runs once"
     ),
-    "nodes,N=": "1, or a range from 1; more nodes are refused",
+    "cpus-per-task,c= cpus-per-gpu=CPUS_PER_GPU mincpus=": "cores; by default one for each task",
+    "nodes,N= use-min-nodes!USE_MIN_NODES": "a number, or the least of a range that holds the job",
     "mem=MEM_PER_NODE mem-per-cpu=MEM_PER_CPU mem-per-gpu=MEM_PER_GPU": (
-        "memory is reserved, in MiB unless `K`, `G` or `T` follows; 0 is refused"
+        "memory on each node, in MiB unless `K`, `G` or `T` follows; 0 is [all](#whole-nodes)"
     ),
+    "exclusive?EXCLUSIVE": "the cores and GPUs of [whole nodes](#whole-nodes)",
     "gres=GRES gpus,G=GPUS gpus-per-node=GPUS_PER_NODE gpus-per-task=GPUS_PER_TASK": (
         "GPUs; a type such as `a100` is looked for in the labels `zlayer.io/gpu-model` and `gpu`"
     ),
+    "distribution,m=DISTRIBUTION gpu-bind=GPU_BIND": "defaults of `srun`",
     "array,a=ARRAY_INX": "ranges, steps, lists and a limit, as in `1-9:2,20%4`",
-    "dependency,d=": "`afterok`, `afterany`, `afternotok` and `singleton`; the others are refused",
-    "partition,p=PARTITION": "selects by the label `partition`; ignored if no node has that label",
-    "constraint,C=CONSTRAINT": (
-        "features are keys or values of labels; alternatives must be values of one label"
+    "dependency,d=": (
+        "`afterok`, `afterany` and `afternotok` of jobs or of tasks such as `41_3`, and"
+        " `singleton`; the others are refused"
     ),
-    "nodelist,w=": "one node, by its name",
+    "partition,p=PARTITION": "selects by the label `partition`; ignored if no node has that label",
+    "constraint,C=CONSTRAINT": "features, which are keys or values of labels",
+    "nodelist,w= exclude,x=": "the nodes to choose from, or to avoid, as in `gpu[01-03],cpu7`",
     "nice? priority=": "the job's priority; `--nice=100` is the priority -100",
-    "requeue": "always so: a task whose node is lost starts again",
+    "requeue!REQUEUE no-requeue!NO_REQUEUE": (
+        "whether a script starts again after a lost node or the like; by default it does"
+    ),
+    "comment=": "shown by `squeue` and `sacct`",
     "wrap=": "runs this command with `/bin/sh`, in place of a script",
     "parsable": "prints only the job's number",
     "quiet,Q": "prints only errors and warnings",
-    "wait,W": "waits for the job, and exits with its highest exit code",
+    "wait,W!WAIT": "waits for the job, and exits with its highest exit code",
     "test-only": "checks the job, and submits nothing",
+    "version,V": "prints the version",
 }
 _IGNORED = {
     "mail-type= mail-user=": "no mail is sent",
-    "account,A=ACCOUNT qos,q=QOS wckey= reservation= clusters,M= cluster-constraint=": (
-        "the token's project decides the limits"
-    ),
+    "account,A=ACCOUNT qos,q=QOS wckey=WCKEY reservation=RESERVATION clusters,M=CLUSTERS"
+    " cluster-constraint=CLUSTER_CONSTRAINT": "the token's project decides the limits",
     "licenses,L= tmp=": "licences and disk space are not reserved",
-    "hint= distribution,m= threads-per-core= cores-per-socket= sockets-per-node= ntasks-per-core="
-    " ntasks-per-socket= extra-node-info,B= mem-bind= gpu-bind= gres-flags= tres-bind= cpu-freq="
-    " gpu-freq= core-spec,S= thread-spec=": "processes are not bound to cores or devices",
-    "contiguous spread-job switches= network= use-min-nodes no-kill,k? wait-all-nodes=": (
-        "a script has one node"
+    "hint=HINT threads-per-core=THREADS_PER_CORE cores-per-socket="
+    " sockets-per-node= ntasks-per-core= ntasks-per-socket= extra-node-info,B= mem-bind=MEM_BIND"
+    " gres-flags=GRES_FLAGS tres-bind=TRES_BIND cpu-freq=CPU_FREQ_REQ"
+    " gpu-freq=GPU_FREQ core-spec,S=CORE_SPEC thread-spec=THREAD_SPEC": (
+        "processes are not bound to cores"
     ),
-    "time-min= prefer= oversubscribe,s overcommit,O": "the job gets exactly what it asks for",
+    "contiguous spread-job!SPREAD_JOB switches=REQ_SWITCH network=NETWORK": (
+        "nodes are chosen without regard to the network"
+    ),
+    "no-kill,k?NO_KILL wait-all-nodes=WAIT_ALL_NODES": "a job's nodes start and end together",
+    "time-min= prefer= oversubscribe,s overcommit,O!OVERCOMMIT": (
+        "the job gets exactly what it asks for"
+    ),
     "kill-on-invalid-dep=": "a job whose dependency can't be met is always cancelled",
-    "get-user-env? propagate?": "no login shell is run, and resource limits are the worker's",
-    "comment= verbose,v profile= acctg-freq= ignore-pbs": "it has no use here",
+    "verbose,v!DEBUG profile=PROFILE acctg-freq=ACCTG_FREQ ignore-pbs!IGNORE_PBS"
+    " delay-boot=DELAY_BOOT power=POWER mcs-label=": "it has no use here",
 }
 _REFUSED = {
-    "exclusive?": "whole nodes are not reserved; ask for their cores with --cpus-per-task",
-    "exclude,x= nodefile,F=": "choose nodes with --constraint, --partition or --nodelist",
-    "no-requeue": "a task whose node is lost always starts again",
+    "nodefile,F= batch=BATCH": "choose nodes with --constraint, --partition or --nodelist",
     "begin,b= deadline= hold,H": "a job starts when there is room; a job file can have a schedule",
-    "ntasks-per-gpu= gpus-per-socket= tres-per-task=": "use --ntasks, --cpus-per-task and --gpus",
+    "gpus-per-socket=GPUS_PER_SOCKET tres-per-task=TRES_PER_TASK": (
+        "use --ntasks, --cpus-per-task and --gpus"
+    ),
     "export-file=": "use --export",
     "uid= gid=": "the token or its project decides the account",
-    "container= container-image= container-mounts=": "a job file can have an image",
-    "bb= bbf= reboot": "nodes are not prepared for a job",
+    "container=CONTAINER container-image= container-mounts=": "a job file can have an image",
+    "bb=BURST_BUFFER bbf= reboot": "nodes are not prepared for a job",
 }
 
 #: The options that share a text, in the manual's order.
@@ -119,3 +137,8 @@ GROUPS = [
 ]
 BY_NAME = {option.name: option for group in GROUPS for option in group}
 BY_LETTER = {option.letter: option for option in BY_NAME.values() if option.letter}
+
+
+def version_line() -> str:
+    """Return the answer to `--version`. Tools read it to learn which options Slurm has."""
+    return f"slurm 22.05.8 (zlayerd {VERSION})"

@@ -1,92 +1,166 @@
-"""Slurm's partitions, features, types of GPU and node names, as keys of a job."""
+"""The nodes that suit a script: by partition, features, type of GPU, name and size."""
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
+from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given, quoted
+from zlayer_native.client.slurm.layout import Demand, Layout, Size
+from zlayer_native.client.slurm.options import BY_NAME
 from zlayer_native.client.slurm.request import Request
 
 _PARTITION = "partition"
+#: The label, on any node, whose value is the partition of scripts that name none.
+DEFAULT_PARTITION = "default-partition"
 #: Labels that name a node's GPUs: the one that the cluster sets, and the one that people do.
 _GPU_LABELS = ("zlayer.io/gpu-model", "gpu")
 #: Values that a message lists.
 _LISTED_MAX = 10
+_ALTERNATIVES = r"[\w.-]+(?:\|[\w.-]+)*"
 
-Nodes = Sequence[Mapping[str, Any]]
+Node = Mapping[str, Any]
+Nodes = Sequence[Node]
+
+
+class _Rule(NamedTuple):
+    """One requirement of a selector. Without values, the label only has to exist."""
+
+    key: str
+    values: Sequence[str] = ()
+
+    def __str__(self) -> str:
+        return f"{self.key} in ({','.join(sorted(self.values))})" if self.values else self.key
+
+    def selects(self, node: Node) -> bool:
+        labels = node["labels"]
+        return self.key in labels and (not self.values or labels[self.key] in self.values)
+
+
+def partitions_of(labels: Mapping[str, str]) -> list[str]:
+    """Return a node's partitions. Its label joins them with dots, as it can't have commas."""
+    return [name for name in labels.get(_PARTITION, "").split(".") if name]
+
+
+def default_partition(nodes: Nodes) -> str:
+    """Return the default partition that the first such node names; empty if none does."""
+    return next(filter(None, (node["labels"].get(DEFAULT_PARTITION) for node in nodes)), "")
 
 
 def depends_on_nodes(request: Request) -> bool:
-    """Return whether `placement` needs the list of nodes."""
-    return bool(request.gpu_type or request.given.keys() & {_PARTITION, "constraint", "nodelist"})
+    """Return whether `placement` needs the list of nodes even without a default partition."""
+    demand, options = request.demand, {_PARTITION, "constraint", "nodelist", "exclude"}
+    is_sized = demand.whole or len(demand.node_counts) > 1
+    return bool(is_sized or demand.gpu_type or request.given.keys() & options)
 
 
 def placement(request: Request, nodes: Nodes) -> dict[str, Any]:
-    """Return `select` and `place`; add to the request's notes if its partition is ignored.
+    """Return `select` and `place`, and give the request its partition and its final layout.
 
     Raises:
         ConfigError: no node has what an option names.
     """
+    given = {name: one for name, one in request.given.items() if one.value}
+    choices = _choices(request, given, nodes)
+    # A selector has no "or" between labels, so such a choice becomes a list of nodes.
+    rules = [choice[0] for choice in choices if len(choice) == 1]
+    selected = [node for node in nodes if all(rule.selects(node) for rule in rules)]
+    place: dict[str, Any] = {}
+    if excluded := _excluded(request, nodes) if "exclude" in given else None:
+        place["exclude"] = sorted(excluded)
+        selected = [node for node in selected if node["id"] not in excluded]
+    suitable = [
+        node
+        for node in selected
+        if all(any(rule.selects(node) for rule in choice) for choice in choices)
+    ]
+    if listed := given.get("nodelist"):
+        suitable = _listed_nodes(listed, nodes, suitable, request.demand.node_counts[0])
+    sizes = {node["id"]: _size(node) for node in suitable if node.get("inventory")}
+    layout = _smallest_layout(request.demand, Counter(sizes.values()))
+    is_narrowed = bool(listed) or len(rules) < len(choices)
+    if whole := request.demand.whole:
+        suitable = _alike(whole, layout, suitable, sizes)
+        least = min((sizes[node["id"]] for node in suitable), key=lambda size: size.mebibytes)
+        layout = request.demand.layout(layout.nodes, least)
+        is_narrowed |= len(suitable) < len(sizes)
+    if is_narrowed:
+        if not (ids := [node["id"] for node in suitable]):
+            raise given["constraint"].error(
+                "no node has these features and suits the other options"
+            )
+        place = {"nodes": ids} if ids[1:] else {"node": ids[0]}
+    if layout.nodes > 1:
+        place["max_per_node"] = 1
+    request.set_layout(layout)
+    return {"select": ",".join(map(str, rules)) or None, "place": place}
+
+
+def _choices(request: Request, given: Mapping[str, Given], nodes: Nodes) -> list[list[_Rule]]:
+    """Return lists of rules. A node must meet one rule of each."""
     labels: dict[str, set[str]] = {}
     for node in nodes:
         for key, value in node["labels"].items():
             labels.setdefault(key, set()).add(value)
-    given = {name: one for name, one in request.given.items() if one.value}
-    rules = []
-    if partition := given.get(_PARTITION):
-        if _PARTITION in labels:
-            rules.append(_partition(partition, labels[_PARTITION]))
-        else:
-            request.notes.append(partition.about(" is ignored: no node has the label partition"))
+    choices = []
+    partition = given.get(_PARTITION)
+    if not partition and (default := default_partition(nodes)):
+        partition = Given(BY_NAME[_PARTITION], default, f"the label {DEFAULT_PARTITION}")
+    if partition and _PARTITION in labels:
+        choices.append([_partition(partition, labels[_PARTITION])])
+        request.set_partition(partition.value)
+    elif partition:
+        request.notes.append(partition.about(" is ignored: no node has the label partition"))
     if constraint := given.get("constraint"):
-        rules += _features(constraint, labels)
-    if request.gpu_type:
-        rules.append(_gpu_type(request.gpu_type, labels))
-    place = {"node": _node(given["nodelist"], nodes)} if "nodelist" in given else {}
-    return {"select": ",".join(rules) or None, "place": place}
+        choices += _features(constraint, labels)
+    if gpu_type := request.demand.gpu_type:
+        choices.append([_gpu_type(gpu_type, labels)])
+    return choices
 
 
-def _any_of(key: str, values: Iterable[str]) -> str:
-    return f"{key} in ({','.join(sorted(values))})"
-
-
-def _listed(values: Iterable[str]) -> str:
-    names = sorted(values)
+def _listed(words: Iterable[str]) -> str:
+    names = sorted(words)
     return ", ".join(names[:_LISTED_MAX]) + (", …" if names[_LISTED_MAX:] else "") or "none"
 
 
-def _partition(given: Given, known: set[str]) -> str:
-    if not (found := known & {*given.value.split(",")}):
-        raise given.error(f"there is no partition {quoted(given.value)}, only {_listed(known)}")
-    return _any_of(_PARTITION, found)
+def _partition(given: Given, label_values: set[str]) -> _Rule:
+    wanted = given.value.split(",")
+    # So a partition's own name may have dots too.
+    found = [one for one in label_values if any(f".{name}." in f".{one}." for name in wanted)]
+    if not found:
+        known = _listed({name for one in label_values for name in partitions_of({_PARTITION: one})})
+        raise given.error(f"there is no partition {quoted(given.value)}, only {known}")
+    return _Rule(_PARTITION, found)
 
 
-def _features(given: Given, labels: Mapping[str, set[str]]) -> list[str]:
-    text = given.value.strip("[]")
-    if re.search(r"[^\w.&,|-]", text) or ("|" in text and re.search("[&,]", text)):
-        raise given.error(f"expected features joined by & or by |, got {quoted(given.value)}")
-    return [_feature(given, term.split("|"), labels) for term in re.split("[&,]", text)]
+def _features(given: Given, labels: Mapping[str, set[str]]) -> list[list[_Rule]]:
+    terms = re.split("[&,]", given.value.strip("[]"))
+    bare = r"[\w.-]+" if terms[1:] else _ALTERNATIVES
+    if not all(re.fullmatch(rf"{bare}|\({_ALTERNATIVES}\)", term) for term in terms):
+        raise values.expected(given, "features such as a&b, a|b or (a|b)&c")
+    return [_feature(given, term.strip("()").split("|"), labels) for term in terms]
 
 
-def _feature(given: Given, names: list[str], labels: Mapping[str, set[str]]) -> str:
-    """Return the rule for nodes that have one of these features."""
-    rules = [name for name in names if name in labels]
-    if len(names) > 1 or not rules:
-        rules += [_any_of(key, found) for key, all_ in labels.items() if (found := all_ & {*names})]
-    wanted = quoted("|".join(names))
+def _feature(given: Given, names: list[str], labels: Mapping[str, set[str]]) -> list[_Rule]:
+    """Return the rules for nodes that have one of these features."""
+    rules = [_Rule(name) for name in names if name in labels]
+    others = {*names} - labels.keys()
+    for key, known in labels.items():
+        if key != DEFAULT_PARTITION and (found := known & others):
+            rules.append(_Rule(key, [*found]))
     if not rules:
+        wanted = quoted("|".join(names))
         raise given.error(f"no node has a label with the key or the value {wanted}")
-    if len(rules) > 1:
-        raise given.error(f"{wanted} matches several labels ({'; '.join(rules)}); name one feature")
-    return rules[0]
+    return rules
 
 
-def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> str:
+def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> _Rule:
     for key in _GPU_LABELS:
         if found := [model for model in labels.get(key, ()) if _is_of_type(model, given.value)]:
-            return _any_of(key, found)
+            return _Rule(key, found)
     known = _listed(model for key in _GPU_LABELS for model in labels.get(key, ()))
     raise given.error(f"no node has GPUs of the type {given.value}; the nodes' types are: {known}")
 
@@ -98,10 +172,73 @@ def _is_of_type(model: str, wanted: str) -> bool:
     return {*re.findall("[a-z0-9]+", wanted.lower())} - {"nvidia"} <= runs
 
 
-def _node(given: Given, nodes: Nodes) -> int:
-    if re.search(r"[,\[]", given.value):
-        raise given.error(f"a script runs on one node, got {quoted(given.value)}")
-    found = [int(node["id"]) for node in nodes if node["name"] == given.value]
-    if len(found) != 1:
-        raise given.error(f"{len(found) or 'no'} nodes have the name {quoted(given.value)}")
-    return found[0]
+def _named(given: Given, nodes: Nodes) -> dict[str, list[Node]]:
+    """Return the nodes of each name in an option's list. Slurm's names have no domain."""
+    full: dict[str, list[Node]] = {}
+    short: dict[str, list[Node]] = {}
+    for node in nodes:
+        full.setdefault(node["name"], []).append(node)
+        short.setdefault(node["name"].partition(".")[0], []).append(node)
+    return {name: full.get(name) or short.get(name, []) for name in values.node_names(given)}
+
+
+def _excluded(request: Request, nodes: Nodes) -> set[int]:
+    named = _named(given := request.given["exclude"], nodes)
+    if unknown := [quoted(name) for name, found in named.items() if not found]:
+        request.notes.append(given.about(f": no node has the name {_listed(unknown)}"))
+    return {node["id"] for found in named.values() for node in found}
+
+
+def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> list[Node]:
+    ids = set()
+    for name, found in _named(given, nodes).items():
+        if len(found) != 1:
+            raise given.error(f"{len(found) or 'no'} nodes have the name {quoted(name)}")
+        ids.add(found[0]["id"])
+    if len(ids) < least:
+        raise given.error(f"the job has {least} nodes, so name at least as many")
+    if len(listed := [node for node in suitable if node["id"] in ids]) < least:
+        ids -= {node["id"] for node in listed}
+        names = _listed(node["name"] for node in nodes if node["id"] in ids)
+        raise given.error(f"the job's partition, features, GPUs or --exclude rule out {names}")
+    return listed
+
+
+def _size(node: Node) -> Size:
+    """Return what a node's services leave for jobs, in whole units."""
+    inventory, services = node["inventory"], node.get("reserved_by_services") or {}
+    millicores, memory = (
+        inventory[key] - services.get(key, 0) for key in ("cpu_millicores", "memory_bytes")
+    )
+    gpus = sum(device["kind"] == "gpu" for device in inventory["devices"])
+    thousandths = gpus * 1000 - services.get("devices", {}).get("gpu", 0)
+    return Size(millicores // 1000, thousandths // 1000, memory >> 20)
+
+
+def _smallest_layout(demand: Demand, sizes: Counter[Size]) -> Layout:
+    """Return the layout on the fewest nodes that can hold it. If none can, the cluster says why."""
+    for count in demand.node_counts[: sizes.total()]:
+        layout = demand.layout(count)
+        if sum(nodes for size, nodes in sizes.items() if size.holds(layout.size)) >= count:
+            return layout
+    return demand.layout(demand.node_counts[0])
+
+
+def _alike(whole: Given, layout: Layout, nodes: Nodes, sizes: Mapping[int, Size]) -> list[Node]:
+    """Return nodes with equal cores and GPUs, since a job reserves the same on any of them."""
+    groups: dict[tuple[int, int], list[Node]] = {}
+    for node in nodes:
+        if (size := sizes.get(node["id"])) and size.holds(layout.size):
+            groups.setdefault((size.cores, size.gpus), []).append(node)
+
+    def merit(group: list[Node]) -> tuple[bool, bool, int, int]:
+        ready = sum(node["state"] == "Ready" and not node["cordoned"] for node in group)
+        size = sizes[group[0]["id"]]
+        return ready >= layout.nodes, not size.gpus, ready, size.cores
+
+    if not (enough := [group for group in groups.values() if len(group) >= layout.nodes]):
+        which = f"no {layout.nodes} nodes with equal cores and GPUs" if groups else "no node"
+        raise whole.error(
+            f"{which} can hold this job; ask for a number of cores and a size instead"
+        )
+    return max(enough, key=merit)

@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+import getpass
 import json
+import os
 import posixpath
 import re
+import socket
+import sys
 import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
-from zlayer_native.client.slurm import values
-from zlayer_native.client.slurm.arguments import Given, quoted
+from zlayer_native.client.slurm import launching, values
+from zlayer_native.client.slurm.arguments import Given, only_one, quoted
+from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX
+from zlayer_native.client.slurm.layout import GPU_OPTIONS, MEMORY_OPTIONS, Demand, Layout
 from zlayer_native.client.slurm.script import Script
-from zlayer_native.client.slurm.variables import exported
+from zlayer_native.client.slurm.variables import export_modes, exported
+from zlayer_native.client.slurm.workdir import absolute
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 
@@ -23,16 +31,21 @@ _NAME_CHARS_MAX = 200
 _OF_EACH_CALL = ("PWD", "OLDPWD", "SHLVL", "_")
 #: The options that can ask for each key of the job, for errors about that key.
 _OPTIONS_OF_KEYS = {
-    "resources.cpu": ("cpus-per-task", "ntasks", "ntasks-per-node", "cpus-per-gpu", "mincpus"),
-    "resources.memory": ("mem", "mem-per-cpu", "mem-per-gpu"),
-    "resources.devices": ("gres", "gpus", "gpus-per-node", "gpus-per-task"),
+    "resources.cpu": (
+        "exclusive", "cpus-per-task", "ntasks", "ntasks-per-node", "cpus-per-gpu", "mincpus",
+    ),
+    "resources.memory": MEMORY_OPTIONS,
+    "resources.devices": (*GPU_OPTIONS, "ntasks-per-gpu", "exclusive"),
+    "place.exclude": ("exclude",),
+    "place.node": ("nodelist", "exclusive", "constraint", "mem"),
+    "gang": ("nodes", "ntasks", "nodelist"),
     "timeout": ("time",),
-    "count": ("array",),
+    "count": ("array", "nodes"),
     "parallel": ("array",),
     "priority": ("nice", "priority"),
     "needs": ("dependency",),
     "workdir": ("chdir",),
-}
+}  # fmt: skip
 #: The options whose values become variables as they are written.
 _AS_WRITTEN = {
     "account": "SLURM_JOB_ACCOUNT",
@@ -44,11 +57,15 @@ _AS_WRITTEN = {
     "cpus-per-gpu": "SLURM_CPUS_PER_GPU",
     "ntasks-per-node": "SLURM_NTASKS_PER_NODE",
     "tasks-per-node": "SLURM_NTASKS_PER_NODE",
+    "ntasks-per-gpu": "SLURM_NTASKS_PER_GPU",
+    "gpu-bind": "SLURM_GPU_BIND",
     "gpus": "SLURM_GPUS",
     "gpus-per-node": "SLURM_GPUS_PER_NODE",
     "gpus-per-task": "SLURM_GPUS_PER_TASK",
 }
 _NULL = "/dev/null"
+#: Seconds after which steps get a signal that is due from the start, as at Slurm's next check.
+_OVERDUE_SIGNAL_SECS = 30
 
 
 @dataclass(frozen=True)
@@ -59,6 +76,25 @@ class Caller:
     host: str
     umask: int
     environment: Mapping[str, str]
+    user: str = ""
+    limits: Mapping[str, int] = field(default_factory=dict)
+    #: Whether it has called an installed command, and so expects Slurm's values over 0.3.0's.
+    as_slurm: bool = False
+
+    @classmethod
+    def current(cls, *, as_slurm: bool) -> Caller:
+        """Describe this process; raises `ConfigError` if its folder has gone."""
+        os.umask(umask := os.umask(0o077))
+        try:
+            folder = Path.cwd().as_posix()
+        except FileNotFoundError:
+            raise ConfigError("the current folder has been removed") from None
+        try:
+            user = getpass.getuser()
+        except (KeyError, OSError, ImportError):  # An account without a name, as in a container.
+            user = ""
+        limits = launching.caller_limits()
+        return cls(folder, socket.gethostname(), umask, os.environ, user, limits, as_slurm)
 
 
 class Request:
@@ -74,10 +110,9 @@ class Request:
         name: the job's name in Slurm's sense.
         keys: those of the job file that need no knowledge of the cluster.
         notes: what the user should know, such as the options that are ignored.
-        gpu_type: the option that names a type of GPU, with that type as its value.
-        plan: for the launcher: `script`, `arguments`, the caller's `variables` and `umask`, the
-            variables of `slurm`, the `array` as ranges, the patterns of `input`, `output` and
-            `error`, whether it `appends`, and a `signal` with its delay.
+        demand: its tasks, cores, GPUs and memory.
+        facts: what `squeue` and `sacct` show of it.
+        plan: for the launcher, whose `plan.py` describes it.
 
     Raises:
         ConfigError: an option can't be honoured; the message has its place.
@@ -96,21 +131,18 @@ class Request:
             "SLURM_JOB_NAME": self.name,
             "SLURM_SUBMIT_DIR": caller.folder,
             "SLURM_SUBMIT_HOST": caller.host,
-            **dict.fromkeys(("SLURM_JOB_NUM_NODES", "SLURM_NNODES"), 1),
             **dict.fromkeys(("SLURM_GTIDS", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_PROCID"), 0),
             **{to: given[name].value for name, to in _AS_WRITTEN.items() if self._text(name)},
         }
-        self.gpu_type: Given | None = None
+        self.demand = Demand(given)
+        self.notes += self.demand.notes
         self.array = values.array(given["array"]) if "array" in given else None
         self.dependencies = values.Dependencies({}, is_singleton=False)
         if "dependency" in given:
             self.dependencies = values.dependencies(given["dependency"])
         minutes = values.minutes(given["time"]) if "time" in given else 0
-        # Not `normpath`: `link/..` is not the folder that has the link.
-        folder = posixpath.join(caller.folder, self._text("chdir"))
         self.keys: dict[str, Any] = {
-            "workdir": "/" + "/".join(one for one in folder.split("/") if one not in ("", ".")),
-            "resources": self._resources(),
+            "workdir": absolute(caller.folder, self._text("chdir")),
             "timeout": f"{minutes}m" if minutes else None,
             "priority": self._priority(),
             **self._tasks(),
@@ -123,16 +155,48 @@ class Request:
             for name, value in sorted(variables.items())
             if caller.environment.get(name) == value and name not in _OF_EACH_CALL
         }
-        self.plan = {
+        self.plan: dict[str, Any] = {
             "script": script.text,
             "arguments": [*words[1:]],
             "variables": variables,
             "umask": caller.umask,
             "slurm": {name: str(value) for name, value in self._slurm.items()},
             "array": self.array and [(one.start, one.stop, one.step) for one in self.array.ranges],
-            "signal": self._signal(minutes),
+            "time_limit": minutes * 60 or None,
+            "requeue": "no-requeue" not in given,
+            "limits": values.propagated(given.get("propagate"), caller.limits),
+            "as_slurm": caller.as_slurm,
+            "python": sys.executable,
+            **self._login(caller),
+            **self._signal(minutes),
             **self._files(),
         }
+        if "open-mode" in given:
+            self.plan["slurm"]["SLURM_OPEN_MODE"] = "a" if self.plan["appends"] else "t"
+        self.facts = {
+            **{name: self._text(name) for name in ("partition", "account", "qos", "comment")},
+            **{name: self.plan[name] for name in ("output", "error")},
+            "user": caller.user,
+            "requeue": "no" if "no-requeue" in given else "",
+            "array": self.array.text() if self.array else "",
+            "command": script.path and absolute(caller.folder, script.path),
+        }
+        if len(self.facts["array"]) > ARRAY_CHARS_MAX:
+            why = f"its list has over {ARRAY_CHARS_MAX:,} characters"
+            self.notes.append(given["array"].about(f": {why}, so other commands lack its indices"))
+        self.set_layout(self.demand.layout(self.demand.node_counts[0]))
+
+    def set_layout(self, layout: Layout) -> None:
+        """Set the nodes, and what is reserved on each. Their number can only rise."""
+        self.keys |= layout.keys()
+        self.plan["slurm"] |= layout.variables
+        self.facts["ntasks"] = layout.variables.get("SLURM_NTASKS", "")
+        if layout.nodes > 1 and "key" not in self.plan:
+            self.plan["key"] = launching.new_job_key()
+
+    def set_partition(self, name: str) -> None:
+        """Set the partition that the script and `squeue` see."""
+        self.plan["slurm"]["SLURM_JOB_PARTITION"] = self.facts["partition"] = name
 
     def packed_plan(self) -> bytes:
         """Return the plan as the launcher reads it; raises `ConfigError` if it is too large."""
@@ -161,18 +225,14 @@ class Request:
     def _first(self, *names: str) -> Given | None:
         return next((self.given[name] for name in names if name in self.given), None)
 
-    def _only(self, *names: str) -> Given | None:
-        found = [self.given[name] for name in names if name in self.given]
-        if len(found) > 1:
-            raise found[1].error(f"can't be combined with --{found[0].option.name}")
-        return self._first(*names)
-
     def _text(self, name: str) -> str:
         return self.given[name].value if name in self.given else ""
 
     def _refuse_and_ignore(self) -> None:
         refused, ignored = [], dict[str, list[Given]]()
         for one in self.given.values():
+            if (one.option.name, one.value.lower()) == ("begin", "now"):
+                continue
             if one.option.treatment == "refused":
                 refused.append(one.about(f" can't be honoured: {one.option.text}"))
             elif one.option.treatment == "ignored":
@@ -183,57 +243,15 @@ class Request:
             more = "".join(f", --{one.option.name}" for one in others)
             self.notes.append(first.about(f"{more} {'are' if others else 'is'} ignored: {why}"))
 
-    def _resources(self) -> dict[str, Any]:
-        if nodes := self._first("nodes"):
-            values.check_one_node(nodes)
-        counts = ("ntasks", "ntasks-per-node", "tasks-per-node")
-        asked = [values.count(self.given[name]) for name in counts if name in self.given]
-        tasks = asked[0] if asked else 1
-        if tasks > min(asked, default=1):
-            raise self.given["ntasks"].error("needs several nodes, and a script runs on one")
-        gpus = self._gpus(tasks)
-        cores = tasks
-        if per := self._only("cpus-per-task", "cpus-per-gpu"):
-            cores = values.count(per) * self._times(per, tasks, gpus)
-        if least := self._first("mincpus"):
-            cores = max(cores, values.count(least))
-        self._slurm |= {"SLURM_CPUS_ON_NODE": cores, "SLURM_JOB_CPUS_PER_NODE": cores}
-        # Without a number of tasks, Slurm has one for each of the cores that it was asked for.
-        is_open = not asked and "cpus-per-task" not in self.given
-        self._slurm["SLURM_TASKS_PER_NODE"] = cores if is_open else tasks
-        if asked:
-            self._slurm |= {"SLURM_NTASKS": tasks, "SLURM_NPROCS": tasks}
-        found: dict[str, Any] = {"cpu": cores, "devices": {"gpu": gpus} if gpus else {}}
-        if memory := self._only(*_OPTIONS_OF_KEYS["resources.memory"]):
-            unit, size = memory.option.name.removeprefix("mem")[5:], values.mebibytes(memory)
-            self._slurm[f"SLURM_MEM_PER_{unit.upper() or 'NODE'}"] = size
-            found["memory"] = f"{size * self._times(memory, cores if unit else 1, gpus)}MiB"
-        return found
-
-    def _times(self, given: Given, usual: int, gpus: int) -> int:
-        """Return how often an amount is needed: for each GPU if its option says so."""
-        if not given.option.name.endswith("-per-gpu"):
-            return usual
-        if not gpus:
-            raise given.error("the job has no GPUs; add --gpus")
-        return gpus
-
-    def _gpus(self, tasks: int) -> int:
-        """Scripts often ask for the same GPUs in several ways."""
-        most = 0
-        for given in filter(None, map(self.given.get, _OPTIONS_OF_KEYS["resources.devices"])):
-            kind, count = values.gpus(given)
-            most = max(most, count * (tasks if given.option.name == "gpus-per-task" else 1))
-            if kind and count:
-                if self.gpu_type and self.gpu_type.value != kind:
-                    raise given.error(f"the job already asks for the type {self.gpu_type.value}")
-                self.gpu_type = given._replace(value=kind)
-        if most:
-            self._slurm["SLURM_GPUS_ON_NODE"] = most
-        return most
+    def _login(self, caller: Caller) -> dict[str, bool]:
+        modes, is_asked = export_modes(self.given.get("export")), "get-user-env" in self.given
+        return {
+            "login": is_asked or not modes & {"ALL", "NIL"},
+            "keeps_path": modes == {"NONE"} and not (is_asked or caller.as_slurm),
+        }
 
     def _priority(self) -> int | None:
-        if (given := self._only("priority", "nice")) is None:
+        if (given := only_one(self.given, "priority", "nice")) is None:
             return None
         if given.option.name == "priority":
             return values.whole(given)
@@ -250,15 +268,16 @@ class Request:
         }
         return {"count": array.size, "parallel": min(array.parallel, array.size)}
 
-    def _signal(self, minutes: int) -> tuple[int, int] | None:
+    def _signal(self, minutes: int) -> dict[str, Any]:
         if (given := self._first("signal")) is None:
-            return None
+            return {"signal": None}
         number, seconds, is_for_script = values.early_signal(given)
-        if minutes and is_for_script:
-            return number, max(1, minutes * 60 - seconds)
-        why = "without B: it is for steps of srun" if minutes else "the job has no --time"
-        self.notes.append(given.about(f" is ignored: {why}"))
-        return None
+        if not minutes:
+            self.notes.append(given.about(" is ignored: the job has no --time"))
+            return {"signal": None}
+        if (delay := minutes * 60 - seconds) <= 0:
+            delay = 1 if is_for_script else _OVERDUE_SIGNAL_SECS
+        return {"signal": (number, delay), "signal_steps": not is_for_script}
 
     def _files(self) -> dict[str, Any]:
         mode = self._first("open-mode")

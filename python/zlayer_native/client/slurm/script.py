@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from zlayer_native.client.slurm.arguments import Given, quoted, read_words
@@ -14,10 +15,11 @@ SCRIPT_BYTES_MAX = 4 << 20
 _DIRECTIVE = "#SBATCH"
 #: One piece of a directive: an escaped character, a quoted text, or any other character.
 _PIECE = re.compile(r"""\\(\S)|"((?:\\.|[^"\\])*)"|'([^']*)'|(.)""", re.DOTALL)
-_SLURM_COMMAND = re.compile(
-    r"(?:^|[;&|(`]|\b(?:time|exec|then|do)\s)[ \t]{0,80}"
-    r"(srun|sbatch|salloc|scontrol|scancel|squeue|sacct|sstat|sinfo|sbcast)(?=\s|$)"
+#: Slurm's commands that a job lacks. They count anywhere in a line, as after `if` or `NAME=1`.
+_MISSING_COMMAND = re.compile(
+    r"(?<![\w$./-])(salloc|sattach|sbcast|sgather|sprio|sreport|sstat|strigger)(?![\w./=-])"
 )
+_CHOOSES_GPUS = re.compile(r"""\bCUDA_VISIBLE_DEVICES=["']?[0-9]|\bunset CUDA_VISIBLE_DEVICES\b""")
 
 
 @dataclass
@@ -28,16 +30,19 @@ class Script:
         text: with undecodable bytes as surrogates.
         given: the options of its directives.
         notes: what its author should know.
+        path: of its file; empty if it has none.
     """
 
     text: str
     given: list[Given] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    path: str = ""
 
 
 def wrapped(command: str) -> Script:
     """Return the script of `--wrap`."""
-    return Script(f"#!/bin/sh\n\n{command}\n")
+    notes = [f"--wrap: {remark}" for remark in dict.fromkeys(_remarks(command))]
+    return Script(f"#!/bin/sh\n\n{command}\n", notes=notes)
 
 
 def read_script(content: bytes, name: str) -> Script:
@@ -48,10 +53,13 @@ def read_script(content: bytes, name: str) -> Script:
     """
     if b"\0" in content:
         raise ConfigError(f"{name} has a NUL byte, so it is no script; save it as UTF-8 text")
-    plain = content.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
+    plain = re.sub(b"\r\r?\n", b"\n", content.removeprefix(codecs.BOM_UTF8))
     script = Script(plain.decode(errors="surrogateescape"))
     if plain != content:
         script.notes.append(f"{name}: runs without its Windows line breaks and byte order mark")
+    if "\r" in script.text.partition("\n")[0]:  # In any other script, a lone CR may be data.
+        script.text = script.text.replace("\r", "\n")
+        script.notes.append(f"{name}: runs with line feeds in place of its carriage returns")
     if not re.match(r"#![ \t]*[^\s]", script.text):
         raise ConfigError(f"{name}:1: the first line must name the interpreter, as in #!/bin/bash")
     remarks: dict[str, str] = {}  # The first place of each.
@@ -67,15 +75,20 @@ def read_script(content: bytes, name: str) -> Script:
             remarks.setdefault(f"{line.split()[0]} directives are not read", place)
         elif bare and not bare.startswith("#"):
             is_head = False
-            if called := _SLURM_COMMAND.search(bare):
-                remarks.setdefault(_missing(called[1]), place)
+            for remark in _remarks(bare.partition(" #")[0]):
+                remarks.setdefault(remark, place)
     script.notes += [f"{place}: {remark}" for remark, place in remarks.items()]
     return script
 
 
-def _missing(command: str) -> str:
-    way = "; without that word, its command runs once" if command == "srun" else ""
-    return f"Slurm's {command} does not work in this job{way}"
+def _remarks(commands: str) -> Iterator[str]:
+    for name in _MISSING_COMMAND.findall(commands):
+        yield f"Slurm's {name} does not work in this job"
+    if _CHOOSES_GPUS.search(commands):
+        yield (
+            "changing CUDA_VISIBLE_DEVICES can select another job's GPUs; leave it as it is, or"
+            " use --exclusive"
+        )
 
 
 def _directive(text: str, place: str) -> list[Given]:

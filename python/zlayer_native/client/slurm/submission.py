@@ -6,27 +6,29 @@ import base64
 import contextlib
 import os
 import re
-from pathlib import Path
 from typing import Any
 
 from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
-from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import JOBS, secret_path, value_path, workload_path
-from zlayer_native.client.slurm.placement import depends_on_nodes, placement
+from zlayer_native.client.http.paths import secret_path, value_path, workload_path
+from zlayer_native.client.slurm import launching
+from zlayer_native.client.slurm.facts import written_facts
+from zlayer_native.client.slurm.needs import needs
+from zlayer_native.client.slurm.placement import DEFAULT_PARTITION, depends_on_nodes, placement
 from zlayer_native.client.slurm.request import Request
+from zlayer_native.client.slurm.workdir import without_users_links
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
 from zlayer_native.model.jobs.queue import SBATCH_LAUNCHER
+from zlayer_native.model.scalars.projects import DEFAULT
 
 #: How long a job and its variables are kept: over a weekend, unless its caller has seen it end.
 _KEEP_FOR, _KEEP_AWAITED_FOR = "3d", "1h"
-#: Most jobs that one can need.
-_NEEDS_MAX = 64
 #: Numbers that are tried while other jobs have them as their names.
 _TRIES_MAX = 100
 #: The key whose revisions are the numbers of jobs.
 _COUNTER = "sbatch.last-job"
+_KEYS_OF_0_4 = ("place.exclude", "place.nodes", "needs_tasks")
 
 
 class Submission:
@@ -39,22 +41,25 @@ class Submission:
 
     def __init__(self, api: Api, request: Request) -> None:
         self._api, self._request = api, request
-        self._plan = request.packed_plan()
-        self._launcher = Path(__file__).with_name("launcher.py").read_text("utf-8")
         self._new_secrets: list[str] = []
         self._caller = api.get("/api/v1/whoami")
-        nodes = list_nodes(api)["items"] if depends_on_nodes(request) else []
+        placed = placement(request, self._nodes())
+        self._plan = request.packed_plan()
         label = re.sub(r"[^\w.-]", "_", request.name)
         self._job: dict[str, Any] = {
             # The last word is only for people who read the queue or a list of processes.
             "exec": [*SBATCH_LAUNCHER, label],
-            "files": {"sbatch": {"text": self._launcher}},
+            "files": {"sbatch": {"text": ""}},  # Until the files are sealed.
+            "env": written_facts(request.facts),
+            "requeue_on": [launching.REQUEUE_CODE],
             "temporary": True,
             "keep_for": _KEEP_AWAITED_FOR if "wait" in request.given else _KEEP_FOR,
             **request.keys,
-            **placement(request, nodes),
-            **self._needs(),
+            **placed,
+            **needs(api, request, self._caller.get("name", "")),
         }
+        if (self._caller.get("project") or api.project) not in ("", DEFAULT):
+            self._job["workdir"] = without_users_links(self._job["workdir"])
 
     def check(self) -> dict[str, Any]:
         """Have the cluster check the job, and change nothing; return its answer."""
@@ -86,15 +91,23 @@ class Submission:
                 error.hint = "jobs that have ended count too: see `zlayerd job rm --ended`"
             raise
 
+    def _nodes(self) -> list[dict[str, Any]]:
+        """List the nodes, unless nothing depends on them."""
+        is_needed = (
+            depends_on_nodes(self._request)
+            or list_nodes(self._api, selector=DEFAULT_PARTITION, limit=1)["items"]
+        )
+        return [*list_nodes(self._api)["items"]] if is_needed else []
+
     def _seal_files(self) -> None:
         """Give the job its files. The launcher is no secret, but as one it is stored only once."""
-        files = {"sbatch": self._launcher.encode(), **self._request.packed_parts()}
+        files = {"sbatch": launching.launcher_archive(), **self._request.packed_parts()}
         try:
             sealed = {name: self._seal(value, deduplicate=True) for name, value in files.items()}
         except ApiError as error:
             if error.status != 400:  # From a server before 0.4.0, or in mode `static`.
                 raise
-            sealed = {"sbatch": {"text": self._launcher}, "plan": self._seal(self._plan)}
+            sealed = {"sbatch": self._seal(files["sbatch"]), "plan": self._seal(self._plan)}
         self._job["files"] = sealed
 
     def _seal(self, value: bytes, **how: bool) -> dict[str, str]:
@@ -130,47 +143,18 @@ class Submission:
             key, why = key_of(error)
             if error.code == "outcome_unknown":
                 error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
+            elif "requeue_on" in self._job and (
+                "requeue_on" in str(error) or error.code == "feature_level_too_low"
+            ):
+                del self._job["requeue_on"]  # Some server is older than 0.4.0.
+                return self._put(name, **query)
             elif key == "sandbox" and key not in self._job:  # The project requires one.
-                self._job[key] = True
+                self._job |= {key: True, "workdir": without_users_links(self._job["workdir"])}
                 return self._put(name, **query)
             elif given := self._request.option_of(key):
+                if key in _KEYS_OF_0_4 and "unknown" in why:
+                    why = "this needs version 0.4.0 on all servers"
                 raise given.error(why) from None
             elif key == "workdir":
                 raise ConfigError(f"the job starts in the current folder: {why}") from None
             raise
-
-    def _needs(self) -> dict[str, Any]:
-        request = self._request
-        ends = dict(request.dependencies.ends)
-        for name, end in request.dependencies.ends.items():
-            if not self._exists(name):
-                given, gone = request.given["dependency"], f"there is no job {name}"
-                if end != "any":
-                    raise given.error(f"{gone}, or it has expired; leave it out")
-                request.notes.append(given.about(f": {gone}, so it counts as ended"))
-                del ends[name]
-        if request.dependencies.is_singleton:
-            # The older ones are waited for by those.
-            ends = dict.fromkeys(self._namesakes()[-_NEEDS_MAX // 2 :], "any") | ends
-        others = {name: end for name, end in ends.items() if end != "success"}
-        return {"needs": [*ends], **({"needs_end": others} if others else {})}
-
-    def _exists(self, name: str) -> bool:
-        try:
-            return not self._api.get(workload_path("jobs", name), {"max_lanes": 0})["removing"]
-        except ApiError as error:
-            if error.code != "job_not_found":
-                raise
-            return False
-
-    def _namesakes(self) -> list[str]:
-        """Return the caller's unfinished jobs that have this one's name, the oldest first."""
-        jobs = read_list(self._api, JOBS, {}, first="", id_of=lambda job: str(job["name"]))
-        found = [
-            job["name"]
-            for job in jobs["items"]
-            if job["active_runs"] and job["name"].isdecimal()
-            if job.get("owner") == self._caller["name"]
-            if job["run"].get("note", {}).get("message") == self._request.name
-        ]
-        return sorted(found, key=int)

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from zlayer_native.client.slurm.arguments import Given, quoted
+from zlayer_native.client.slurm.launcher import hostlists
 from zlayer_native.errors import ConfigError
 
 #: Highest index of an array, as under Slurm.
 INDEX_MAX = 4_000_000
 #: Most tasks of an array. Chosen: their indices are sorted in memory.
 TASKS_MAX = 1_000_000
+#: Most jobs that one can depend on, as in the core.
+DEPENDENCIES_MAX = 1_000
 _NUMBER = "[0-9]{1,9}"
 #: Their numbers on Linux, which are not those of every client.
 _SIGNALS = {
@@ -20,25 +24,27 @@ _SIGNALS = {
     "XCPU": 24,
 }  # fmt: skip
 _SIGNAL_MAX = 64
+_LIMITS = ("AS", "CORE", "CPU", "DATA", "FSIZE", "MEMLOCK", "NOFILE", "NPROC", "RSS", "STACK")
 #: The end of a needed job that each kind of dependency waits for.
 _ENDS = {"afterok": "success", "afterany": "any", "afternotok": "failure"}
 
 
-def _expected(given: Given, what: str) -> ConfigError:
+def expected(given: Given, what: str) -> ConfigError:
+    """Return the error for a value that has the wrong form."""
     return given.error(f"expected {what}, got {quoted(given.value)}")
 
 
 def count(given: Given) -> int:
     """Read a number from 1."""
     if not re.fullmatch(_NUMBER, given.value) or not int(given.value):
-        raise _expected(given, "a whole number from 1")
+        raise expected(given, "a whole number from 1")
     return int(given.value)
 
 
 def whole(given: Given) -> int:
     """Read a number that may be negative."""
     if not re.fullmatch(f"[-+]?{_NUMBER}", given.value):
-        raise _expected(given, "a whole number")
+        raise expected(given, "a whole number")
     return int(given.value)
 
 
@@ -48,7 +54,7 @@ def minutes(given: Given) -> int:
         return 0
     found = re.fullmatch(f"(?:({_NUMBER})-)?({_NUMBER}(?::{_NUMBER}){{0,2}})", given.value)
     if found is None:
-        raise _expected(given, "MINUTES, MM:SS, HH:MM:SS, DAYS-HH, DAYS-HH:MM or DAYS-HH:MM:SS")
+        raise expected(given, "MINUTES, MM:SS, HH:MM:SS, DAYS-HH, DAYS-HH:MM or DAYS-HH:MM:SS")
     parts = [*map(int, found[2].split(":"))]
     units = (3600, 60, 1) if found[1] or len(parts) == 3 else (60, 1)
     seconds = sum(part * unit for part, unit in zip(parts, units, strict=False))
@@ -56,23 +62,39 @@ def minutes(given: Given) -> int:
 
 
 def mebibytes(given: Given) -> int:
-    """Read a size, rounded up."""
+    """Read a size, rounded up; 0 is all of a node's memory."""
     if (found := re.fullmatch("([0-9]{1,12})(?:([KMGT])B?)?", given.value.upper())) is None:
-        raise _expected(given, "a whole number of MiB, or one with K, M, G or T")
-    if not int(found[1]):
-        raise given.error("0 asks for all of a node's memory, which can't be reserved; name a size")
+        raise expected(given, "a whole number of MiB, or one with K, M, G or T")
     return -(-(int(found[1]) << 10 * "KMGT".index(found[2] or "M")) // 1024)
 
 
-def check_one_node(given: Given) -> None:
-    """Check a number of nodes, or a range."""
-    if (found := re.fullmatch(f"({_NUMBER})(-{_NUMBER})?", given.value)) is None:
-        raise _expected(given, "a number of nodes")
-    if int(found[1]) != 1:
-        raise given.error(
-            f"a script runs on one node, got {given.value}; `zlayerd run --gang` starts a program"
-            " on several"
-        )
+def node_range(given: Given) -> tuple[int, int]:
+    """Read the least and the most nodes."""
+    found = re.fullmatch(f"({_NUMBER})(?:-({_NUMBER}))?", given.value)
+    if found is None or not 0 < int(found[1]) <= int(found[2] or found[1]):
+        raise expected(given, "a number of nodes from 1, or a range such as 2-4")
+    return int(found[1]), int(found[2] or found[1])
+
+
+def node_names(given: Given) -> list[str]:
+    """Read a list such as `gpu[01-03],cpu7`."""
+    try:
+        names = hostlists.expand(given.value)
+    except ValueError as error:
+        raise given.error(str(error)) from None
+    if not names or "/" in given.value:  # Slurm would read that file.
+        raise expected(given, "names of nodes, such as gpu[01-03],cpu7")
+    return [*dict.fromkeys(names)]
+
+
+def propagated(given: Given | None, limits: Mapping[str, int]) -> dict[str, int]:
+    """Return the resource limits that a list such as `STACK,NOFILE` chooses."""
+    if given is None or given.value.upper() in ("", "ALL"):
+        return {**limits}
+    names = {*given.value.upper().split(",")} - {"NONE"}
+    if not names <= {*_LIMITS}:
+        raise expected(given, f"ALL, NONE, or some of {','.join(_LIMITS)}")
+    return {name: limit for name, limit in limits.items() if name in names}
 
 
 def gpus(given: Given) -> tuple[str, int]:
@@ -83,12 +105,12 @@ def gpus(given: Given) -> tuple[str, int]:
             return "", 0
         kind, _, text = text.removeprefix("gres/").removeprefix("gres:").partition(":")
         if kind != "gpu" or "," in text:
-            raise _expected(given, "gpu[:TYPE][:NUMBER], since only GPUs can be reserved")
+            raise expected(given, "gpu[:TYPE][:NUMBER], since only GPUs can be reserved")
         text = text or "1"
     if re.fullmatch(_NUMBER, text):
         return "", int(text)
     if (found := re.fullmatch(rf"([\w.-]{{1,63}})(?::({_NUMBER}))?", text)) is None:
-        raise _expected(given, "a number of GPUs, or a type and a number such as a100:2")
+        raise expected(given, "a number of GPUs, or a type and a number such as a100:2")
     return found[1], int(found[2] or 1)
 
 
@@ -108,12 +130,22 @@ class Array(NamedTuple):
         """Return the index of each task."""
         return [index for part in self.ranges for index in part]
 
+    def text(self) -> str:
+        """Return the form that `array` reads."""
+        parts = (
+            f"{one[0]}-{one[-1]}" + f":{one.step}" * (one.step > 1)
+            if len(one) > 2 or (len(one) > 1 and one.step == 1)
+            else ",".join(map(str, one))
+            for one in self.ranges
+        )
+        return ",".join(parts) + f"%{self.parallel}" * bool(self.parallel)
+
 
 def array(given: Given) -> Array:
     """Read indices such as `1-9:2,20%4`."""
     text, has_limit, limit = given.value.partition("%")
     form = re.compile(f"({_NUMBER})(?:-({_NUMBER})(?::({_NUMBER}))?)?")
-    malformed = _expected(given, "indices such as 0-9, 1,3,8 or 0-20:4, then perhaps a limit: %2")
+    malformed = expected(given, "indices such as 0-9, 1,3,8 or 0-20:4, then perhaps a limit: %2")
     if has_limit and not re.fullmatch(_NUMBER, limit):
         raise malformed
     parts = []
@@ -142,7 +174,7 @@ def _ranges(indices: list[int]) -> list[range]:
 
 
 class Dependencies(NamedTuple):
-    """The end that each needed job must have: `success`, `failure` or `any`."""
+    """The end that each needed job `7` or task `7_2` must have: `success`, `failure` or `any`."""
 
     ends: dict[str, str]
     is_singleton: bool
@@ -163,12 +195,17 @@ def dependencies(given: Given) -> Dependencies:
             kinds = "afterok, afterany, afternotok or singleton"
             raise given.error(f"{quoted(kind)} is not supported; use {kinds}")
         for job in jobs or [""]:
-            if (found := re.fullmatch(r"([0-9]{1,18})(_\*)?", job)) is None:
-                raise given.error(f"expected the number of a whole job, got {quoted(job)}")
-            name = str(int(found[1]))
+            if (found := re.fullmatch(r"([0-9]{1,18})(?:_\*|_([0-9]{1,9}))?", job)) is None:
+                raise given.error(
+                    f"expected a job such as 7, or a task such as 7_2, got {quoted(job)}"
+                )
+            name = "_".join(str(int(number)) for number in found.groups() if number)
             if len(wanted := {ends.get(name, "any"), _ENDS[kind]} - {"any"}) > 1:
                 raise given.error(f"job {name} can't both succeed and fail")
             ends[name] = next(iter(wanted), "any")
+    if (needed := len({name.partition("_")[0] for name in ends})) > DEPENDENCIES_MAX:
+        why = f"at most {DEPENDENCIES_MAX:,} jobs can be named, got {needed:,}"
+        raise given.error(f"{why}; submit them as an array, which counts as one")
     return Dependencies(ends, "singleton" in terms)
 
 
@@ -187,4 +224,4 @@ def early_signal(given: Given) -> EarlySignal:
         number = int(found[2]) if found[2].isdecimal() else _SIGNALS.get(found[2], 0)
         if 0 < number <= _SIGNAL_MAX:
             return EarlySignal(number, int(found[3] or 60), "B" in (found[1] or ""))
-    raise _expected(given, "a signal and seconds, such as B:USR1@120")
+    raise expected(given, "a signal and seconds, such as B:USR1@120")

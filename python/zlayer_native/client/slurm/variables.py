@@ -2,21 +2,35 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Mapping
 
 from zlayer_native.client.slurm.arguments import Given, quoted
+from zlayer_native.client.slurm.launcher.environment import FOLDER
 
 #: Beginnings of the variables that lead to a cluster, or describe the caller's own replica.
 _OURS = ("ZLAYER_", "ZLAYERD_", "REPLICA_")
 #: An API token, a browser's session or a join token, under whatever name it is kept.
 _TOKEN = re.compile(r"zla[ts]_[\w.-]{32}|zlt1[\w+/-]{64}")
+#: What Slurm, MPI's launchers and a worker set for one job or task.
+_OF_ONE_JOB = re.compile(
+    r"(SLURMD?|PMIX?|OMPI_COMM_WORLD)_.*|SRUN_DEBUG|HOSTNAME|ENVIRONMENT"
+    r"|(CUDA|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL"
+)
+
+
+def export_modes(given: Given | None) -> set[str]:
+    """Return which of `ALL`, `NONE` and `NIL` the option `--export` has."""
+    words = _words(given.value) if given else ["ALL"]
+    return {word.upper() for word in words} & {"ALL", "NONE", "NIL"}
 
 
 def exported(given: Given | None, own: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
     """Return the variables that `--export` chooses, and notes on those that are held back."""
-    words = _words(given.value) if given else ["ALL"]
-    modes = {word.upper() for word in words} & {"ALL", "NONE", "NIL"}
+    words, modes = _words(given.value) if given else [], export_modes(given)
+    if own.get(FOLDER):
+        own = _without_folder(own, own[FOLDER])
     named: dict[str, str] = {}
     for word in (one for one in words if one.upper() not in modes):
         name, has_value, value = word.partition("=")
@@ -26,14 +40,30 @@ def exported(given: Given | None, own: Mapping[str, str]) -> tuple[dict[str, str
             raise given.error(f"NONE can't be combined with {quoted(name)}")
         if has_value or name in own:
             named[name] = value if has_value else own[name]
-    # Within a job of Slurm, its variables describe that job and not the new one.
-    stale = ("SLURM_", "SLURMD_") if "SLURM_JOB_ID" in own else ()
-    inherited = {name: one for name, one in own.items() if not name.startswith(_OURS + stale)}
-    chosen = (inherited if "ALL" in modes else {}) | named
+    chosen = (_inherited(own) if "ALL" in modes else {}) | named
     held = [name for name, one in chosen.items() if name.startswith(_OURS) or _TOKEN.search(one)]
     why = "the cluster's tokens and settings never reach a job"
     notes = [f"the variable {quoted(name)} is not passed on: {why}" for name in held]
     return {name: one for name, one in chosen.items() if name not in held}, notes
+
+
+def _inherited(own: Mapping[str, str]) -> dict[str, str]:
+    is_in_job = "SLURM_JOB_ID" in own
+    return {
+        name: value
+        for name, value in own.items()
+        if not name.startswith(_OURS) and not (is_in_job and _OF_ONE_JOB.fullmatch(name))
+    }
+
+
+def _without_folder(variables: Mapping[str, str], launcher_folder: str) -> dict[str, str]:
+    """Drop paths into the calling job's temporary folder, which is deleted when that job ends."""
+    temporary = f"{posixpath.dirname(launcher_folder)}/"
+    found = {}
+    for name, value in variables.items():
+        if kept := [path for path in value.split(":") if not f"{path}/".startswith(temporary)]:
+            found[name] = ":".join(kept)
+    return found
 
 
 def _words(text: str) -> list[str]:

@@ -17,30 +17,36 @@ from zlayer_native.client.slurm import arguments, values
 from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, GROUPS
 from zlayer_native.client.slurm.placement import placement
 from zlayer_native.client.slurm.request import Caller, Request
-from zlayer_native.client.slurm.script import read_script
+from zlayer_native.client.slurm.script import read_script, wrapped
 from zlayer_native.errors import ConfigError
 
+
+def node(number: int, labels: dict[str, str], cores: int = 16, gpus: int = 0) -> dict[str, Any]:
+    devices = [{"kind": "gpu"}] * gpus
+    inventory = {"cpu_millicores": cores * 1000, "memory_bytes": 100_000 << 20, "devices": devices}
+    state = {"state": "Ready", "cordoned": False}
+    return {"id": number, "name": f"n{number}", "labels": labels, "inventory": inventory, **state}
+
+
 NODES = [
-    {"id": 1, "name": "n1", "labels": {"partition": "cpu", "cpu": "zen3", "ib": "yes"}},
-    {
-        "id": 2,
-        "name": "n2",
-        "labels": {"partition": "gpu", "zlayer.io/gpu-model": "A100-SXM4-80GB"},
-    },
-    {"id": 3, "name": "n3", "labels": {"cpu": "zen4", "zlayer.io/gpu-model": "GeForce-RTX-3090"}},
+    node(1, {"partition": "cpu", "cpu": "zen3", "ib": "yes"}),
+    node(2, {"partition": "gpu", "zlayer.io/gpu-model": "A100-SXM4-80GB"}, 32, 4),
+    node(3, {"cpu": "zen4", "zlayer.io/gpu-model": "GeForce-RTX-3090"}, 32, 4),
 ]
 
 
-def request(*directives: str, typed: str = "", **env: str) -> Request:
+def request(*directives: str, typed: str = "", as_slurm: bool = False, **env: str) -> Request:
     text = "\n".join(["#!/bin/sh", *(f"#SBATCH {one}" for one in directives), "true"])
     script = read_script(text.encode(), "job.sh")
     line = arguments.read_words(shlex.split(typed))
     given = arguments.merged(script.given, arguments.of_variables(env), line.given)
-    return Request(given, script, ["dir/job.sh"], Caller("/project", "login", 0o22, env))
+    caller = Caller("/project", "login", 0o22, env, "ada", {"STACK": -1, "NOFILE": 99}, as_slurm)
+    return Request(given, script, ["dir/job.sh"], caller)
 
 
-def keys(directive: str) -> dict[str, Any]:
-    found = (made := request(directive)).keys | placement(made, NODES)
+def keys(directive: str, nodes: list[dict[str, Any]] = NODES) -> dict[str, Any]:
+    found = placement(made := request(directive), nodes) | made.keys | made.plan
+    found |= {name.removeprefix("SLURM_"): value for name, value in made.plan["slurm"].items()}
     return {**found, **found["resources"], **found["resources"]["devices"], "name": made.name}
 
 
@@ -76,6 +82,43 @@ def keys(directive: str) -> dict[str, Any]:
         ("--constrain='zen3&ib'", {"select": "cpu in (zen3),ib"}),
         ('-C "zen3|zen4|zen5"', {"select": "cpu in (zen3,zen4)"}),
         ("-w n3", {"place": {"node": 3}}),
+        ("-w n[1-2]", {"count": 2, "place": {"nodes": [1, 2], "max_per_node": 1}}),
+        ("-w n[1-3] -N1 -x n2", {"NNODES": "1", "place": {"nodes": [1, 3]}}),
+        ("-x n[2-3],retired", {"place": {"exclude": [2, 3]}}),
+        ("-C '(zen3|zen4)&(ib)'", {"select": "cpu in (zen3,zen4),ib", "place": {}}),
+        ("-C 'ib|zen4'", {"select": None, "place": {"nodes": [1, 3]}}),
+        ("-C '' --qos='' -x '' -w '' --begin=now", {"select": None, "place": {}}),
+        ("-N 4", {"gang": True, "count": 4, "cpu": 1, "TASKS_PER_NODE": "1(x4)"}),
+        ("-N 2-3 --mem=1G --gres=gpu:2", {"count": 2, "memory": "1024MiB", "gpu": 2}),
+        ("-N3 -n5 -c2", {"cpu": 4, "TASKS_PER_NODE": "2(x2),1", "JOB_CPUS_PER_NODE": "4(x3)"}),
+        ("-N3 -n2", {"count": 2}),
+        ("-N2 --ntasks-per-node 4 --gpus-per-task 1", {"NTASKS": "8", "gpu": 4}),
+        ("-n 8 --ntasks-per-node 4", {"count": 2, "cpu": 4}),
+        ("-n 32", {"NNODES": "1"}),
+        ("-n 40", {"count": 2, "cpu": 20, "place": {"max_per_node": 1}}),
+        ("-n 4 --mem-per-cpu 40G", {"count": 2, "memory": "81920MiB"}),
+        ("-n 999", {"NNODES": "1", "cpu": 999}),
+        ("-n 40 -a 1-3", {"count": 3, "cpu": 40}),
+        ("--gpus 8", {"count": 2, "gpu": 4}),
+        ("--gpus 4 --gpus-per-task 2", {"NTASKS": "2", "gpu": 4}),
+        ("--gpus 2 --ntasks-per-gpu 3", {"NTASKS": "6", "cpu": 6, "gpu": 2}),
+        ("--gres gpu:2 --ntasks-per-gpu 1 --cpus-per-gpu 4", {"NTASKS": "2", "cpu": 8}),
+        ("-n 4 --ntasks-per-gpu 2", {"gpu": 2}),
+        ("--exclusive", {"cpu": 16, "CPUS_ON_NODE": "16", "place": {"node": 1}}),
+        ("--exclusive -G1", {"cpu": 32, "gpu": 4, "place": {"nodes": [2, 3]}}),
+        ("--exclusive -N2 -c8", {"TASKS_PER_NODE": "4(x2)"}),
+        ("--mem=0", {"cpu": 1, "memory": "100000MiB"}),
+        ("--requeue --no-requeue", {"requeue": False}),
+        ("--no-requeue --requeue", {"requeue": True}),
+        ("-t5 --signal=USR2@90", {"signal": (12, 210), "signal_steps": True, "time_limit": 300}),
+        ("-t1 --signal=USR2@90", {"signal": (12, 30)}),
+        ("-t1 --signal B:USR2@20", {"signal": (12, 40), "signal_steps": False}),
+        ("--export=ALL,A=1", {"login": False, "limits": {"STACK": -1, "NOFILE": 99}}),
+        ("--export=A=1", {"login": True, "keeps_path": False}),
+        ("--export=NIL", {"login": False}),
+        ("--get-user-env=L", {"login": True}),
+        ("--propagate=stack,CORE", {"limits": {"STACK": -1}}),
+        ("--propagate=NONE", {"limits": {}}),
         ("--nice", {"priority": -100}),
         ("--nice=-5", {"priority": 5}),
         ("-a 1-698%64", {"count": 698, "parallel": 64}),
@@ -96,10 +139,19 @@ def test_a_directive_becomes_keys(directive: str, expected: dict[str, Any]) -> N
 @pytest.mark.parametrize(
     ("directive", "part"),
     [
-        ("--exclusive", "--exclusive can't be honoured: whole nodes"),
-        ("-N 4", "--nodes: a script runs on one node, got 4"),
-        ("-n 8 --ntasks-per-node 4", "--ntasks: needs several nodes"),
-        ("--mem=0", "all of a node's memory"),
+        ("--hold", "--hold can't be honoured: a job starts"),
+        ("--exclusive=me", "user, mcs or topo"),
+        ("--exclusive -N3", "no 3 nodes with equal cores and GPUs"),
+        ("--mem=0 -c 99", "--mem: no node can hold"),
+        ("-N 0", "a number of nodes from 1"),
+        ("-N 3-2", "a range such as"),
+        ("-N 2001", "at most 2,000 nodes"),
+        ("-N 2 -a 1-2", "an array's tasks have one node each"),
+        ("-N1 -n 8 --ntasks-per-node 4", "they need 2 nodes, and the job may have 1"),
+        ("--ntasks-per-gpu 1", "add --gpus or --ntasks"),
+        ("--propagate=FILES", "expected ALL, NONE"),
+        ("-x n[1-", "--exclude: "),
+        ("-x ./bad-nodes", "--exclude: "),
         ("--mem=1.5G", "--mem: expected a whole number of MiB"),
         ("--mem=1 --mem-per-cpu=1", "can't be combined with --mem"),
         ("--mem-per-gpu=1G", "the job has no GPUs"),
@@ -120,9 +172,11 @@ def test_a_directive_becomes_keys(directive: str, expected: dict[str, Any]) -> N
         ("--gres=gpu:a10:1", "no node has GPUs of the type a10; the nodes' types are: A100-"),
         ("-p long", "there is no partition 'long', only cpu, gpu"),
         ("-C slow", "no node has a label"),
-        ("-C 'ib|zen4'", "matches several labels"),
+        ("-C 'ib|zen4' -p gpu", "no node has these features"),
+        ("-C 'ib|zen4&zen3'", "expected features"),
         ("-C 'a*2'", "expected features"),
-        ("-w n[1-2]", "a script runs on one node"),
+        ("-w n1 -N2", "name at least as many"),
+        ("-w n1 -x n1", "rule out n1"),
         ("-w n9", "no nodes have the name"),
         ("-a 5-3", "the range 5-3 has no index"),
         ("-a 1-", "expected indices"),
@@ -130,8 +184,8 @@ def test_a_directive_becomes_keys(directive: str, expected: dict[str, Any]) -> N
         ("-a 4000001", "the highest index is 4,000,000"),
         ("-a 0-1000000", "at most 1,000,000 tasks"),
         ("-d aftercorr:7", "'aftercorr' is not supported"),
-        ("-d afterok:", "the number of a whole job, got ''"),
-        ("-d afterok:7_2", "the number of a whole job"),
+        ("-d afterok:", "a task such as 7_2, got ''"),
+        ("-d afterok:7_x", "expected a job"),
         ("-d afterok:7?afterok:8", "all of its dependencies"),
         ("-d afterok:7,afternotok:7", "can't both succeed and fail"),
         ("--signal=B:NOPE", "expected a signal"),
@@ -146,12 +200,12 @@ def test_a_bad_directive_is_refused_with_its_line(directive: str, part: str) -> 
 
 
 def test_what_is_ignored_is_named() -> None:
-    made = request("--mail-type=ALL", "--mail-user a@b -p any", "--signal=USR1 -t 5", typed="-Ax")
+    made = request("--mail-type=ALL", "--mail-user a@b -p any", "--signal=USR1", typed="-Ax")
     assert placement(made, [{"labels": {}}])["select"] is None
     assert made.notes == [
         "job.sh:2: --mail-type, --mail-user are ignored: no mail is sent",
         "--account is ignored: the token's project decides the limits",
-        "job.sh:4: --signal is ignored: without B: it is for steps of srun",
+        "job.sh:4: --signal is ignored: the job has no --time",
         "job.sh:3: --partition is ignored: no node has the label partition",
     ]
 
@@ -183,7 +237,8 @@ def test_an_array_has_each_index_once_in_rising_order() -> None:
         starts = [chance.randrange(30) for _ in range(chance.randint(1, 4))]
         parts = [range(at, at + chance.randint(1, 12), chance.randint(1, 5)) for at in starts]
         text = ",".join(f"{one.start}-{one.stop - 1}:{one.step}" for one in parts)
-        assert request(f"-a {text}").array.indices() == sorted(set().union(*parts))
+        for written in (text, request(f"-a {text}").facts["array"]):
+            assert request(f"-a {written}").array.indices() == sorted(set().union(*parts))
 
 
 def test_dependencies_keep_the_strictest_end() -> None:
@@ -208,11 +263,12 @@ def test_what_is_no_script_is_refused(content: bytes) -> None:
 
 
 def test_lines_that_will_not_work_are_named() -> None:
-    lines = ["#!/bin/sh", "##SBATCH -N 2", " #SBATCH -N 2", "#PBS -l a", "# srun", "echo no srun"]
-    lines += ["#SBATCH -N 2", "time srun python a.py", "srun again", "n=$(scontrol show)"]
+    lines = ["#!/bin/sh", "##SBATCH -N 2", " #SBATCH -N 2", "#PBS -l a", "# sstat", "srun ./sstat"]
+    lines += ["#SBATCH -N 2", "if A=1 sbcast a b", "sbcast again", "CUDA_VISIBLE_DEVICES=0,1 a"]
     script = read_script("\n".join(lines).encode(), "s")
     assert not script.given
     assert [note.split(": ")[0] for note in script.notes] == ["s:3", "s:4", "s:7", "s:8", "s:10"]
+    assert wrapped("sstat").notes == ["--wrap: Slurm's sstat does not work in this job"]
 
 
 def test_the_clusters_tokens_and_an_outer_jobs_variables_are_not_passed_on() -> None:
@@ -225,6 +281,59 @@ def test_the_clusters_tokens_and_an_outer_jobs_variables_are_not_passed_on() -> 
     assert json.loads(zlib.decompress(made.packed_plan()))["variables"] == {"A": "1"}
     assert len(made.notes) == 2
     assert token not in str(made.notes)
+
+
+def test_no_path_into_an_outer_jobs_folder_is_passed_on() -> None:
+    outer = {"SLURM_JOB_ID": "3", "ZLAYER_SBATCH_DIR": "/t/1/.sbatch", "CUDA_VISIBLE_DEVICES": "2"}
+    paths = {"TMPDIR": "/t/1", "PATH": "/t/1/.sbatch/bin:/bin", "DATA": "/t/10", "EMPTY": ""}
+    expected = {"PATH": "/bin", "DATA": "/t/10", "EMPTY": ""}
+    assert request(**outer, **paths).plan["variables"] == expected
+
+
+@pytest.mark.parametrize("as_slurm", [False, True])
+def test_only_the_installed_command_has_slurms_values(as_slurm: bool) -> None:
+    plan = request("--export=NONE", as_slurm=as_slurm).plan
+    assert (plan["as_slurm"], plan["login"], plan["keeps_path"]) == (as_slurm, True, not as_slurm)
+
+
+@pytest.mark.parametrize("value", ["", "1", "YES", "0", "no"])
+def test_a_variable_switches_an_option_on_or_not(value: str) -> None:
+    made = request("-G2", SBATCH_WAIT=value, SBATCH_EXCLUSIVE=value, SBATCH_CPUS_PER_GPU="3")
+    assert ("wait" in made.given) == ("exclusive" in made.given) == (value not in ("0", "no"))
+    assert made.keys["resources"]["cpu"] == 6
+
+
+def test_a_node_may_be_in_several_partitions_and_name_the_default() -> None:
+    nodes = [*NODES, node(4, {"partition": "gpu.long", "default-partition": "cpu"})]
+    assert keys("-p gpu", nodes)["select"] == "partition in (gpu,gpu.long)"
+    for name in ("long", "gpu.long"):
+        assert keys(f"-p {name}", nodes)["select"] == "partition in (gpu.long)"
+    assert keys("", nodes).items() >= {("select", "partition in (cpu)"), ("JOB_PARTITION", "cpu")}
+    with pytest.raises(ConfigError, match=r"the label default-partition: .* only gpu, long"):
+        keys("", nodes[1:])
+
+
+def test_a_whole_node_is_chosen_among_those_that_are_up() -> None:
+    nodes = [{**NODES[0], "state": "Unreachable"}, *NODES[1:]]
+    assert keys("--exclusive", nodes)["place"] == {"nodes": [2, 3]}
+    assert keys("--exclusive", nodes[1:])["place"] == {}
+
+
+def test_a_whole_node_is_what_its_services_leave() -> None:
+    held = {"cpu_millicores": 100, "memory_bytes": 1000 << 20, "devices": {"gpu": 250}}
+    found = keys("--exclusive --mem=0", [{**NODES[1], "reserved_by_services": held}])
+    assert found["resources"] == {"cpu": 31, "memory": "99000MiB", "devices": {"gpu": 3}}
+
+
+@pytest.mark.parametrize("end", ["\r", "\r\n", "\r\r\n"])
+def test_any_line_end_is_read(end: str) -> None:
+    text = "#!/bin/sh\n#SBATCH -c 2\necho a \\\n b\n"
+    script = read_script(text.replace("\n", end).encode(), "s")
+    assert (script.text, script.given[0].place, len(script.notes)) == (text, "s:2", 1)
+
+
+def test_a_carriage_return_within_a_line_stays() -> None:
+    assert "\r" in read_script(b"#!/bin/sh\ntr -d '\r'\n", "s").text
 
 
 def test_too_much_to_seal_is_refused() -> None:

@@ -1,13 +1,17 @@
-"""What `sbatch` does when a server can't share secrets, or has just removed a shared one."""
+"""What `sbatch` sends: to older servers, for dependencies, and for a folder behind a link."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import pytest
+
 from tests.unit.client.slurm.test_reading import request
+from zlayer_native.client.slurm.facts import read_facts
 from zlayer_native.client.slurm.submission import Submission
-from zlayer_native.errors import ApiError
+from zlayer_native.errors import ApiError, ConfigError
 
 
 def server(secrets: set[str], *, can_share: bool) -> Mock:
@@ -18,15 +22,28 @@ def server(secrets: set[str], *, can_share: bool) -> Mock:
             secrets.add(path)
         return {"name": path, "changed": True, "revision": 7}
 
-    return Mock(put_repeatable=store, get=Mock(return_value={}))
+    def get(path: str, _query: object = None) -> dict[str, Any]:
+        number = path.partition("/jobs/")[2]
+        if number and int(number) > 2000:
+            raise ApiError("no such job", status=404, code="job_not_found")
+        env = {"SBATCH_JOB_ARRAY": "1-9:2,20%4"} if number == "7" else {}
+        return {"items": [], "removing": False, "spec": {"env": env}}
+
+    return Mock(put_repeatable=store, get=get, project="")
+
+
+def sent(typed: str, project: str = "") -> dict[str, Any]:
+    api = server(set(), can_share=True)
+    api.project = project
+    Submission(api, request(typed=typed)).submit()
+    return api.put.call_args.args[1]
 
 
 def test_an_older_server_gets_one_secret_with_all_variables() -> None:
     api = server(secrets := set[str](), can_share=False)
     Submission(api, request(A="1")).submit()
     files = api.put.call_args.args[1]["files"]
-    assert [*files["sbatch"]] == ["text"]
-    assert secrets == {files["plan"]["secret"]}
+    assert secrets == {files["plan"]["secret"], files["sbatch"]["secret"]}
 
 
 def test_a_secret_that_went_with_its_last_job_is_stored_again() -> None:
@@ -35,3 +52,46 @@ def test_a_secret_that_went_with_its_last_job_is_stored_again() -> None:
     api.put.side_effect = [gone, {}]
     assert Submission(api, request(A="1")).submit() == ("7", {})
     assert len(secrets) == 6
+
+
+def test_an_older_server_gets_no_key_that_it_lacks() -> None:
+    api = server(set(), can_share=False)
+    api.put.side_effect = [ApiError("requeue_on: unknown key", status=400, code="invalid"), {}]
+    assert Submission(api, request()).submit() == ("7", {})
+    assert "requeue_on" in sent("").keys() - api.put.call_args.args[1].keys()
+
+
+def test_a_dependency_names_tasks_by_their_indices_or_their_own_ids() -> None:
+    job = sent("-d afterany:7_3:7_5:70000020,afterok:8")
+    assert (job["needs"], job["needs_end"]) == (["7", "8"], {"7": "any"})
+    assert job["needs_tasks"] == {"7": "1-2,5"}
+    assert "needs_tasks" not in sent("-d afterok:7_3:7")
+    assert len(sent(f"-d afterok:{':'.join(map(str, range(1000)))}")["needs"]) == 1000
+
+
+@pytest.mark.parametrize(
+    ("jobs", "part"),
+    [
+        ("7_2", "job 7 has no task with the index 2"),
+        ("8_0", "job 8 has no array indices"),
+        ("80000000", "there is no job 80000000"),
+        ("7_1,afternotok:7_3", "one kind of dependency"),
+        pytest.param(":".join(map(str, range(1001))), "at most 1,000 jobs", id="too many"),
+    ],
+)
+def test_a_dependency_that_cannot_be_kept_is_refused(jobs: str, part: str) -> None:
+    with pytest.raises(ConfigError, match=part):
+        sent(f"-d afterok:{jobs}")
+
+
+def test_facts_stay_text() -> None:
+    comment = "é ${REPLICA_FILES} \\u0041 \udcff\n"
+    env = sent(f"--comment '{comment}'")["env"]
+    assert b"$" not in "".join(env.values()).encode()
+    assert read_facts(env)["comment"] == comment
+
+
+def test_a_users_link_is_resolved_only_for_a_project(tmp_path: Path) -> None:
+    (link := tmp_path / "scratch").symlink_to("disk")
+    assert sent(f"-D {link}/run", "lab")["workdir"] == f"{tmp_path.resolve()}/disk/run"
+    assert sent(f"-D {link}/run")["workdir"] == f"{link}/run"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import socket
 import sys
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -15,8 +15,9 @@ from typer.core import TyperCommand
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.slurm import arguments
-from zlayer_native.client.slurm.options import GROUPS
+from zlayer_native.client.slurm.options import GROUPS, version_line
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -75,14 +76,30 @@ def sbatch(
         zlayerd sbatch -c 4 --mem 8G --wrap 'make -j4'
         zlayerd sbatch --parsable --dependency=afterok:1234 report.sbatch
     """
+    _submit(remote, arguments.read_words(words or []), as_slurm=False)
+
+
+def main(words: list[str], remote: Remote) -> None:
+    """Run the installed `sbatch`, whose scripts get Slurm's values where 0.3.0 had others."""
+    line = arguments.read_words(words, own=["--usage"])
+    if line.own:
+        print(f"Usage: sbatch [OPTIONS] [SCRIPT [ARGS]]\n\n{_honoured()}")
+    else:
+        _submit(replace(remote, timeout=SERVICE_CHANGE_SECS), line, as_slurm=True)
+
+
+def _submit(remote: Remote, line: arguments.CommandLine, *, as_slurm: bool) -> None:
     from zlayer_native.cli.verbs.service.display import draw_notes
     from zlayer_native.client.slurm.submission import Submission
 
-    request = _read(words or [])
+    if "version" in arguments.merged(line.given):
+        output.plain_line(version_line())
+        return
+    request = _read(line, as_slurm=as_slurm)
     with remote.connect() as api:
         submission = Submission(api, request)
         for note in request.notes:
-            output.note(f"warning: {note}")
+            output.note(f"{'sbatch: ' * as_slurm}warning: {note}")
         if "test-only" in request.given:
             draw_notes(submission.check())
             output.note("the job can be submitted")
@@ -107,37 +124,35 @@ def sbatch(
             raise SystemExit(_report(job, request))
 
 
-def _read(words: list[str]) -> Request:
+def _read(line: arguments.CommandLine, *, as_slurm: bool) -> Request:
     from zlayer_native.client.slurm.request import Caller, Request
     from zlayer_native.client.slurm.script import read_script, wrapped
 
-    typed, _, rest = arguments.read_words(words)
+    typed, _, rest = line
     if wrap := arguments.merged(typed).get("wrap"):
         if rest:
             raise wrap.error("can't be combined with a script or arguments")
         script, rest = wrapped(wrap.value), ["wrap"]
     else:
         file = rest[0] if rest else "-"
+        if file == "-" and sys.stdin is not None and sys.stdin.isatty():
+            if as_slurm:
+                raise ConfigError("name a script, or use --wrap")
+            raise typer.BadParameter("missing; name a script, or use --wrap", param_hint="SCRIPT")
         name = "standard input" if file == "-" else file
         script = read_script(_content(file, name), name)
+        script.path = "" if file == "-" else file
         rest = ["sbatch" if file == "-" else file, *rest[1:]]
         if wrap := arguments.merged(script.given).get("wrap"):
             raise wrap.error("is for the command line")
     given = arguments.merged(script.given, arguments.of_variables(os.environ), typed)
-    os.umask(umask := os.umask(0o077))
-    try:
-        folder = Path.cwd().as_posix()
-    except FileNotFoundError:
-        raise ConfigError("the current folder has been removed") from None
-    return Request(given, script, rest, Caller(folder, socket.gethostname(), umask, os.environ))
+    return Request(given, script, rest, Caller.current(as_slurm=as_slurm))
 
 
 def _content(file: str, name: str) -> bytes:
     from zlayer_native.client.slurm.script import SCRIPT_BYTES_MAX
     from zlayer_native.system.files.limited_input import read_limited
 
-    if file == "-" and sys.stdin is not None and sys.stdin.isatty():
-        raise typer.BadParameter("missing; name a script, or use --wrap", param_hint="SCRIPT")
     try:
         return read_limited(Path(file), SCRIPT_BYTES_MAX)
     except OSError as error:

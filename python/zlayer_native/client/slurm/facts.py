@@ -1,0 +1,34 @@
+"""What `squeue` and `sacct` show of a script. It is in the job's `env`, as the plan is sealed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+#: How the names of these variables begin.
+PREFIX = "SBATCH_JOB_"
+#: Most characters of an array's indices, and of any other fact. Together they fit into `env`.
+ARRAY_CHARS_MAX, _CHARS_MAX = 16_000, 1_000
+#: What `env` would expand or refuse, and the backslash that escapes it.
+_SPECIAL = re.compile(r"[\\$\x00-\x1f\ud800-\udfff]")
+
+
+def written_facts(facts: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables for facts such as `array` and `user`, but not for empty or long ones."""
+    env = {}
+    for name, value in facts.items():
+        escaped = _SPECIAL.sub(lambda found: f"\\u{ord(found[0]):04x}", value)
+        if 0 < len(escaped.encode()) <= (ARRAY_CHARS_MAX if name == "array" else _CHARS_MAX):
+            env[PREFIX + name.upper()] = escaped
+    return env
+
+
+def read_facts(env: Mapping[str, str]) -> dict[str, str]:
+    """Return the facts in a job's `env`. A job that 0.3.0 submitted has none."""
+    return {
+        name.removeprefix(PREFIX).lower(): re.sub(
+            r"\\u([0-9a-f]{4})", lambda found: chr(int(found[1], 16)), value
+        )
+        for name, value in env.items()
+        if name.startswith(PREFIX)
+    }

@@ -1,0 +1,99 @@
+"""A script's dependencies, as the `needs` of its job."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.paths import JOBS, workload_path
+from zlayer_native.client.slurm import values
+from zlayer_native.client.slurm.arguments import Given
+from zlayer_native.client.slurm.facts import read_facts
+from zlayer_native.client.slurm.request import Request
+from zlayer_native.errors import ApiError
+from zlayer_native.model.jobs.only import only_text
+
+#: The newest jobs of its name that a singleton waits for. Those wait for the older ones.
+_NAMESAKES_MAX = 32
+#: `SLURM_JOB_ID` of an array's task is its job's number times this, plus its index.
+_TASK_ID_FACTOR = 10**7
+
+
+def needs(api: Api, request: Request, owner: str) -> dict[str, Any]:
+    """Return the keys for `--dependency`; add to the request's notes if a job has gone.
+
+    Raises:
+        ConfigError: a job or a task does not exist.
+    """
+    ends: dict[str, str] = {}
+    indices: dict[str, list[str]] = {}  # An empty one stands for the whole job.
+    jobs = _Jobs(api)
+    for job_id, end in request.dependencies.ends.items():
+        given = request.given["dependency"]
+        name, _, index = job_id.partition("_")
+        if not index and int(name) >= _TASK_ID_FACTOR and jobs[name] is None:
+            array, position = map(str, divmod(int(name), _TASK_ID_FACTOR))
+            if "array" in (jobs[array] or ()):
+                name, index = array, position
+        if jobs[name] is None:
+            if end != "any":
+                raise given.error(f"there is no job {name}, or it has expired; leave it out")
+            request.notes.append(given.about(f": there is no job {name}, so it counts as ended"))
+        elif ends.setdefault(name, end) != end:
+            raise given.error(f"use one kind of dependency for all tasks of job {name}")
+        else:
+            indices.setdefault(name, []).append(index)
+    tasks = {
+        name: _tasks(request.given["dependency"], name, jobs[name] or {}, wanted)
+        for name, wanted in indices.items()
+        if all(wanted)
+    }
+    if request.dependencies.is_singleton:
+        ends = dict.fromkeys(_namesakes(api, request.name, owner)[-_NAMESAKES_MAX:], "any") | ends
+    others = {name: end for name, end in ends.items() if end != "success"}
+    keys = {"needs": [*ends], "needs_end": others, "needs_tasks": tasks}
+    return {key: value for key, value in keys.items() if value}
+
+
+class _Jobs(dict[str, Mapping[str, str] | None]):
+    """The facts of each job, or None if there is no such job. Each is requested once."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+
+    def __missing__(self, name: str) -> Mapping[str, str] | None:
+        try:
+            job = self._api.get(workload_path("jobs", name), {"max_lanes": 0})
+            self[name] = None if job["removing"] else read_facts(job["spec"].get("env", {}))
+        except ApiError as error:
+            if error.code != "job_not_found":
+                raise
+            self[name] = None
+        return self[name]
+
+
+def _tasks(given: Given, name: str, facts: Mapping[str, str], indices: list[str]) -> str:
+    """Return the numbers of the tasks that have these indices."""
+    if "array" not in facts:
+        raise given.error(f"job {name} has no array indices; name the whole job")
+    array = values.array(given._replace(value=facts["array"]))
+    wanted = {*map(int, indices)}
+    tasks = {index: task for task, index in enumerate(array.indices()) if index in wanted}
+    if missing := wanted - tasks.keys():
+        raise given.error(f"job {name} has no task with the index {min(missing)}")
+    return only_text(tasks.values())
+
+
+def _namesakes(api: Api, job_name: str, owner: str) -> list[str]:
+    """Return the owner's unfinished jobs that have this name, the oldest first."""
+    jobs = read_list(api, JOBS, {}, first="", id_of=lambda job: str(job["name"]))
+    found = [
+        job["name"]
+        for job in jobs["items"]
+        if job["active_runs"] and job["name"].isdecimal()
+        if job.get("owner") == owner
+        if job["run"].get("note", {}).get("message") == job_name
+    ]
+    return sorted(found, key=int)
