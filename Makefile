@@ -89,7 +89,7 @@ test-engines-setup: target/engines/.installed ## Put PyTorch, Dask and Ray into 
 
 # Only the slow tests of docs/slurm.md need these.
 .PHONY: test-slurm-setup
-test-slurm-setup: target/recipes/.installed ## Unpack Debian's Slurm, and put Snakemake and JupyterLab into an environment of their own
+test-slurm-setup: target/recipes/.installed ## Unpack Debian's Slurm, and put JupyterLab and the tools that call Slurm into an environment of their own
 	@tools/unpack_slurm.sh
 
 target/engines/.installed target/recipes/.installed: target/%/.installed: requirements/%.lock | $(VENV)/.run-installed

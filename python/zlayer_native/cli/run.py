@@ -10,7 +10,7 @@ import os
 import sys
 from typing import Any, NoReturn
 
-from zlayer_native.cli.verb_table import LINUX_VERBS, overview
+from zlayer_native.cli.verb_table import LINUX_VERBS, SLURM_COMMANDS, overview
 from zlayer_native.errors import NotSupported, ZLayerError
 from zlayer_native.model import optional_core
 from zlayer_native.model.text import suggested, text
@@ -128,6 +128,11 @@ def _run_verb() -> Any:
 
 
 def _run_declared() -> Any:
+    match sys.argv[1:]:
+        case ["slurm", name, *words] if name in SLURM_COMMANDS:
+            from zlayer_native.cli.verbs.slurm.running import run_command
+
+            return run_command(name, words)
     from zlayer_native.cli import direct
 
     if (call := direct.read(sys.argv[1:])) is None:

@@ -28,6 +28,7 @@ _GROUPS = {
     "For people who run jobs": (
         ("run", "job.run", "Run a command on the cluster, as if it were local."),
         ("sbatch", "job.sbatch", "Submit a script for Slurm as a job."),
+        ("slurm", "slurm", "Install Slurm's commands: sbatch, srun, squeue and others."),
         ("job", "job", "Run jobs: single tasks, arrays, gangs and schedules."),
         ("queue", "job.queue", "Show what runs and what waits, in the scheduler's order."),
         ("usage", "job.usage", "Show reserved CPU, memory and GPU time by project and owner."),
@@ -85,6 +86,8 @@ _GROUPS = {
     ),
 }
 VERBS = tuple(verb for verbs in _GROUPS.values() for verb in verbs)
+#: What `zlayerd slurm` installs and runs. They read their own options, as Slurm does.
+SLURM_COMMANDS = ("sbatch", "srun", "squeue", "sacct", "scancel", "scontrol", "sinfo")
 
 _EXAMPLES = f"""\
 Examples:

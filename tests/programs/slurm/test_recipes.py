@@ -1,10 +1,11 @@
-"""The recipes of docs/slurm.md, with the real Snakemake and JupyterLab."""
+"""The tools of docs/slurm-commands.md with their own Slurm back ends, and JupyterLab."""
 
 from __future__ import annotations
 
 import os
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,34 +16,51 @@ import pytest
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.ports import free_port
-from tests.programs.slurm.scenarios import our_variables
+from tests.programs.slurm.installed import CORES, Shell, two_workers
 from zlayer_native import blocking
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
 ROOT = Path(__file__).parents[3]
-SNAKEMAKE, JUPYTER, FORWARD = re.findall(
-    r"```sh\n(.*?)```", (ROOT / "docs/slurm.md").read_text(), re.DOTALL
+TOOLS = Path(__file__).with_name("tools")
+
+
+def block(page: str, word: str) -> str:
+    """Returns the page's only block of shell or Python that has the word."""
+    blocks = re.findall(
+        r"```(?:sh|python)\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL
+    )
+    (found,) = (one for one in blocks if word in one)
+    return found
+
+
+JUPYTER, FORWARD = block("slurm.md", "jupyter lab"), block("slurm.md", "port-forward")
+SNAKEMAKE = (
+    block("slurm-commands.md", "snakemake").strip() + " --slurm-init-seconds-before-status-checks 2"
 )
+#: As the manual of 0.3.0 had it.
+SNAKEMAKE_PROFILE = "snakemake --profile profile"
+LONG_RULE = 'rule long:\n  shell: "echo $SLURM_JOB_ID >n; mv n id; sleep 600"'
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[TemporaryCluster]:
-    settings = {"cluster.heartbeat_grace": 600}
-    with TemporaryCluster(workers=1, settings=settings, timeout=LONG_PATIENCE) as running:
+    with two_workers() as running:
         yield running
 
 
 @pytest.fixture
-def env(
-    cluster: TemporaryCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> dict[str, str]:
+def shell(cluster: TemporaryCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
     if not (programs := ROOT / "target/recipes/bin").exists():
-        pytest.fail("Snakemake is not installed; `make test-slurm-setup` does it", pytrace=False)
+        pytest.fail("The tools are not installed; `make test-slurm-setup` does it", pytrace=False)
     monkeypatch.chdir(shutil.copytree(ROOT / "examples/snakemake", tmp_path / "work"))
-    ours = our_variables(cluster)
-    return {**ours, "PATH": f"{ours['PATH']}:{programs}", "HOME": str(tmp_path)}
+    return Shell(cluster, tmp_path, programs)
+
+
+@pytest.fixture
+def env(shell: Shell) -> dict[str, str]:
+    return shell.env
 
 
 @pytest.fixture
@@ -52,16 +70,60 @@ def api(cluster: TemporaryCluster) -> Iterator[blocking.RemoteConnection]:
         yield connection
 
 
-def test_snakemake_runs_each_rule_as_a_job(env: dict[str, str]) -> None:
-    subprocess.run(["bash", "-c", SNAKEMAKE], env=env, check=True)
+def test_submitit_runs_the_array_of_the_manual(shell: Shell) -> None:
+    Path("sweep.py").write_text(block("slurm-commands.md", "submitit"))
+    assert shell("python sweep.py") == ["[8, 27, 64]"]
+    shell.wait_for("sacct -nXP --name cubes -o State", ["COMPLETED"] * 3)
+
+
+@pytest.mark.parametrize("case", ["array", "failure", "cancellation", "timeout"])
+def test_submitit(shell: Shell, case: str) -> None:
+    assert shell(f"python {TOOLS}/with_submitit.py {case} {CORES}")[-1] == f"{case} passed"
+
+
+def test_dask_jobqueue_computes_on_both_workers_and_cancels_its_jobs(shell: Shell) -> None:
+    assert shell(f"python {TOOLS}/with_dask.py {CORES}") == ["4950"]
+    ended = ["CANCELLED|node1", "CANCELLED|node2"]
+    shell.wait_for("sacct -nXP --name dask-worker -o State,NodeList | sort", ended)
+
+
+def test_snakemakes_slurm_executor_runs_each_rule_as_a_job(shell: Shell) -> None:
+    shell(SNAKEMAKE)
+    name = Path("total.txt").read_text().split()[-1]
+    assert Path("total.txt").read_text() == f"one 3 {name}\nthree 5 {name}\n"
+    assert shell(f"sacct -nXP --name {name} -o State,Partition") == ["COMPLETED|main"] * 3
+
+
+def test_snakemakes_slurm_executor_notices_a_failure(shell: Shell) -> None:
+    Path("Snakefile").write_text('rule bad:\n  shell: "exit 3"')
+    printed = shell.error(SNAKEMAKE)
+    assert "SLURM status is: 'FAILED'" in printed
+    assert "Unable to retrieve reason" not in printed
+
+
+def test_snakemakes_slurm_executor_cancels_its_jobs_on_ctrl_c(shell: Shell) -> None:
+    Path("Snakefile").write_text(LONG_RULE)
+    # It forgets its jobs while it checks them, so the first check must not come.
+    command = f"exec {SNAKEMAKE} --slurm-init-seconds-before-status-checks 600"
+    with subprocess.Popen(["bash", "-c", command], env=shell.env) as snakemake:
+        try:
+            eventually(Path("id").exists, within=LONG_PATIENCE, what="the rule runs")
+            snakemake.send_signal(signal.SIGINT)
+            shell.wait_for("sacct -nXP -j $(cat id) -o State", ["CANCELLED"])
+        finally:
+            snakemake.kill()
+
+
+def test_snakemakes_generic_profile_runs_each_rule_as_a_job(shell: Shell) -> None:
+    shell(SNAKEMAKE_PROFILE)
     assert Path("total.txt").read_text() == "one 3 count\nthree 5 count\n"
     names = sorted(log.name.partition("-")[0] for log in Path("logs").iterdir())
     assert names == ["count", "count", "total"]
 
 
-def test_snakemake_notices_a_cancelled_job(env: dict[str, str]) -> None:
-    Path("Snakefile").write_text('rule long:\n  shell: "echo $SLURM_JOB_ID >n; mv n id; sleep 600"')
-    with subprocess.Popen(["bash", "-c", f"exec {SNAKEMAKE}"], env=env) as snakemake:
+def test_snakemakes_generic_profile_notices_a_cancelled_job(env: dict[str, str]) -> None:
+    Path("Snakefile").write_text(LONG_RULE)
+    with subprocess.Popen(SNAKEMAKE_PROFILE.split(), env=env) as snakemake:
         try:
             eventually(Path("id").exists, within=LONG_PATIENCE, what="the rule runs")
             number = Path("id").read_text().strip()

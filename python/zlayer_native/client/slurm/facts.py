@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import getpass
 import re
 from collections.abc import Mapping
 
@@ -11,6 +12,14 @@ PREFIX = "SBATCH_JOB_"
 ARRAY_CHARS_MAX, _CHARS_MAX = 16_000, 1_000
 #: What `env` would expand or refuse, and the backslash that escapes it.
 _SPECIAL = re.compile(r"[\\$\x00-\x1f\ud800-\udfff]")
+
+
+def login_name() -> str:
+    """Return the caller's login name, which is the fact `user`; empty if it has none."""
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError, ImportError):  # An account without a name, as in a container.
+        return ""
 
 
 def written_facts(facts: Mapping[str, str]) -> dict[str, str]:

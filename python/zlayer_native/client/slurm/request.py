@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
 import json
 import os
 import posixpath
@@ -17,7 +16,7 @@ from typing import Any
 
 from zlayer_native.client.slurm import launching, values
 from zlayer_native.client.slurm.arguments import Given, only_one, quoted
-from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX
+from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX, login_name
 from zlayer_native.client.slurm.layout import GPU_OPTIONS, MEMORY_OPTIONS, Demand, Layout
 from zlayer_native.client.slurm.script import Script
 from zlayer_native.client.slurm.variables import export_modes, exported
@@ -89,11 +88,7 @@ class Caller:
             folder = Path.cwd().as_posix()
         except FileNotFoundError:
             raise ConfigError("the current folder has been removed") from None
-        try:
-            user = getpass.getuser()
-        except (KeyError, OSError, ImportError):  # An account without a name, as in a container.
-            user = ""
-        limits = launching.caller_limits()
+        user, limits = login_name(), launching.caller_limits()
         return cls(folder, socket.gethostname(), umask, os.environ, user, limits, as_slurm)
 
 

@@ -1,0 +1,1 @@
+"""`zlayerd slurm`: installs and runs Slurm's commands."""

@@ -1,0 +1,147 @@
+"""`sinfo`: partitions, and their nodes by state."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+
+from zlayer_native.client.slurm.arguments import quoted
+from zlayer_native.client.slurm.commands.columns import Field, Table, fields_help
+from zlayer_native.client.slurm.commands.context import Context
+from zlayer_native.client.slurm.commands.nodes import SHORT_STATES, Node, Partition, read_partitions
+from zlayer_native.client.slurm.commands.notation import host_order, hostlist, moment, read_hosts
+from zlayer_native.client.slurm.commands.syntax import CommandLine, Syntax
+from zlayer_native.errors import ConfigError
+
+#: The format for each set of options; the first that applies is used.
+_FORMATS = {
+    ("summarize",): "%#P %.5a %.10l %.16F %N",
+    ("Node", "long"): "%#N %.6D %.9P %.11T %.4c %.6m %.8f %20E",
+    ("Node",): "%#N %.6D %.#P %6t",
+    ("list-reasons",): "%20E %9u %19H %N",
+    ("long",): "%#P %.5a %.10l %.6D %.11T %N",
+    (): "%#P %.5a %.10l %.6D %.6t %N",
+}
+
+
+def _node_counts(group: Partition) -> str:
+    """Allocated, idle, other and total."""
+    busy = sum(node.load != "idle" and not node.is_down for node in group.nodes)
+    idle, total = sum(node.state == "idle" for node in group.nodes), len(group.nodes)
+    return f"{busy}/{idle}/{total - busy - idle}/{total}"
+
+
+def _cpu_counts(group: Partition) -> str:
+    busy = sum(node.reserved_cpus for node in group.nodes)
+    idle = sum(node.cpus - node.reserved_cpus for node in group.nodes if node.takes_jobs)
+    total = sum(node.cpus for node in group.nodes)
+    return f"{busy}/{idle}/{total - busy - idle}/{total}"
+
+
+def _names(group: Partition) -> str:
+    return hostlist(sorted((node.name for node in group.nodes), key=host_order))
+
+
+def _closed_since(node: Node) -> str:
+    if drain := node.view["drain"]:
+        return moment(drain["since_ms"])
+    return moment(node.view["since_ms"] if node.is_down else None)
+
+
+def _of_node(
+    letter: str, name: str, title: str, value: Callable[[Node], object]
+) -> Field[Partition]:
+    return Field(letter, name, title, lambda group: value(group.nodes[0]))
+
+
+#: Fields that sum up the nodes of a line. Nodes share a line if they agree in all others.
+_SUMS: tuple[Field[Partition], ...] = (
+    Field("N", "NodeList", "NODELIST", _names, lambda group: host_order(group.nodes[0].name)),
+    Field("D", "Nodes", "NODES", lambda group: len(group.nodes)),
+    Field("A", "NodeAI", "NODES(A/I)", lambda group: _node_counts(group).rsplit("/", 2)[0]),
+    Field("F", "NodeAIOT", "NODES(A/I/O/T)", _node_counts),
+    Field("C", "CPUsState", "CPUS(A/I/O/T)", _cpu_counts),
+)
+_FIELDS: tuple[Field[Partition], ...] = (
+    Field("P", "Partition", "PARTITION", lambda group: group.name + "*" * group.is_default),
+    Field("R", "PartitionName", "PARTITION", lambda group: group.name),
+    # A partition is only a label, so it is never down and has no time limit.
+    Field("a", "Available", "AVAIL", lambda _: "up"),
+    Field("l", "Time", "TIMELIMIT", lambda _: "infinite"),
+    *_SUMS,
+    _of_node("n", "NodeHost", "HOSTNAMES", lambda node: node.name),
+    _of_node("o", "NodeAddr", "NODE_ADDR", lambda node: node.view["ip"] or node.name),
+    _of_node("T", "StateLong", "STATE", lambda node: node.state + node.mark),
+    _of_node("t", "StateCompact", "STATE", lambda node: SHORT_STATES[node.state] + node.mark),
+    _of_node("c", "CPUs", "CPUS", lambda node: node.cpus),
+    _of_node("m", "Memory", "MEMORY", lambda node: node.memory),
+    _of_node("", "AllocMem", "ALLOCMEM", lambda node: node.reserved_memory),
+    _of_node("G", "Gres", "GRES", lambda node: node.gres),
+    _of_node("", "GresUsed", "GRES_USED", lambda node: f"gpu:{node.reserved_gpus}"),
+    _of_node("f", "Features", "AVAIL_FEATURES", lambda node: node.features),
+    _of_node("E", "Reason", "REASON", lambda node: node.reason),
+    _of_node("u", "User", "USER", lambda node: (node.view["drain"] or {}).get("by") or "Unknown"),
+    _of_node("H", "TimeStamp", "TIMESTAMP", _closed_since),
+)
+
+SYNTAX = Syntax(
+    "sinfo",
+    "List the partitions, and their nodes by state.",
+    {
+        "-p --partition=NAMES $SINFO_PARTITION": "only these partitions",
+        "-n --nodes=NODES": "only these nodes",
+        "-t --states=STATES": f"only these of {', '.join(SHORT_STATES.values())}",
+        "-r --responding": "only nodes that respond",
+        "-R --list-reasons": "only nodes that take no jobs, with the reasons",
+        "-N --Node": "one line for each node and partition",
+        "-s --summarize": "one line for each partition",
+        "-a --all": "has no effect, because no partition is hidden",
+        "-e --exact": "has no effect, because nodes that differ never share a line",
+        "-h --noheader": "leave out the header",
+        "-l --long": "spell out the state; with -N, add cores, memory and features",
+        "-o --format=FORMAT $SINFO_FORMAT": "columns such as '%20N %.5c %G'",
+        "-O --Format=FIELDS": "columns such as NodeHost,Gres:30,GresUsed",
+        "-S --sort=LETTERS $SINFO_SORT": "the order, such as P,-m",
+    },
+    [fields_help(_FIELDS)],
+)
+
+
+def run(line: CommandLine, context: Context) -> Iterator[str]:
+    """Yield the table."""
+    default = next(form for names, form in _FORMATS.items() if all(one in line for one in names))
+    table, is_wanted = Table(_FIELDS, line, default), _node_filter(line)
+    partitions = line.items("partition")
+    shared = [field for field in table.fields if field not in _SUMS]
+    groups: dict[object, Partition] = {}
+    for partition in read_partitions(context.api()):
+        if partitions and partition.name not in partitions:
+            continue
+        nodes = filter(is_wanted, partition.nodes)
+        for node in sorted(nodes, key=lambda node: [*SHORT_STATES].index(node.state)):
+            values = tuple(field.value(partition._replace(nodes=[node])) for field in shared)
+            key = (node, partition.name) if "Node" in line else values
+            groups.setdefault(key, partition._replace(nodes=[])).nodes.append(node)
+    # A node in several partitions counts once in a line.
+    rows = [group._replace(nodes=[*dict.fromkeys(group.nodes)]) for group in groups.values()]
+    if "Node" in line:
+        rows.sort(key=lambda group: host_order(group.nodes[0].name))
+    if "long" in line and "noheader" not in line:
+        yield time.strftime("%a %b %d %H:%M:%S %Y")
+    yield from table.lines(rows)
+
+
+def _node_filter(line: CommandLine) -> Callable[[Node], bool]:
+    names, states = {*read_hosts(line.items("nodes"))}, set[str]()
+    for word in map(str.lower, line.items("states") or ["all"]):
+        named = {state for state, short in SHORT_STATES.items() if word in (state, short, "all")}
+        if not named:
+            known = ", ".join(SHORT_STATES.values())
+            raise ConfigError(f"--states: expected one of {known}, got {quoted(word)}")
+        states |= named | ({"draining"} if word == "drain" else set())
+    return lambda node: (
+        node.state in states
+        and (not names or node.name in names)
+        and not ("responding" in line and node.mark)
+        and not ("list-reasons" in line and node.takes_jobs)
+    )

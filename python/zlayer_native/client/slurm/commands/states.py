@@ -1,0 +1,40 @@
+"""Slurm's job states."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from zlayer_native.client.slurm.arguments import quoted
+from zlayer_native.errors import ConfigError
+
+#: The short form of each. No job here has those after OUT_OF_MEMORY, but filters name them.
+SHORT = {
+    "COMPLETING": "CG", "PENDING": "PD", "RUNNING": "R", "COMPLETED": "CD", "CANCELLED": "CA",
+    "FAILED": "F", "TIMEOUT": "TO", "OUT_OF_MEMORY": "OOM", "BOOT_FAIL": "BF", "CONFIGURING": "CF",
+    "DEADLINE": "DL", "NODE_FAIL": "NF", "PREEMPTED": "PR", "REQUEUED": "RQ", "RESIZING": "RS",
+    "REVOKED": "RV", "SPECIAL_EXIT": "SE", "STOPPED": "ST", "SUSPENDED": "S",
+}  # fmt: skip
+UNFINISHED = frozenset({"PENDING", "RUNNING", "COMPLETING"})
+_OF_ENDS = {"timed_out": "TIMEOUT", "out_of_memory": "OUT_OF_MEMORY", "cancelled": "CANCELLED"}
+
+
+def state_of(tasks: Mapping[str, Any]) -> str:
+    """Return the state of a range of tasks in the API's list of jobs."""
+    if tasks["state"] == "failed":
+        return _OF_ENDS.get(str(tasks.get("end")), "FAILED")
+    if tasks["state"] == "running" and tasks.get("stopping"):
+        return "COMPLETING"
+    return "COMPLETED" if tasks["state"] == "succeeded" else str(tasks["state"]).upper()
+
+
+def read_states(names: Iterable[str]) -> frozenset[str]:
+    """Read long or short names of states, or `all`."""
+    found: set[str] = set()
+    for name in names:
+        named = {state for state, short in SHORT.items() if name.upper() in (state, short, "ALL")}
+        if not named:
+            known = ", ".join(SHORT)
+            raise ConfigError(f"{quoted(name)} is not a job state; expected all, or one of {known}")
+        found |= named
+    return frozenset(found)

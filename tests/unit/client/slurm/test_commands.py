@@ -1,0 +1,265 @@
+"""`squeue`, `sacct`, `scancel`, `scontrol` and `sinfo` over a fake API."""
+
+from __future__ import annotations
+
+import importlib
+import shlex
+import time
+from typing import Any
+
+import pytest
+
+from zlayer_native.client.slurm.commands import notation
+from zlayer_native.client.slurm.commands.context import Context
+from zlayer_native.client.slurm.facts import written_facts
+from zlayer_native.errors import ApiError, ConfigError, Refused
+
+NOW_MS = int(time.mktime((2027, 1, 15, 12, 0, 0, 0, 0, -1))) * 1000
+
+
+def span(state: str, first: int = 0, last: int = 0, **more: Any) -> dict[str, Any]:
+    started = {} if state == "pending" else {"node_name": "n1", "started_ms": NOW_MS - 65_000}
+    return {"first": first, "last": max(first, last), "state": state, **started, **more}
+
+
+class Site:
+    """Stands in for the API, and runs command lines as the user `ada`."""
+
+    def __init__(self) -> None:
+        self.jobs: dict[str, Any] = {}
+        self.nodes: list[Any] = []
+        self.reads = 0
+        self.changes: list[tuple[str, Any]] = []
+        self.warnings: list[str] = []
+
+    def add(
+        self,
+        number: object,
+        *spans: Any,
+        name: str = "job",
+        owner: str = "ada-laptop",
+        **facts: str,
+    ) -> Any:
+        states = [one["state"] for one in spans for _ in range(one["first"], one["last"] + 1)]
+        run = {
+            "count": len(states),
+            "running": states.count("running"),
+            "succeeded": states.count("succeeded"),
+            "created_ms": NOW_MS - 70_000,
+            "started_ms": spans[0].get("started_ms"),
+            "ended_ms": None if {"pending", "running"} & {*states} else NOW_MS - 5000,
+            "message": None,
+            "note": {"message": name},
+            "resources": {"cpu_millicores": 2000, "memory_bytes": 4 << 30, "devices": {}},
+        }
+        env = written_facts({"user": "ada", "partition": "main", **facts})
+        declared = {"env": env, "user": None, "workdir": "/home/ada", "timeout_ms": 3_600_000}
+        view = {"name": str(number), "owner": owner, "gang": False, "priority": 0, "run": run}
+        return self.jobs.setdefault(str(number), {**view, "declared": declared, "tasks": spans})
+
+    def add_node(self, name: str, partition: str, cores: int = 0, **more: Any) -> None:
+        offered = {"cpu_millicores": 4000, "memory_bytes": 8 << 30, "devices": [], "arch": "x86_64"}
+        view = {"name": name, "state": "Ready", "draining": False, "cordoned": False, "drain": None}
+        view |= {"replicas": cores, "reserved": {"cpu_millicores": cores * 1000}, "ip": None}
+        self.nodes.append(
+            {**view, "inventory": offered, "labels": {"partition": partition}, **more}
+        )
+
+    def now(self) -> float:
+        return NOW_MS / 1000
+
+    def everywhere(self) -> Site:
+        return self
+
+    def get(self, path: str, query: Any = None) -> Any:
+        self.reads += 1
+        if not path.endswith("/jobs"):
+            return {"name": "ada-laptop"} if query is None else {"items": self.nodes}
+        names = query["names"].split(",") if "names" in query else self.jobs
+        jobs = (self.jobs[one] for one in sorted(self.jobs.keys() & names) if one > query["after"])
+        since = query.get("ended_since_ms", NOW_MS)
+        kept = [job for job in jobs if (job["run"]["ended_ms"] or since) >= since]
+        return {"items": kept[: query["limit"]]}
+
+    def post(self, path: str, body: Any) -> None:
+        if self.jobs[path.split("/")[-2]]["owner"] == "protected":
+            raise ApiError("it belongs to another token", status=409, code="not_owner")
+        self.changes.append((path.removeprefix("/api/v1/jobs/"), body))
+
+    def execute(self, target: str, argv: list[str]) -> int:
+        self.changes.append((target, [word for word in argv if word.startswith("--")]))
+        return 0
+
+    def __call__(self, text: str, **variables: str) -> list[str]:
+        name, *words = shlex.split(text)
+        command = importlib.import_module(f"zlayer_native.client.slurm.commands.{name}")
+        context = Context(lambda: self, "ada", self.warnings.append, self.execute)
+        return [*command.run(command.SYNTAX.read(words, variables), context)]
+
+
+@pytest.fixture
+def site() -> Site:
+    site = Site()
+    site.add(9, span("running"), name="train", output="%x-%j.out")
+    ended = span("succeeded"), span("failed", 1, end={"exit": 3})
+    site.add(10, *ended, span("running", 2), span("pending", 3, 5), array="1-7:2,8,20%1")
+    site.add(11, span("pending"), user="bob", owner="bob", partition="gpu,long")
+    site.add(12, span("failed", end="timed_out"))
+    site.add("backup", span("running"))
+    site.add_node("n10", "main")
+    site.add_node("n9", "main")
+    site.add_node("n1", "gpu.main", cores=4)
+    site.add_node("n2", "gpu", cores=1, cordoned=True)
+    site.add_node("n3", "gpu", state="Unreachable")
+    return site
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("squeue -ho %i", "11 10_[7-8,20%1] 9 10_5"),
+        ("squeue -hro %i --me -t pd", "10_7 10_8 10_20"),
+        ("squeue -ho %i -p long", "11"),
+        ("squeue -ho %i -w n[1-2] -S -i", "10_5 9"),
+        ("squeue -ho %i:%t -j 10_[1,8],12,99 -t all", "10_1:CD 10_8:PD 12:TO"),
+        ("squeue -ho %i -j 12", ""),
+        ("squeue -ho %i,%A,%F,%K -j 100000005", "10_5,100000005,10,5"),
+        ("squeue -ho %M,%L,%l,%m,%C,%3j -n train", "1:05,58:55,1:00:00,4G,2,tra"),
+        ("squeue -hO stdout: --job=9", "/home/ada/train-9.out"),
+        ("sacct -nPb -s f,to -X", "10_3|FAILED|3:0 12|TIMEOUT|0:0"),
+        ("sacct -nP -o jobid -j 11 -j 12", "11 12 12.batch"),
+        ("sacct -np -o jobid -j 12.batch,9.0", "12.batch|"),
+        ("sacct -nP -o jobid -s pd", "10_[7-8,20%1]"),
+        ("sacct -anP -o jobidraw -s pd", "10 11"),
+        ("sacct -nXP -o jobid -s to -S now-2", ""),
+        ("sacct -nXP -o jobid -E 11:00", ""),
+        ("sacct -XP -o elapsed,reqmem --units=m -j 12", "Elapsed|ReqMem 00:01:00|4096M"),
+        (
+            "sinfo -ho %P:%t:%N",
+            "gpu:down*:n3 gpu:drng:n2 gpu:alloc:n1 main:alloc:n1 main:idle:n[9-10]",
+        ),
+        ("sinfo -ho %F,%C", "2/2/1/5,5/8/7/20"),
+        ("sinfo -Nho %N -t idle,drain", "n2 n9 n10"),
+        ("sinfo -Rrho %N:%E", "n2:cordoned"),
+        ("scontrol show hostlist a08,a09,a10,a12,b,c1", "a[08-10,12],b,c1"),
+    ],
+)
+def test_output(site: Site, line: str, expected: str) -> None:
+    assert site(line) == expected.split()
+
+
+def test_an_option_wins_over_its_variable(site: Site) -> None:
+    assert site("squeue -h -u bob", SQUEUE_FORMAT="%u", SQUEUE_USERS="ada") == ["bob"]
+
+
+@pytest.mark.parametrize(
+    ("line", "named"),
+    [
+        ("squeue --start", "--start is not supported"),
+        ("squeue -o '%i %W'", "'%W' is not supported"),
+        ("squeue -o %all", "'%all' is not supported"),
+        ("squeue -O Licenses", "'Licenses' is not supported"),
+        ("squeue -o %99999i", "at most 10,000"),
+        ("squeue -t asleep", "'asleep' is not a job state"),
+        ("squeue -M other", "'other'"),
+        ("squeue -j 99", "Invalid job id specified"),
+        ("sacct -o JobID,AveCPU", "'AveCPU' is not supported"),
+        ("sacct -S 2027-13-01", "--starttime"),
+        ("sacct 9", "unexpected argument '9'"),
+        ("sinfo -n 'n[1'", "list of nodes"),
+        ("scancel", "No job identification"),
+        ("scancel --me ''", "Invalid job id ''"),
+        ("scancel --name=", "--name: its value is empty"),
+        ("scancel -u ,", "--user: its value is empty"),
+        ("scancel 9 backup", "'backup'"),
+        ("scancel 9.0", "single steps"),
+        ("scancel 10_[5-1]", "5-1"),
+        ("scancel -i 9", "-i is not supported"),
+        ("scancel -s '' 9", "--signal"),
+        ("scontrol hold 9", "'hold' is not supported"),
+        ("scontrol show reservation", "'show reservation' is not supported"),
+        ("scontrol show node n7", "'n7' not found"),
+        ("scontrol requeue 9 99", "Invalid job id specified: 99"),
+    ],
+)
+def test_a_refusal_names_its_cause_and_changes_nothing(site: Site, line: str, named: str) -> None:
+    with pytest.raises(ConfigError, match=named):
+        site(line)
+    assert site.changes == []
+
+
+@pytest.mark.parametrize(
+    ("line", "changes"),
+    [
+        ("scancel 9,11 12", [("11/cancel", {}), ("9/cancel", {})]),
+        ("scancel 10_[3-7] 10_20", [("10/cancel", {"tasks": "2-3,5"})]),
+        ("scancel -t PENDING", [("10/cancel", {"tasks": "3-5"})]),
+        ("scancel --me", [("10/cancel", {}), ("9/cancel", {})]),
+        ("scancel -u bob", [("11/cancel", {})]),
+        ("scancel -n train,job", []),
+        ("scancel 9_0 10_2 99", []),
+        ("scancel -s KILL 9", [("9/cancel", {"now": True})]),
+        ("scancel 10 -f --signal SIGUSR2", [("10.2", ["--signal=12", "--full"])]),
+        ("scontrol requeue 10_5", [("10/requeue", {"tasks": "2"})]),
+        ("scontrol requeue 12", [("12/retry", {})]),
+    ],
+)
+def test_changes(site: Site, line: str, changes: list[Any]) -> None:
+    assert site(line) == []
+    assert site.changes == changes
+
+
+def test_one_ended_task_is_not_requeued_with_the_others(site: Site) -> None:
+    site.add(20, span("failed", 0, 1), array="1-2")
+    with pytest.raises(Refused, match="zlayerd job retry 20"):
+        site("scontrol requeue 20_1")
+    assert site.changes == []
+
+
+def test_scancel_spares_a_colleague_with_the_same_login_name(site: Site) -> None:
+    site.add(20, span("running"), name="train", owner="other-laptop")
+    site("scancel -u ada -n train")
+    assert site.changes == [("9/cancel", {})]
+    assert "other-laptop" in site.warnings[0]
+
+
+def test_scancel_goes_on_after_a_refusal_and_then_fails(site: Site) -> None:
+    site.add(20, span("pending"), owner="protected")
+    with pytest.raises(Refused, match="job 20: it belongs"):
+        site("scancel 20 9")
+    assert site.changes == [("9/cancel", {})]
+
+
+@pytest.mark.parametrize("array", ["", "nonsense", "1-9"])
+def test_an_array_whose_indices_are_unknown_is_one_job(site: Site, array: str) -> None:
+    site.add(20, span("succeeded"), span("running", 1), array=array, user="")
+    assert site("squeue --me -hj 20 -o %i:%t") == ["20:R"]
+    site("scancel 20_1")
+    assert (site.changes, site.warnings) == ([], ["warning: Invalid job id specified: 20_1"])
+
+
+def test_a_name_stays_text(site: Site) -> None:
+    site.add(20, span("running"), name="%i{0}|\x1b\n lr=1 JobState=FAILED")
+    line = r"%i{0}\x7c\x1b\n lr=1 JobState=FAILED|RUNNING"
+    assert site("squeue -hj 20 -o %j|%T") == site("sacct -nXPj 20 -o JobName,State") == [line]
+    (record,) = site("scontrol -o show job 20")
+    assert r"JobName=%i{0}|\x1b\n lr=1 JobState\x3dFAILED " in record
+
+
+def test_many_jobs_take_a_request_for_each_page() -> None:
+    site = Site()
+    for number in range(1, 1501):
+        site.add(number, span("pending"))
+    assert site("squeue -ho %i") == [*site.jobs]
+    assert site.reads == 2
+    assert site(f"sacct -nPo jobid -j {','.join(site.jobs)}") == [*site.jobs]
+    assert site.reads == 2 + 8
+
+
+@pytest.mark.parametrize(
+    ("text", "hours_ago"),
+    [("now-2days", 48), ("now-1hour", 1), ("today", 12), ("09:00", 3), ("01/14", 36), ("0114", 36),
+     ("2027-01-14", 36), ("2027-01-15T10:00", 2), ("01/15/27-11:00:00", 1)],
+)  # fmt: skip
+def test_times(text: str, hours_ago: int) -> None:
+    assert notation.read_moment(text, "-S", NOW_MS) == NOW_MS - hours_ago * 3_600_000
