@@ -83,9 +83,11 @@ test-conda-setup: $(VENV)/.run-installed ## Put conda-forge's newest Python into
 	$(BIN)/uv pip install --quiet --python target/conda/bin/python --only-binary :all: -r pyproject.toml
 	echo "$(CURDIR)/python" > "$$(target/conda/bin/python -c 'import site; print(site.getsitepackages()[0])')/zlayer_native.pth"
 
-# Only the slow tests of docs/guides/engines.md need these.
+# Only the slow tests of docs/guides/engines.md and docs/slurm-steps.md need these.
 .PHONY: test-engines-setup
-test-engines-setup: target/engines/.installed ## Put PyTorch, Dask and Ray into an environment of their own; it takes 4.5 GiB
+test-engines-setup: target/engines/.installed ## Put PyTorch, Lightning, Dask, Ray and two MPIs into environments of their own; it takes 5 GiB
+	@tools/conda_program.sh mpichversion mpich
+	@tools/conda_program.sh ompi_info openmpi
 
 # Only the slow tests of docs/slurm.md need these.
 .PHONY: test-slurm-setup

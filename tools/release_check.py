@@ -47,7 +47,9 @@ SLOW_TESTS = {
     "slow-releases": SlowTests(("tests/compat", "tests/cluster/projects/test_mixed_releases.py")),
     "slow-tutorial": SlowTests(_below("programs", "test_application.py"), _APPLICATION),
     "slow-programs": SlowTests(("tests/programs",), _APPLICATION),
-    "slow-engines": SlowTests(_below("programs", "test_engines.py"), "test-engines-setup"),
+    "slow-engines": SlowTests(
+        _below("programs", "test_engines.py", "slurm/test_frameworks.py"), "test-engines-setup"
+    ),
     "slow-windows": SlowTests(_below("programs", "test_windows.py"), "test-windows-setup"),
     "slow-conda": SlowTests(_below("programs", "test_conda.py"), "test-conda-setup"),
     "slow-slurm": SlowTests(_below("programs", "slurm"), "test-slurm-setup"),

@@ -50,6 +50,7 @@ _VARIABLES = {
 _GPU_VARIABLES = {"SLURM_GPUS_PER_TASK": "gpus-per-task", "SLURM_NTASKS_PER_GPU": "ntasks-per-gpu"}
 _GPU_OPTIONS = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
 _NUMBER = "([0-9]{1,9})"
+_NUMBERS = f"{_NUMBER}(?:,{_NUMBER})*"
 _COUNT = "0*([1-9][0-9]{0,8})", "a number from 1"
 _GPUS = f"(?:[^:,]+:)?{_NUMBER}", "a number of GPUs"
 #: The form of each value, whose first group is its number, and how an error describes it.
@@ -64,8 +65,8 @@ _VALUES = {
     "mpi": ("none", "none (there is no PMI, so start MPI programs with mpirun)"),
     "distribution": (r"(?:block|cyclic|\*)(?:[:,].*)?", "block or cyclic"),
     "gpu-bind": (
-        f"(?:verbose,)?(?:none|closest|(?:single|per_task):{_COUNT[0]})",
-        "none, closest, single:N or per_task:N",
+        f"(?:verbose,)?(?:none|closest|(?:single|per_task):{_COUNT[0]}|map_gpu:{_NUMBERS})",
+        "none, closest, single:N, per_task:N or map_gpu:N,N",
     ),
     "time": (
         f"unlimited|infinite|(?:{_NUMBER}-)?{_NUMBER}(?::{_NUMBER}){{0,2}}",
@@ -74,7 +75,7 @@ _VALUES = {
 }
 
 
-def names_in(forms: str) -> list[str]:
+def _names_in(forms: str) -> list[str]:
     """Return the long names of a group of options."""
     return [re.split("[,=?]", form)[0] for form in forms.split()]
 
@@ -84,7 +85,7 @@ def usage() -> str:
     import textwrap
 
     groups = {"Options": f"{OF_BOTH} {OF_STEP}", "Only outside a job": OF_JOB, "Ignored": IGNORED}
-    lists = (f"{title}: --{', --'.join(names_in(forms))}" for title, forms in groups.items())
+    lists = (f"{title}: --{', --'.join(_names_in(forms))}" for title, forms in groups.items())
     start = "Usage: srun [OPTIONS] COMMAND [ARGS]\n\nRun tasks in the current job, or in a new one."
     return "\n\n".join([start, *(textwrap.fill(one, 80, break_on_hyphens=False) for one in lists)])
 
@@ -119,6 +120,14 @@ class Options:
             return None
         found = re.fullmatch(_VALUES[name][0], self.given[name], re.IGNORECASE)
         return int(found[1]) if found and found[1] else int(self.given[name].lower() != "none")
+
+    def words_of(self, forms: str) -> list[str]:
+        """Return the options of a group that are given, as words of a command line."""
+        return [
+            f"--{name}={value}" if value or _MARKS[name] == "=" else f"--{name}"
+            for name, value in self.given.items()
+            if name in _names_in(forms)
+        ]
 
     def time_limit(self) -> int:
         """Return the step's limit in seconds, rounded up to minutes; 0 if it has none."""

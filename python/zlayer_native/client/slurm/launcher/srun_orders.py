@@ -104,6 +104,11 @@ def _bound(options: Options, gpus: list[int], local: int) -> list[int]:
     if binding := options.given.get("gpu-bind", "").lower():
         each = options.number("gpu-bind") if "per_task" in binding else None
         sharers = options.number("gpu-bind") if "single" in binding else None
+    if gpus and (mapped := binding.partition("map_gpu:")[2]):
+        positions = [*map(int, mapped.split(","))]
+        if (position := positions[local % len(positions)]) >= len(gpus):
+            raise Refusal(f"--gpu-bind: the step's GPUs on a node are 0 to {len(gpus) - 1}")
+        return [gpus[position]]
     if gpus and each:
         return [gpus[(local * each + at) % len(gpus)] for at in range(min(each, len(gpus)))]
     return [gpus[local // sharers % len(gpus)]] if gpus and sharers else gpus

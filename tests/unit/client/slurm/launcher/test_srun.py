@@ -42,9 +42,10 @@ def test_steps_divide_the_jobs_gpus(job: Job):
         show='printenv CUDA_VISIBLE_DEVICES'; $show; srun $show; srun --gres=none $show
         srun -ln2 --gpus-per-task=1 $show | sort
         srun -n2 -o0 --gpus-per-task=1 --gpu-bind=none $show
+        srun --gpu-bind=map_gpu:1,0 $show
         srun -G1 train & await started-0; srun --gres=gpu:1 $show; touch finish; wait
     """
-    assert job.run(script, task=task) == ["1,3", "1,3", "", "0: 1", "1: 3", "1,3", "3"]
+    assert job.run(script, task=task) == ["1,3", "1,3", "", "0: 1", "1: 3", "1,3", "3", "3"]
     assert job.run("echo $CUDA_VISIBLE_DEVICES", task=task, as_slurm=False) == ["GPU-b,GPU-d"]
 
 
