@@ -1,6 +1,7 @@
 # Prints Slurm's variables. Those that depend on the cluster are printed as what they must equal.
 variables() {
   local unset='CLUSTER_NAME|CONF|EXPORT_ENV|GET_USER_ENV|JOB_QOS|NODE_ALIASES|PRIO_PROCESS|TOPOLOGY_.*|WORKING_CLUSTER'
+  unset+='|.*_PORT|.*_PACK_GROUP_0'
   [[ ${1-} == with-partition ]] || unset+='|JOB_PARTITION'
   env | grep -E '^(SLURM|ENVIRONMENT=|HOSTNAME=)' | grep -vE "^SLURM_($unset)=" | LC_ALL=C sort | sed -E "
     s/^(SLURM_JOB_?ID)=$SLURM_JOB_ID\$/\1=(the job)/

@@ -5,7 +5,7 @@ two() { srun "${@:3}" bash -c "if ((SLURM_PROCID)); then $2; else $1; fi"; echo 
 two 'exit 3' 'exit 5'
 two 'exit 3' 'sleep 1; echo goes on'
 two 'kill -KILL $$' 'exit 0'
-two 'kill -KILL $$' 'exit 3'
+two 'kill -KILL $$' 'exit 200'
 two 'sleep 1; exit 3' 'exec sleep 100' --kill-on-bad-exit
 two 'exit 0' 'exec sleep 100' --wait=1
 srun -n1 no-such-program; echo "missing: $?"

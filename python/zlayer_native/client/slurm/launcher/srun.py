@@ -66,8 +66,8 @@ class _Step:
     def run(self) -> int:
         self._channel.send({"kind": "step", "demand": self._options.demand()._asdict()})
         self._loop.run_until(lambda: self._number is not None and not self._nodes)
-        # Slurm compares wait statuses, so any exit code outranks a signal.
-        code = max(self._codes.values(), key=lambda one: (one > 0, abs(one)), default=0)
+        # As under Slurm, a signal outranks any exit code.
+        code = max(self._codes.values(), key=lambda one: (one < 0, abs(one)), default=0)
         return 128 - code if code < 0 else code or int(self._is_cut_short)
 
     def _receive(self, _: Channel, message: Message) -> None:

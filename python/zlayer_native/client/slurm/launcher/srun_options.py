@@ -20,10 +20,11 @@ OF_STEP = (
 OF_BOTH = (
     "ntasks,n= nodes,N= ntasks-per-node= cpus-per-task,c= nodelist,w= exclude,x= gres= gpus,G="
     " gpus-per-node= gpus-per-task= ntasks-per-gpu= time,t= chdir,D= export= exclusive? jobid="
+    " job-name,J="
 )
 #: The same, but inside a job they have no effect.
 OF_JOB = (
-    "job-name,J= partition,p= account,A= qos,q= constraint,C= reservation= comment= nice? mem="
+    "partition,p= account,A= qos,q= constraint,C= reservation= comment= nice? mem="
     " mem-per-cpu= mem-per-gpu= cpus-per-gpu= dependency,d= mail-type= mail-user="
 )
 #: Binding and the like: the tasks do the same work without it.

@@ -26,7 +26,9 @@ def start_orders(
     command = [_located(options.command[0], folder, env), *options.command[1:]]
     program = {"command": command, "folder": folder, "umask": umask, "limits": limits}
     exported, is_bare = _exported(given.get("export", "ALL"), env)
-    exported.update(_of_step(options, str(placed["step"]), shares, hosts))
+    exported.update(
+        _of_step(options, str(placed["step"]), shares, hosts), SLURM_UMASK=f"{umask:04o}"
+    )
     source = given.get("input", "all").lower()
     if source.isdecimal() and int(source) >= sum(len(share.ranks) for share in shares):
         raise Refusal(f"--input: the step has no task {source}")
@@ -52,7 +54,7 @@ def start_orders(
             for local, rank in enumerate(share.ranks)
         ]
         order = {"kind": "start", "node": share.node, "program": program, "is_bare": is_bare}
-        orders.append({**order, "env": {**exported, **of_node}, "gpus": gpus, "tasks": tasks})
+        orders.append({**order, "env": {**exported, **of_node}, "tasks": tasks})
     return orders
 
 
@@ -84,6 +86,7 @@ def _of_step(options: Options, step: str, shares: list[Share], hosts: list[Host]
         **dict.fromkeys(("SLURM_STEP_ID", "SLURM_STEPID"), step),
         **dict.fromkeys(("SLURM_LAUNCH_NODE_IPADDR", "SLURM_SRUN_COMM_HOST"), hosts[0].address),
         "SLURM_STEP_NODELIST": ",".join(hosts[share.node].name for share in shares),
+        "SLURM_DISTRIBUTION": "cyclic" if tasks == nodes else "block",
         "SLURM_STEP_NUM_NODES": nodes,
         "SLURM_STEP_NUM_TASKS": tasks,
         "SLURM_STEP_TASKS_PER_NODE": per_node,
@@ -91,7 +94,12 @@ def _of_step(options: Options, step: str, shares: list[Share], hosts: list[Host]
     if "preserve-env" not in options.given:
         found.update(SLURM_NTASKS=tasks, SLURM_NPROCS=tasks, SLURM_NNODES=nodes)
         found["SLURM_TASKS_PER_NODE"] = per_node
-    for name in options.given.keys() & {"cpus-per-task", "ntasks-per-node"}:
+    for name in options.given.keys() & {
+        "cpus-per-task",
+        "ntasks-per-node",
+        "job-name",
+        "distribution",
+    }:
         found[f"SLURM_{name.upper().replace('-', '_')}"] = options.given[name]
     if "unbuffered" in options.given:
         found["PYTHONUNBUFFERED"] = "1"

@@ -55,7 +55,7 @@ class Tasks:
             env, rank = {**shared, **task["env"]}, task["rank"]
             if GPU_NUMBERS in node:
                 env[VISIBLE_GPUS] = _chosen(node[VISIBLE_GPUS], task["gpus"])
-                env["SLURM_STEP_GPUS"] = _chosen(node[GPU_NUMBERS], order["gpus"])
+                env["SLURM_STEP_GPUS"] = _chosen(node[GPU_NUMBERS], task["gpus"])
             streams: list[int] = []
             try:
                 streams.append(self._input_pipe(is_used=task["has_input"]))
@@ -180,8 +180,8 @@ class Tasks:
         os.close(pipe)
 
 
-def _chosen(gpus: str, positions: list[int] | None) -> str:
-    return gpus if positions is None else ",".join(gpus.split(",")[at] for at in positions)
+def _chosen(gpus: str, positions: list[int]) -> str:
+    return ",".join(gpus.split(",")[at] for at in positions)
 
 
 def _failed(error: OSError) -> int:
