@@ -82,3 +82,12 @@ def test_output_that_cannot_be_written_fails_the_step(job: Job):
 
 def test_only_the_jobs_account_can_reach_the_socket(job: Job):
     assert job.run("cd $ZLAYER_SBATCH_DIR; test -S socket && stat -c %a .", umask=0) == ["700"]
+
+
+def test_the_exit_code_is_the_highest_unless_a_signal_ends_a_task(job: Job):
+    script = """
+        srun -n2 sh -c 'exit $((5 - SLURM_PROCID))'; echo $?
+        srun -n2 -K bash -c '((SLURM_PROCID)) && exit 200; exec sleep 900'; echo $?
+        srun no-such-program; echo $?
+    """
+    assert job.run(script) == ["5", "143", "2"]
