@@ -87,9 +87,9 @@ class Demand:
         if per := only_one(self._given, "cpus-per-task", "cpus-per-gpu"):
             cores = values.count(per) * _times(per, tasks[0], gpus)
         cores = max(cores, self._count("mincpus"))
-        mebibytes, variables = self._memory_on_node(cores, gpus, node)
         if node and "exclusive" in self._given:
             cores, gpus = node.cores, node.gpus
+        mebibytes, variables = self._memory_on_node(cores, gpus, node)
         size = Size(cores, gpus, mebibytes)
         if asked:
             variables |= {"SLURM_NTASKS": asked, "SLURM_NPROCS": asked}
@@ -169,6 +169,8 @@ class Demand:
         if self._memory and self._mebibytes:
             unit = self._memory.option.name.partition("-per-")[2].upper()
             total = self._mebibytes * _times(self._memory, cores if unit else 1, gpus)
+            if node:  # So much for each of all its cores may be more than it has.
+                total = min(total, node.mebibytes)
             return total, {f"SLURM_MEM_PER_{unit or 'NODE'}": self._mebibytes}
         if self._memory and node:
             return node.mebibytes, {"SLURM_MEM_PER_NODE": node.mebibytes}

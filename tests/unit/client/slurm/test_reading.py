@@ -107,6 +107,8 @@ def keys(directive: str, nodes: list[dict[str, Any]] = NODES) -> dict[str, Any]:
         ("--exclusive", {"cpu": 16, "CPUS_ON_NODE": "16", "place": {"node": 1}}),
         ("--exclusive -G1", {"cpu": 32, "gpu": 4, "place": {"nodes": [2, 3]}}),
         ("--exclusive -N2 -c8", {"TASKS_PER_NODE": "4(x2)"}),
+        ("--exclusive --mem-per-cpu=10", {"memory": "160MiB"}),
+        ("--exclusive --mem-per-cpu=10G", {"memory": "100000MiB"}),
         ("--mem=0", {"cpu": 1, "memory": "100000MiB"}),
         ("--requeue --no-requeue", {"requeue": False}),
         ("--no-requeue --requeue", {"requeue": True}),
