@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Run Slurm with one node of 8 cores, 8 GB and two GPUs, until standard input ends.
 #
-#   start.sh UNPACKED FOLDER
+#   start.sh UNPACKED FOLDER [SCRIPT TO SOURCE...]
 #
 # It must be process 1 in network, mount, host name and process namespaces of its own: they have only loopback, and all
 # daemons and jobs end with it. It prints "ready" once the node takes jobs.
@@ -48,6 +48,7 @@ export SLURM_CONF=$folder/slurm.conf
 munged --foreground --force --key-file="$folder/munge.key" --socket="$folder/munge.socket" \
   --pid-file="$folder/munge.pid" --seed-file="$folder/munge.seed" &>munged.log &
 until [[ -S munge.socket ]]; do jobs -r | grep -q . && sleep 0.1 || exit 1; done
+for addition in "${@:3}"; do source "$addition"; done
 slurmctld -D -i &>slurmctld.log &
 slurmd -D -N $host &>slurmd.log &
 until [[ $(sinfo --noheader --format=%T 2>/dev/null) == idle ]]; do

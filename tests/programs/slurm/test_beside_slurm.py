@@ -2,48 +2,27 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import psutil
 import pytest
 
 from tests.fake_gpus import fake_two_gpus
 from tests.patience import LONG_PATIENCE
 from tests.programs.slurm import scenarios
+from tests.programs.slurm.debian import debians_slurm
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
-_UNPACKED = Path(__file__).parents[3] / "target/programs/slurm"
 Run = Callable[[str, Path], dict[str, list[str]]]
 
 
 @pytest.fixture(scope="module")
 def slurm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
-    if os.geteuid() != 0:
-        pytest.skip("Slurm's namespaces need root")
-    if not (_UNPACKED / ".unpacked").exists():
-        pytest.fail("Slurm is not unpacked; `make test-slurm-setup` does it", pytrace=False)
-    folder, spaces = tmp_path_factory.mktemp("slurm"), ["--net", "--mount", "--uts", "--pid"]
-    start = [Path(__file__).with_name("start.sh"), _UNPACKED.resolve(), folder]
-    with subprocess.Popen(
-        ["unshare", *spaces, "--fork", "--kill-child", "--mount-proc", *start],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    ) as process:
-        try:
-            assert process.stdout.readline() == "ready\n"
-            (first,) = psutil.Process(process.pid).children()
-            env = {"PATH": "/usr/bin:/bin", "SLURM_CONF": str(folder / "slurm.conf")}
-            enter = ["nsenter", f"--target={first.pid}", *spaces]
-            yield lambda name, work: scenarios.outcome(name, work, env, enter)
-        finally:
-            process.kill()
+    with debians_slurm(tmp_path_factory.mktemp("slurm")) as (enter, env):
+        yield lambda name, work: scenarios.outcome(name, work, env, enter)
 
 
 @pytest.fixture(scope="module")

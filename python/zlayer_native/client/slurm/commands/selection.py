@@ -125,7 +125,7 @@ class Selection:
         batches = [names[at : at + _NAMES_MAX] for at in range(0, len(names), _NAMES_MAX)]
         for batch in [{"names": ",".join(batch)} for batch in batches] or [{}]:
             for view in self._read_views(query | batch):
-                if view["name"].isdecimal() and view["run"]:
+                if view["name"].isdecimal() and view["run"] and "declared" in view:
                     job = Job(view, self.now_ms)
                     if "user" not in job.facts and job.owner == self.token:
                         job.user = self._context.user
