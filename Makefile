@@ -91,8 +91,14 @@ test-engines-setup: target/engines/.installed ## Put PyTorch, Lightning, Dask, R
 
 # Only the slow tests of docs/slurm.md need these.
 .PHONY: test-slurm-setup
-test-slurm-setup: target/recipes/.installed ## Unpack Debian's Slurm, and put JupyterLab and the tools that call Slurm into an environment of their own
+test-slurm-setup: target/recipes/.installed target/nextflow/.installed ## Unpack Debian's Slurm, and put JupyterLab and the tools that call Slurm into an environment of their own
 	@tools/unpack_slurm.sh
+
+target/nextflow/.installed: requirements/nextflow.xml
+	@tools/system_packages.sh java
+	rm -rf $(@D)
+	mvn --batch-mode --quiet --file $< dependency:copy-dependencies -DoutputDirectory="$(abspath $(@D))"
+	touch $@
 
 target/engines/.installed target/recipes/.installed: target/%/.installed: requirements/%.lock | $(VENV)/.run-installed
 	$(BIN)/uv venv --quiet --clear --python $(BIN)/python $(@D)

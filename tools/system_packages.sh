@@ -8,13 +8,14 @@
 #   tools/system_packages.sh application      what the test of the application tutorial needs besides
 #   tools/system_packages.sh machines         what tests/machines needs besides: systemd-nspawn, and the tools that build disks
 #   tools/system_packages.sh kernel           what tests/machines/test_kernel.py needs besides: QEMU
+#   tools/system_packages.sh java             what the test of Nextflow needs besides
 #   tools/system_packages.sh wine             what the test of the client for Windows needs besides
 #
 # It lists the packages before it installs them, and touches none that is installed. Without root, without apt-get, or
 # with SYSTEM_PACKAGES=no it only lists them: a test that needs a missing command then fails and names it.
 set -euo pipefail
 
-purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines|kernel|wine [PYTHON]}
+purpose=${1:?usage: system_packages.sh build|tests|programs|application|machines|kernel|java|wine [PYTHON]}
 python=${2:-python3}
 
 missing=()
@@ -101,12 +102,15 @@ kernel)
   command_needs qemu-img qemu-utils
   command_needs qemu-system-x86_64 qemu-system-x86
   ;;
+java)
+  command_needs mvn maven
+  ;;
 wine)
   need wine64 test -x /usr/lib/wine/wine64
   command_needs ld binutils
   ;;
 *)
-  echo "system_packages.sh: expected build, tests, programs, application, machines, kernel or wine, not $purpose" >&2
+  echo "system_packages.sh: expected build, tests, programs, application, machines, kernel, java or wine, not $purpose" >&2
   exit 2
   ;;
 esac

@@ -87,6 +87,25 @@ def test_dask_jobqueue_computes_on_both_workers_and_cancels_its_jobs(shell: Shel
     shell.wait_for("sacct -nXP --name dask-worker -o State,NodeList | sort", ended)
 
 
+def test_nextflow_runs_an_array_and_cancels_the_rest_after_a_failure(shell: Shell) -> None:
+    Path("nextflow.config").write_text("process.executor = 'slurm'\nprocess.queue = 'main'\n")
+    packages = ("java.lang", "java.io", "java.nio", "java.util", "sun.nio.ch", "sun.nio.fs")
+    opens = " ".join(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in packages)
+    java = f"{shutil.which('java')} -XX:TieredStopAtLevel=1 {opens} -cp '{ROOT}/target/nextflow/*'"
+    shell.env |= {
+        "NXF_OFFLINE": "true",
+        "NXF_DISABLE_CHECK_LATEST": "true",
+        "NXF_HOME": str(Path.cwd()),
+    }
+    traced = "-trace nextflow.executor"
+    printed = shell.error(f"{java} nextflow.cli.Launcher {traced} run {TOOLS}/pipeline.nf >&2")
+    assert "terminated with an error exit status (3)" in printed
+    assert Path("squares").read_text() == "1 4 9\n"
+    assert re.search(r"job: [0-9_]+: RUNNING", Path(".nextflow.log").read_text())
+    states = ["CANCELLED", *["COMPLETED"] * 3, "FAILED"]
+    shell.wait_for("sacct -nXP -o State,JobName | sed -n 's/|nf-.*//p' | sort", states)
+
+
 def test_snakemakes_slurm_executor_runs_each_rule_as_a_job(shell: Shell) -> None:
     shell(SNAKEMAKE)
     name = Path("total.txt").read_text().split()[-1]

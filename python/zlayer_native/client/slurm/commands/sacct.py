@@ -57,6 +57,11 @@ def _raw_id(row: Row) -> str:
     return (row.job.number if is_last else row.raw_id) + ".batch" * row.is_step
 
 
+def _state(row: Row) -> str:
+    is_killed = row.state == "TIMEOUT" or (row.state == "FAILED" and row.exit.startswith("0:"))
+    return "CANCELLED" if row.is_step and is_killed else row.state
+
+
 def _usage(row: Row) -> dict[str, int]:
     """Usage is recorded for a whole run, so the tasks of an array have none."""
     return {} if row.job.indices[1:2] else row.job.run.get("usage") or {}
@@ -113,7 +118,7 @@ _COLUMNS = (
     _of_job("ReqTRES", 10, lambda row: row.job.resources),
     _of_job("Restarts", 8, lambda row: row.restarts),
     _Column("Start", 19, lambda row: moment(row.started_ms)),
-    _Column("State", 10, lambda row: row.state),
+    _Column("State", 10, _state),
     _Column("Submit", 19, lambda row: moment(row.job.run["created_ms"])),
     _of_job("Timelimit", 10, lambda row: duration(row.job.limit_secs)),
     _of_job("TimelimitRaw", 10, _limit_minutes),
@@ -211,6 +216,5 @@ def _rows(line: CommandLine, context: Context) -> list[Row]:
         if "" in wanted:
             rows += row.split() if "array" in line else [row]
         if wanted & {"", "batch"} and row.started_ms and "allocations" not in line:
-            state = "CANCELLED" if row.state == "TIMEOUT" else row.state
-            rows.append(replace(row, state=state, is_step=True))
+            rows.append(replace(row, is_step=True))
     return rows

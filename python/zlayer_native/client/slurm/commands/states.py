@@ -14,6 +14,8 @@ SHORT = {
     "FAILED": "F", "TIMEOUT": "TO", "OUT_OF_MEMORY": "OOM", "BOOT_FAIL": "BF", "CONFIGURING": "CF",
     "DEADLINE": "DL", "NODE_FAIL": "NF", "PREEMPTED": "PR", "REQUEUED": "RQ", "RESIZING": "RS",
     "REVOKED": "RV", "SPECIAL_EXIT": "SE", "STOPPED": "ST", "SUSPENDED": "S",
+    "REQUEUE_FED": "RF", "REQUEUE_HOLD": "RH", "RESV_DEL_HOLD": "RD", "SIGNALING": "SI",
+    "STAGE_OUT": "SO",
 }  # fmt: skip
 UNFINISHED = frozenset({"PENDING", "RUNNING", "COMPLETING"})
 _OF_ENDS = {"timed_out": "TIMEOUT", "out_of_memory": "OUT_OF_MEMORY", "cancelled": "CANCELLED"}
