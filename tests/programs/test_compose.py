@@ -49,12 +49,27 @@ def test_the_output_goes_to_standard_output_and_the_notes_do_not(zlayerd: Zlayer
     assert done.out.startswith("name: a\nimage: a\n")
     assert "a.override.yaml: not read" in done.err
     assert "variables (WHO, one inside a value): not set" in done.err
+    assert done.err.startswith("warning: containers use their node's network")
+
+
+def test_a_variable_in_a_key_with_fixed_values_changes_nothing_else(zlayerd: Zlayerd):
+    Path("included.yaml").write_text("services: {tool: {image: a, command: 'run ${TOOL_TOKEN}'}}")
+    zlayerd.monkeypatch.setenv("TOOL_TOKEN", "hush")
+    results = []
+    for policy, cgroup in (("always", "host"), ("${POLICY:-always}", "${CGROUP:-host}")):
+        keys = f"pull_policy: '{policy}', cgroup: '{cgroup}', ports: !override ['${{P:-81}}:80']"
+        Path("more.yaml").write_text(f"include: [included.yaml]\nservices: {{web: {{{keys}}}}}")
+        done = zlayerd("import", "compose.yaml", "more.yaml")
+        results.append((done.out, done.err))
+    assert results[0] == results[1]
 
 
 @pytest.mark.parametrize(
     ("service", "variables", "message"),
     [
         ("{image: a, ports: 80}", "", "services.a.ports must be a"),
+        ("{image: a, pull_policy: '${P}'}", "P=hush", "services.a.pull_policy"),
+        ("{image: a, environment: 5}", "", "services.a.environment must be a"),
         ("{image: a, depends_on: [b]}", "", 'undefined service "b"'),
         ("{image: a, environment: {A: 'x${hush'}}", "", "services.a.environment.A"),
         ("{image: a, environment: {A: *hush}}", "", "unknown anchor"),

@@ -74,6 +74,8 @@ def command(
         except OSError as error:
             raise ConfigError(f"{out}: can't be written: {error.strerror}") from None
 
+    for line in imported.exposed:
+        output.note(line)
     override = files[0].with_stem(f"{files[0].stem}.override")
     if len(files) == 1 and override.exists():
         output.note(f"{override}: not read; to merge it, name it after {files[0]}")

@@ -12,6 +12,8 @@ _CONSTRAINT = re.compile(r"node\.labels\.(\S+?) *(?:=(=)|(!=)) *(\S+)")
 _LOG_SIZE = re.compile(r"(\d+) ?([kmg])b?", re.IGNORECASE)
 #: The least that `logs.max_bytes` takes.
 _LOG_BYTES_MIN = 128 << 10
+#: Paths of the host that hold no service's data, and are often mounted without `:ro`.
+_WITHOUT_DATA = re.compile(r"/etc/(localtime|timezone)|/(proc|sys)(/.*)?|.*\.sock")
 
 
 def set_replicas(draft: Draft) -> None:
@@ -54,6 +56,26 @@ def set_update(draft: Draft) -> None:
     if action := {"pause": "hold", "rollback": "rollback"}.get(draft.peek(f"{key}.failure_action")):
         draft.take(f"{key}.failure_action")
         update["on_failure"] = action
+
+
+def prevent_overlap(draft: Draft) -> None:
+    """Keep a replica and its replacement from writing to one folder. Call it after the mounts.
+
+    The cluster does that by itself only for a named volume that is not shared. A fixed port does it
+    by chance, until the user makes it `auto`.
+    """
+    writable = [one for one in draft.block("volumes").values() if not one.get("read_only")]
+    is_on_host = any("host" in one and not _WITHOUT_DATA.fullmatch(one["host"]) for one in writable)
+    if draft.is_job or not (is_on_host or any(one.get("shared") for one in writable)):
+        return
+    if draft.block("update").get("order") == "start_first":
+        advice = "if two versions may write there at once, set `update.order: start_first`"
+        text = f"it writes to a volume, so the old replica stops first: {advice}"
+        draft.note("deploy.update_config.order", text)
+    draft.block("update")["order"] = "stop_first"
+    if is_on_host and "kind" not in draft.document and draft.document.get("replicas", 1) <= 1:
+        # A lost node may still be writing, and the path may be on a network file system.
+        draft.block("disconnect")["replace"] = False
 
 
 def set_resources(draft: Draft) -> None:

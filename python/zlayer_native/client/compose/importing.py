@@ -14,6 +14,7 @@ import yaml
 
 from zlayer_native.client.compose import deploy, keys, needs, program, routes
 from zlayer_native.client.compose.draft import Draft, Notes
+from zlayer_native.client.compose.exposure import exposure
 from zlayer_native.client.compose.mounts import Mounts
 from zlayer_native.client.compose.ports import Ports, store_port
 from zlayer_native.client.compose.reading import STAND_IN, Project
@@ -28,7 +29,7 @@ _ORDER = (
     *("name", "kind", "image", "pull", "init", "exec", "args", "user", "workdir", "needs"),
     *("replicas", "count", "retries", "backoff", "select", "arch", "place", "resources"),
     *("env", "env_from_secret", "files", "volumes", "ports", "health", "route"),
-    *("restart", "update", "stop", "logs"),
+    *("restart", "update", "disconnect", "stop", "logs"),
 )
 #: Those of PostgreSQL, MySQL and MongoDB, which keep passwords in their data.
 _DATABASE_PORTS = (5432, 3306, 27017)
@@ -45,12 +46,14 @@ class Imported:
         notes: a line for each key that has no equivalent, or means something else here.
         secrets: those that the documents name.
         has_data: whether the project has volumes, whose data stays with Docker.
+        exposed: lines that say what the host's network opens to other machines.
     """
 
     documents: list[dict[str, Any]]
     notes: list[str]
     secrets: list[Secret]
     has_data: bool
+    exposed: list[str]
 
     def text(self) -> str:
         """Return the documents as one YAML file, in ASCII."""
@@ -87,11 +90,14 @@ def import_project(project: Project, beside: Path | None = None) -> Imported:
     mounts = Mounts(project, secrets, beside)
     mounts.carry_over(drafts)
     for draft in drafts:
+        deploy.prevent_overlap(draft)
         if store_port(draft) in _DATABASE_PORTS and not draft.is_job:
             secrets.set_apart(draft, [one for one in drafts if one is not draft])
     needs.carry_over(drafts, ports)
+    exposed = exposure(drafts, ports)
     ports.check(drafts)
     for draft in drafts:
+        _note_if_one_time(draft, services[draft.name])
         if draft.peek("network_mode") == "host":
             draft.take("network_mode")
         for key, text in keys.left_out(draft.left):
@@ -101,7 +107,7 @@ def import_project(project: Project, beside: Path | None = None) -> Imported:
     if problems := [problem for one in documents for problem in _problems(one, project)]:
         raise ConfigError("\n".join(problems), problems=problems)
     lines = [STAND_IN.sub(lambda one: f"${project.stand_ins[one[0]]}", n) for n in notes.lines()]
-    return Imported(documents, lines, [*secrets.used.values()], mounts.has_data)
+    return Imported(documents, lines, [*secrets.used.values()], mounts.has_data, exposed)
 
 
 def _check_names(project: Project) -> None:
@@ -132,6 +138,16 @@ def _set_kind(draft: Draft, services: Mapping[str, Any]) -> None:
         draft.document["kind"] = "job"
         advice = "if it keeps running, delete its `kind`"
         draft.note("restart", f"it is never restarted and has no port, so it is a job; {advice}")
+
+
+def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
+    """Name a service that Compose would not restart by default, unless it is evidently a server."""
+    policy = service.get("deploy", {}).get("restart_policy", {}).get("condition")
+    # A client such as `psql` runs in the image of its store, and so gets that store's port.
+    may_be_client = store_port(draft) and (service.get("command") or service.get("entrypoint"))
+    listens = service.get("ports") or (draft.block("ports") and not may_be_client)
+    if not (draft.is_job or policy or service.get("restart") or listens or draft.block("health")):
+        draft.note("restart", program.ALWAYS_RESTARTS)
 
 
 def _note_project(project: Project, notes: Notes) -> None:

@@ -192,6 +192,11 @@ class Mounts:
             if self._secrets.are_in(text):
                 secret = self._secrets.of_file(file.name, f"the file {file}", content)
                 _add_file(draft, target, {"secret": secret})
+                effect = "so it becomes a secret, and `apply` does not read the file"
+                advice = f"after an edit, run `zlayerd secret put {secret} FILE`"
+                draft.notes.add(
+                    "volumes", self._path_text(file), f"it has a password, {effect}: {advice}"
+                )
             else:
                 _add_file(draft, target, {"from": self._path_text(file)})
         return True

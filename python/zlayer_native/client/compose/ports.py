@@ -83,6 +83,11 @@ class Ports:
             draft.note("ports", f"only the first {_PORTS_MAX} are declared; {effect}")
         return name
 
+    def private(self, draft: Draft) -> list[int]:
+        """Return the ports of a service that Compose does not publish on all addresses."""
+        numbers = draft.block("ports").values()
+        return [number for number in numbers if (draft.name, number) not in self._public]
+
     def check(self, drafts: Sequence[Draft]) -> None:
         """Note what the host's network changes.
 
@@ -93,11 +98,6 @@ class Ports:
         for draft in drafts:
             for number in draft.block("ports").values():
                 users[number].append(draft)
-                is_on_host = draft.peek("network_mode") == "host"
-                if (draft.name, number) not in self._public and not is_on_host:
-                    advice = "close it in the nodes' firewall to all but the other nodes"
-                    text = f"this port was private, and is now open on the node: {advice}"
-                    draft.notes.add("expose", f"{draft.name}:{number}", text)
             _check_replicas(draft)
             _note_downtime(draft)
         groups = _tied_together(drafts)
@@ -148,6 +148,8 @@ def _note_downtime(draft: Draft) -> None:
         advice = f"give its volumes `shared: true`, {advice}"
     elif not _shared_volumes(draft):
         advice += "; or run two replicas, on a node each"
+    if draft.block("update").get("order") == "stop_first":
+        advice = f"if two versions may run at once, delete `update.order`, {advice}"
     effect = "its route answers 503 for some seconds at each release"
     draft.note("ports", f"with one replica and a fixed port, {effect}: {advice}")
 

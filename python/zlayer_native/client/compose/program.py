@@ -15,6 +15,9 @@ _REGISTRY = "registry.example.com"
 _UNIT_MS = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1, "us": 0.001, "µs": 0.001, "ns": 1e-6}
 #: Our defaults of `health.start_within` and `update.healthy_within`.
 _START_MS, _UPDATE_MS = 120_000, 300_000
+ALWAYS_RESTARTS = (
+    "a service starts again after any exit; if it should run only once, give it `kind: job`"
+)
 
 
 def milliseconds(duration: str) -> int:
@@ -53,6 +56,9 @@ def set_command(draft: Draft, secrets: Secrets) -> None:
     secrets.set_environment(draft, {key: one for key, one in variables.items() if one is not None})
     for key in (key for key, one in variables.items() if one is None):
         draft.notes.add("environment", key, "left out; it has no value on this machine")
+    if draft.peek("command") == [] and draft.peek("entrypoint") is None:
+        advice = "to run the entrypoint alone, put it into `exec`"
+        draft.note("command", f"it is empty, so the image's own command is used: {advice}")
     entrypoint, command = draft.take("entrypoint"), draft.take("command") or []
     words = secrets.command(draft, "command", [*filter(None, entrypoint or []), *command])
     draft.document["args" if entrypoint is None else "exec"] = words
@@ -120,5 +126,4 @@ def set_restart(draft: Draft) -> None:
     if attempts:
         draft.block("restart")["give_up"] = attempts
     if policy in ("no", "none", "on-failure"):
-        advice = "if it should run only once, give it `kind: job`"
-        draft.note("restart", f"a service starts again after any exit; {advice}")
+        draft.note("restart", ALWAYS_RESTARTS)

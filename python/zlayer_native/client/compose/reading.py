@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.client.compose import passwords
+from zlayer_native.client.compose.raw_files import read_raw
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.reporting.redaction import shown_path
 
@@ -74,8 +75,7 @@ def read_project(
     with_files = [*compose, *(f"--file={one.absolute()}" for one in files)]
     with_files += (f"--profile={one}" for one in profiles)
 
-    written, _ = _config(what, with_files, "--no-interpolate")
-    uses = [one for one in VARIABLE.finditer(json.dumps(written)) if one["name"]]
+    written, uses = _written(what, with_files, files)
     sources = [*written.get("secrets", {}).values(), *written.get("configs", {}).values()]
     names = {one["name"] for one in uses}
     names |= {name for one in sources if (name := (one or {}).get("environment"))}
@@ -93,6 +93,28 @@ def read_project(
     model, warnings = _config(what, with_files, env={name: one for one, name in stand_ins.items()})
     blank = sorted(set(_UNSET.findall(warnings)))
     return Project(_unescaped(model), written, folder, variables, stand_ins, blank)
+
+
+def _written(
+    what: str, compose: list[str], files: Sequence[Path]
+) -> tuple[dict[str, Any], list[re.Match[str]]]:
+    """Return the project before its variables are replaced, and each use of a variable."""
+    listed: dict[str, Any] = {}
+    try:
+        written, _ = _config(what, compose, "--no-interpolate")
+    except ConfigError as refusal:
+        # Compose also validates what it has not replaced, such as `pull_policy: ${POLICY}`.
+        # If the files are really invalid, it says so again when it is asked for their meaning.
+        try:
+            listed, _ = _config(what, compose, "--variables")
+            written = read_raw(files)
+        except (ConfigError, OSError, ValueError):
+            raise refusal from None
+    uses = [one for one in VARIABLE.finditer(json.dumps(written)) if one["name"]]
+    for name in listed.keys() - {one["name"] for one in uses}:  # Of `include` and `extends`.
+        has_default = listed[name].get("DefaultValue") or listed[name].get("PresenceValue")
+        uses += VARIABLE.finditer(f"${{{name}{':-' * bool(has_default)}}}")
+    return written, uses
 
 
 def _stand_in(number: int) -> str:

@@ -27,8 +27,10 @@ def record(project: Project) -> None:
 
 
 def imported(services: dict[str, Any], folder: Path = SAMPLE, **top: Any) -> Imported:
-    """Imports services, which have the image `app` unless they name another."""
-    services = {name: {"image": "app", **keys} for name, keys in services.items()}
+    """Imports services, which by default have the image `app` and always restart."""
+    services = {
+        name: {"image": "app", "restart": "always", **keys} for name, keys in services.items()
+    }
     model = {"name": "shop", "services": services, **top}
     return import_project(Project(model, model, folder), folder)
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.unit.client.compose.projects import SAMPLE, by_name, imported, named, recorded
-from zlayer_native.client.compose.importing import import_project
+from zlayer_native.client.compose.importing import Imported, import_project
 from zlayer_native.client.compose.keys import LEFT_OUT
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.sources import Sources
@@ -22,6 +22,14 @@ def volume(source: str, target: str = "/data", **keys: Any) -> dict[str, Any]:
 
 def port(number: int, **keys: Any) -> dict[str, Any]:
     return {"target": number, "published": str(number), "protocol": "tcp", **keys}
+
+
+def bind(source: str, **keys: Any) -> dict[str, Any]:
+    return volume(source, type="bind", **keys)
+
+
+def exposed(result: Imported) -> list[str]:
+    return [line.partition(": ")[0] for line in result.exposed]
 
 
 def test_the_sample():
@@ -38,13 +46,14 @@ def test_the_sample():
     assert named(result) == {
         "cap_add (cache)",
         "container_name (db)",
-        "expose (cache:6379, db:5432)",
         "ports (web 80:8000)",
         "ports (web)",
         "profiles (debug)",
     }
     (downtime,) = (one for one in result.notes if "answers 503" in one)
     assert downtime.endswith("pass `${PORT_HTTP}` to the program")  # Its volume is shared.
+    assert "delete `update.order`" in downtime
+    assert exposed(result) == ["warning", "expose (cache:6379, db:5432)"]
 
 
 def test_texts_are_read_back_as_they_were(tmp_path: Path):
@@ -138,7 +147,76 @@ def test_a_host_that_would_make_a_cycle_is_named():
 
 def test_a_port_on_loopback_is_named_because_it_opens():
     result = imported({"web": {"ports": [port(80, host_ip="127.0.0.1")]}})
-    assert named(result) == {"expose (web:80)"}
+    assert exposed(result) == ["warning", "expose (web:80)"]
+
+
+def test_unknown_ports_and_stores_without_a_password_are_named():
+    services = {"cache": {"image": "redis"}, "search": {}, "web": {"ports": [port(80)]}}
+    result = imported(services)
+    assert exposed(result) == [
+        "warning",
+        "expose (cache:6379)",
+        "expose (cache)",
+        "expose (search)",
+    ]
+    assert "no password" in result.exposed[2]
+    assert imported({"cache": {"image": "redis", "network_mode": "host"}}).exposed == []
+
+
+@pytest.mark.parametrize(
+    ("keys", "stops_first", "stays"),
+    [
+        ({"volumes": [bind("/srv/data")]}, True, True),
+        ({"volumes": [bind("/srv/data")], "expose": ["5432"]}, True, True),
+        ({"volumes": [volume("disk")]}, True, True),
+        ({"volumes": [bind("/srv/data")], "scale": 2}, True, False),
+        ({"volumes": [bind("/srv/data")], "deploy": {"mode": "global"}}, True, False),
+        ({"volumes": [volume("data")]}, True, False),
+        ({"volumes_from": ["backup"]}, True, False),
+        ({"volumes_from": ["backup:ro"]}, False, False),
+        ({"volumes": [bind("/srv/data", read_only=True)]}, False, False),
+        ({"volumes": [bind("/etc/localtime")]}, False, False),
+        ({"volumes": [bind("/srv/data")], "restart": "no"}, False, False),
+    ],
+)
+def test_a_replica_and_its_replacement_never_write_to_one_folder(
+    keys: dict[str, Any], stops_first: bool, stays: bool
+):
+    disk = {"driver_opts": {"o": "bind", "device": "/srv/data"}}
+    result = imported({"db": keys, "backup": {"volumes": [volume("data")]}}, volumes={"disk": disk})
+    db = by_name(result)["db"]
+    assert db.get("update") == ({"order": "stop_first"} if stops_first else None)
+    assert db.get("disconnect") == ({"replace": False} if stays else None)
+
+
+def test_start_first_is_kept_only_without_a_writable_folder():
+    keys = {"deploy": {"update_config": {"order": "start-first"}}}
+    result = imported({"web": keys, "db": {**keys, "volumes": [bind("/srv/data")]}})
+    assert [one["update"]["order"] for one in result.documents] == ["start_first", "stop_first"]
+    assert "deploy.update_config.order (db)" in named(result)
+
+
+def test_a_service_without_restart_is_named_if_it_may_run_once():
+    services: dict[str, dict[str, Any]] = {
+        "loader": {},
+        "seed": {"image": "postgres", "command": ["psql"]},
+        "cache": {"image": "redis"},
+        "web": {"ports": [port(80)], "depends_on": {"loader": _STARTED}},
+    }
+    result = imported({name: {**keys, "restart": None} for name, keys in services.items()})
+    assert "restart (loader, seed)" in named(result)
+
+
+def test_an_empty_command_is_named_unless_there_is_an_entrypoint():
+    result = imported({"a": {"command": []}, "b": {"command": [], "entrypoint": ["run"]}})
+    assert named(result) == {"command (a)"}
+
+
+def test_a_mounted_file_that_becomes_a_secret_is_named(tmp_path: Path):
+    (file := tmp_path / "app.ini").write_text("password=hush42x\n")
+    result = imported({"web": {"volumes": [bind(str(file), read_only=True)]}}, tmp_path)
+    assert named(result) == {"volumes (app.ini)"}
+    assert f"`zlayerd secret put {result.secrets[0].name} FILE`" in result.notes[0]
 
 
 def test_two_services_on_one_port_need_two_nodes():
