@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import zlayer_native.client.library.applications as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.client.coordination.lock import Duration
+from zlayer_native.client.library.service_output import OutputLine
 from zlayer_native.model.views.applications import ApplicationSummary, ApplicationView, Release
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -30,6 +32,17 @@ class ClusterApps(ProcessBound):
     def status(self, name: str) -> ApplicationView:
         """Return an application with its releases, and its services and jobs."""
         return self._loop.run(self._inner.status(name))
+
+    def logs(
+        self,
+        name: str,
+        *,
+        follow: bool = False,
+        since: Duration | None = None,
+        tail: int | None = None,
+    ) -> Iterator[OutputLine]:
+        """Yield the output of its services, and of the newest run of each of its jobs."""
+        return self._loop.each(self._inner.logs(name, follow=follow, since=since, tail=tail))
 
     def wait(self, name: str, release: int | None = None, timeout: float | None = None) -> Release:
         """Wait until a release, by default the newest, has succeeded and has pruned."""

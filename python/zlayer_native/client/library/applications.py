@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 
 from zlayer_native._public import public
+from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.following.applications import (
     application_states,
     ended_release,
@@ -13,6 +14,7 @@ from zlayer_native.client.following.applications import (
 )
 from zlayer_native.client.following.waits import Late, first
 from zlayer_native.client.library.backend import ClusterBackend
+from zlayer_native.client.library.service_output import OutputLine, read_application_lines
 from zlayer_native.errors import RolloutFailed, RolloutTimeout
 from zlayer_native.model.views.applications import ApplicationSummary, ApplicationView, Release
 from zlayer_native.system.process_bound import ProcessBound
@@ -46,6 +48,28 @@ class ClusterApps(ProcessBound):
         """Return an application with its releases, and its services and jobs."""
         backend, (own,) = self._backend.locate(name)
         return ApplicationView.of({**await backend.applications.show(own), "name": name})
+
+    def logs(
+        self,
+        name: str,
+        *,
+        follow: bool = False,
+        since: Duration | None = None,
+        tail: int | None = None,
+    ) -> AsyncIterator[OutputLine]:
+        """Yield the output of its services, and of the newest run of each of its jobs.
+
+        One that can't be read gives a line of the stream `missing`, and the others go on.
+
+        Args:
+            name: the application.
+            follow: keep streaming, though not from services or runs that are added later.
+            since: only output newer than this; seconds, or text such as `10m`.
+            tail: of what was written so far, only so many last lines of each replica or lane.
+        """
+        age = None if since is None else seconds(since, "since")
+        backend, (own,) = self._backend.locate(name)
+        return read_application_lines(backend, own, follow=follow, tail=tail, age=age)
 
     async def wait(
         self, name: str, release: int | None = None, timeout: float | None = None

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from zlayer_native._public import public
+from zlayer_native.client.following.application_output import ApplicationOutput
 from zlayer_native.client.following.backend import Backend
 from zlayer_native.client.following.output import run_output, service_output
 from zlayer_native.client.library.backend import ClusterBackend
-from zlayer_native.errors import ServiceNotFound
-from zlayer_native.model.output.lines import Piece, is_progress_bar, lines_of
+from zlayer_native.errors import ServiceNotFound, ZLayerError
+from zlayer_native.model.output.lines import MISSING, Piece, is_progress_bar, lines_of
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.output.service_reader import OutputReader
 from zlayer_native.system.process_bound import short_traceback
@@ -45,6 +46,10 @@ class OutputLine:
         return cls(line["replica"], node, stream, line["text"], line["at_ms"])
 
 
+async def _since_ms(backend: ClusterBackend, age: float) -> int:
+    return max(0, int((await backend.now() - age) * 1000))
+
+
 def _lines(blocks: Iterable[Piece]) -> Iterator[OutputLine]:
     return (OutputLine.of(line) for block in blocks for line in lines_of(block))
 
@@ -61,7 +66,7 @@ async def read_lines(
 ) -> AsyncIterator[OutputLine]:
     """Yield the lines that replicas write; see `ClusterServices.logs`."""
     if age is not None:
-        which = {**which, "since_ms": max(0, int((await backend.now() - age) * 1000))}
+        which = {**which, "since_ms": await _since_ms(backend, age)}
     reader, gone = OutputReader(tail), None
     try:
         parts = service_output(backend, name, reader, which, follow=follow)
@@ -88,3 +93,24 @@ async def read_task_lines(
         async for part in parts:
             for line in _lines((*reader.take(part), *reader.take_waiting(is_progress_bar))):
                 yield line
+
+
+@short_traceback
+async def read_application_lines(
+    backend: ClusterBackend, app: str, *, follow: bool, tail: int | None, age: float | None
+) -> AsyncIterator[OutputLine]:
+    """Yield the lines that an application's members write; see `ClusterApps.logs`."""
+    found = await backend.applications.show(app)
+    since_ms = 0 if age is None else await _since_ms(backend, age)
+    logs = ApplicationOutput(backend, found, follow=follow, since_ms=since_ms, tail=tail)
+    async with contextlib.aclosing(logs.parts()) as parts:
+        async for index, part in parts:
+            name, reader = logs.readers[index]
+            if isinstance(part, ZLayerError):
+                yield OutputLine(name, "", MISSING, str(part), 0)
+                continue
+            blocks = [*reader.take(part), *(reader.take_waiting(is_progress_bar) if follow else ())]
+            for line in _lines(blocks):
+                yield line
+    for line in _lines(logs.end()):
+        yield line

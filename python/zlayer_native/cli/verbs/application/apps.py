@@ -13,10 +13,12 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.health import advice_cell, health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
+from zlayer_native.cli.verbs.service.logs import Since, Tail, since_ms
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paths import APPLICATIONS, workload_path
 from zlayer_native.model.applications.remarks import remarks
 from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 app = options.new_app("List, inspect, roll back and remove applications.", group=True)
 
@@ -111,6 +113,35 @@ def _release_row(one: dict[str, Any], wide: bool) -> list[Cell]:
     message = ": ".join(filter(None, (rollback, one["message"])))
     cells = [one["number"], one["state"], text.since(one["at_ms"]), one["owner"], _commit(one)]
     return [Cell(cell or None) for cell in (*cells, versions, message, *[one["reason"]] * wide)]
+
+
+@app.command()
+def logs(
+    remote: Remote,
+    name: Name,
+    do_follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Keep printing new output until Ctrl-C.")
+    ] = False,
+    since: Since = None,
+    tail: Tail = None,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Print the output of an application's services, and of the newest run of each of its jobs.
+
+    Each line begins with its replica or task. Lost or unreadable output is reported on standard
+    error, and the exit code is then 3. --follow includes the new replicas of these services, but
+    no services or runs that are added later.
+
+    Examples:
+        zlayerd app logs shop --since 10m
+        zlayerd app logs shop --follow --tail 20
+    """
+    from zlayer_native.cli.verbs.application.logs import print_logs
+
+    with remote.connect() as api:
+        start_ms = 0 if since is None else since_ms(api, since)
+        if not print_logs(api, name, form, follow=do_follow, since_ms=start_ms, tail=tail):
+            raise typer.Exit(exits.DEGRADED)
 
 
 @app.command()

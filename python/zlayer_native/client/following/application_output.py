@@ -1,0 +1,48 @@
+"""The output of an application: that of its services, and of the newest run of each job."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterator
+from typing import Any
+
+from zlayer_native.client.following.backend import Backend, Document
+from zlayer_native.client.following.output import merged, run_output, service_output
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.output.lines import Piece
+from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.model.output.service_reader import OutputReader
+
+
+class ApplicationOutput:
+    """Reads the members that an application has now.
+
+    Attributes:
+        readers: the name and the reader of each member.
+    """
+
+    def __init__(
+        self, backend: Backend, app: Document, *, follow: bool, since_ms: int, tail: int | None
+    ) -> None:
+        self.readers: list[tuple[str, OutputReader | RunOutputReader]] = []
+        self._flows: list[AsyncGenerator[Any]] = []
+        for member in (one for one in app["members"] if one["version"]):
+            name = member["name"]
+            reader: OutputReader | RunOutputReader
+            if member["kind"] == "job":
+                reader = RunOutputReader(follow=follow, since_ms=since_ms, tail=tail)
+                self._flows.append(run_output(backend, name, reader, follow=follow))
+            else:
+                reader = OutputReader(tail)
+                which = {"since_ms": since_ms, "slot": None, "previous": False}
+                self._flows.append(service_output(backend, name, reader, which, follow=follow))
+            self.readers.append((name, reader))
+
+    def parts(self) -> AsyncGenerator[tuple[int, Any | ZLayerError]]:
+        """Yield the index of a reader with a part for it to take, or the error that ends it."""
+        return merged(self._flows)
+
+    def end(self) -> Iterator[Piece]:
+        """Yield what the readers of services have held back, such as a line without an end."""
+        for _, reader in self.readers:
+            if isinstance(reader, OutputReader):
+                yield from reader.end()
