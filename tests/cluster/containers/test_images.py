@@ -58,6 +58,23 @@ def test_the_images_settings_and_layers_hold(rig: Rig, worker: str) -> None:
     assert said == f"${{HOME}} 1234:50 /home/app /home/app {rest}"
 
 
+@pytest.mark.parametrize("worker", ["root", "user"])
+def test_apply_says_that_the_images_health_check_is_not_run(
+    rig: Rig, worker: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    settings = {"Healthcheck": {"Test": ["CMD", "false"]}, "Volumes": {"/data": {}}}
+    image = rig.registry.push("checked:1", busybox(), Cmd=["sleep", "600"], **settings)
+    name, services = f"checked-{worker}", rig.api.services
+    keys = {"name": name, "image": image, "update": {"healthy_for": "0s"}, **rig.on(worker)}
+    services.wait(services.apply(keys), timeout=PATIENCE)
+    for said in (caplog.text, str(services.apply(keys).notes)):
+        assert "HEALTHCHECK is not run" in said
+        assert "VOLUME /data" in said
+    probed = services.apply({**keys, "health": {"exec": ["true"]}}, dry_run=True)
+    assert "HEALTHCHECK" not in str(probed.notes)
+    rig.end(name)
+
+
 def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
     port, accounts = free_port(), {k: v for k, v in busybox().items() if k.startswith("/etc")}
     files = {**with_libraries("nginx"), **accounts, "/var/lib/nginx/.keep": b""}

@@ -13,6 +13,7 @@ from zlayer_native.client.apply.backend import ApplyBackend, find
 from zlayer_native.client.apply.diff import diff_lines
 from zlayer_native.client.apply.parts import How, Part, error_of
 from zlayer_native.client.apply.shipping import Shipper, local_folder
+from zlayer_native.client.apply.warnings import add_warnings
 from zlayer_native.client.following.backend import Document
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX
@@ -69,15 +70,17 @@ async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
     The change is atomic, so it needs no check beforehand.
     """
     part.only = how.only
-    if local_folder(part) or (part.kind == "services" and part.workload.image):
+    own = part.workload
+    has_named_volume = any(not volume.host for volume in own.volumes.values())
+    if local_folder(part) or has_named_volume or (part.kind == "services" and own.image):
         part.current = await find(backend, part.kind, part.name)
     await Shipper(backend).prepare(part)
     if part.if_changed is not None:
         await checks.dry_run(backend, part, how, {})
+    await add_warnings(backend, [part])
     await upload(backend, [part], how)
     answer = await _send(backend, part, how)
-    notes = [*_packing_warnings(part), *answer["notes"], *checks.volume_warnings(part)]
-    return {**answer, "notes": [*notes, *part.warnings]}
+    return {**answer, "notes": [*_packing_warnings(part), *answer["notes"], *part.warnings]}
 
 
 def not_applied(left: Sequence[Part]) -> str:
@@ -108,8 +111,7 @@ async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> lis
     if problems:
         raise error_of(problems)
     await checks.check_shared_volumes(backend, parts)
-    for part in parts:
-        part.warnings += await checks.address_warnings(backend, by_name, part)
+    await add_warnings(backend, parts)
     return parts
 
 
@@ -152,8 +154,7 @@ async def _carry_out(
         # The servers can't know that its need would have run.
         action, answer = "rerun", {**answer, "run": answer["run"] + 1}
         answer.pop("up_to_date", None)
-    warnings = [*(part.warnings if action != "unchanged" else ()), *checks.volume_warnings(part)]
-    return action, {**answer, "notes": [*answer["notes"], *warnings]}
+    return action, {**answer, "notes": [*answer["notes"], *part.warnings]}
 
 
 def _action(part: Part, answer: Document, *, retries: bool) -> Action:

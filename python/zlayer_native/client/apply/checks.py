@@ -14,8 +14,6 @@ from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.documents.file_vars import suggestions
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
 from zlayer_native.model.services.route import Route
-from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
-from zlayer_native.model.workload.variables import address_warning, addresses_used
 
 
 def check_routes(parts: Sequence[Part]) -> None:
@@ -156,33 +154,3 @@ async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str
         if part.if_changed is None or is_same:
             return
         part.shipment, part.if_changed = part.if_changed, None
-
-
-async def address_warnings(
-    backend: ApplyBackend, parts: Mapping[str, Part], part: Part
-) -> list[str]:
-    """Warn of addresses that a part's needs won't give once all parts are applied."""
-    own, warnings = part.workload, []
-    for need in (name for name in own.needs if addresses_used(own, name)):
-        other = parts.get(need)
-        found = other.current if other else await find(backend, "services", need)
-        needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
-        if other:  # Without `replicas`, a service keeps its number.
-            needed |= other.workload.model_dump(include={"kind", "ports"})
-            needed |= other.workload.model_dump(include={"replicas"}, exclude_none=True)
-        if warning := address_warning(own, need, needed):
-            warnings.append(warning)
-    return warnings
-
-
-def volume_warnings(part: Part) -> list[str]:
-    """Warn of the `VOLUME` paths that replicas have reported, if they stay uncovered.
-
-    An image's configuration is known only to a node that has pulled it.
-    """
-    own, current = part.workload, part.current
-    if not (own.image and current and current["spec"].get("image") == own.image):
-        return []
-    replicas = (one for one in current.get("replicas", ()) if one["version"] == current["version"])
-    paths = {path for one in replicas for path in warned_paths(one["detail"])}
-    return [*filter(None, [uncovered_warning(paths, (one.at for one in own.volumes.values()))])]

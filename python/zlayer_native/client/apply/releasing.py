@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from zlayer_native.client.apply import applying, checks
+from zlayer_native.client.apply import applying
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import How, Part
 from zlayer_native.client.following.backend import Document, code_of
@@ -64,9 +64,7 @@ async def release(
     )
     applied = []
     for part, done in zip(parts, answer["parts"], strict=True):
-        is_changed = done["action"] != "unchanged"
-        remarks = [*part.planned["notes"], *part.warnings] * is_changed
-        own = {**done, "notes": [*remarks, *checks.volume_warnings(part)]}
+        own = {**done, "notes": [*part.planned["notes"], *part.warnings]}
         # The remarks are those of a dry run in any case; only a real dry run has a diff.
         as_planned = replace(how, dry_run=True, converges=how.dry_run)
         applied.append(await applying.described(backend, part, as_planned, done["action"], own))

@@ -25,6 +25,7 @@ from zlayer_native.model.views.services import (
     ServiceSummary,
     ServiceView,
 )
+from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native.system.threads import in_thread
 
@@ -301,8 +302,11 @@ async def wait_for_version(
     backend, (own,) = cluster.locate(name)
     with backend.advising():
         try:
-            return await first(service_states(backend, own, timeout), is_over)
+            done = await first(service_states(backend, own, timeout), is_over)
         except Late as late:
             awaited = rollout.awaited(late.found) if late.found else late.trouble
             why = f"timed out after {timeout:g} s waiting for {name}; its rollout continues"
             raise RolloutTimeout(f"{why}: {awaited}") from None
+    for remark in rollout.remarks(done) if version else ():
+        get_logger("zlayer_native.cluster.services").warning(remark)
+    return done

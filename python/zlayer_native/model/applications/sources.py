@@ -12,7 +12,6 @@ from zlayer_native.model.applications.recognition import is_declaration, may_dec
 from zlayer_native.model.documents import documents
 from zlayer_native.model.documents.documents import Document
 from zlayer_native.model.documents.file_vars import (
-    REFERENCE,
     VALUE_EXPECTED,
     FileVars,
     suggestions,
@@ -79,9 +78,7 @@ class Sources:
         if isinstance(one, ConfigProblem):
             self.problems.append(one)
             return
-        if "vars" not in one.data and (left := REFERENCE.search(repr(one.data))):
-            told = f"{left[0]} is passed on as written, because this document has no `vars`"
-            self.warnings.append(f"{one.places[()]}: {told}")
+        self.warnings += one.vars_warnings()
         self.problems += (problems := one.expand(variables))
         self.documents += [] if problems else [one]
 

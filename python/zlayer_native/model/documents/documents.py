@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.env_differences import EnvLine
 from zlayer_native.model.documents.env_files import merge_env_files
-from zlayer_native.model.documents.file_vars import FileVars
+from zlayer_native.model.documents.file_vars import REFERENCE, FileVars
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.model.readers.json_source import read_json
 from zlayer_native.model.reporting.origins import Layer, Origin
@@ -53,6 +53,13 @@ class Document(NamedTuple):
     env_files: list[Path]
     #: Filled by `expand`: where the variables from those files were written.
     env_lines: dict[str, EnvLine]
+
+    def vars_warnings(self) -> list[str]:
+        """Warn of a `${var.NAME}` that will not be replaced. Call it before `expand`."""
+        if "vars" in self.data or not (left := REFERENCE.search(repr(self.data))):
+            return []
+        told = f"{left[0]} is passed on as written, because this document has no `vars`"
+        return [f"{self.places[()]}: {told}"]
 
     def expand(self, variables: FileVars) -> list[ConfigProblem]:
         """Replace `vars` and `env_file` by what they stand for; return the problems."""

@@ -1,6 +1,7 @@
 """What an `env_file` has that Docker Compose would read in another way.
 
-A warning names the line and its variable. It has no part of the value, which may be a password.
+A warning names the line and its variable. It has no part of the value, which may be a password,
+except the name of a variable that an earlier line has set.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ from typing import NamedTuple
 #: Warnings for one service or job.
 _WARNINGS_MAX = 10
 #: From left to right, so that the second half of `$$` begins nothing.
-_DOLLAR = re.compile(r"\$(?:\$(?:\{(?P<escaped>\w+)(?P<end>\}|:-))?|(?P<bare>[A-Za-z_]))", re.ASCII)
+_DOLLAR = re.compile(
+    r"\$(?:\$(?:\{(?P<escaped>\w+)(?P<end>\}|:-))?|(?P<bare>[A-Za-z_]\w*))", re.ASCII
+)
 _REFERENCE = re.compile(r"\$\{(\w+)\}", re.ASCII)
 _ESCAPE = re.compile(r"\\(?:0[0-7]{3}|.)", re.DOTALL)
 
@@ -26,14 +29,14 @@ class EnvLine(NamedTuple):
     written: str
     #: Its value before references are replaced.
     value: str
-    #: The names in its `$${NAME}` that earlier lines have set.
+    #: The names in its `$NAME` and `$${NAME}` that earlier lines have set.
     earlier: frozenset[str]
 
 
 def env_line(place: str, written: str, value: str, found: Collection[str]) -> EnvLine:
     """Describe a line; `found` are the variables before it."""
-    escaped = (one["escaped"] for one in _DOLLAR.finditer(value))
-    return EnvLine(place, written, value, frozenset(name for name in escaped if name in found))
+    names = (one["bare"] or one["escaped"] for one in _DOLLAR.finditer(value))
+    return EnvLine(place, written, value, frozenset(name for name in names if name in found))
 
 
 def env_warnings(lines: Mapping[str, EnvLine], given: Collection[str]) -> list[str]:
@@ -71,9 +74,10 @@ def _differences(line: EnvLine, given: Collection[str]) -> Iterator[str]:
         yield "a # after a tab, which begins a comment here, but not in Compose: quote the value"
     for one in _DOLLAR.finditer(text):
         if one["bare"]:
+            name = one["bare"] if one["bare"] in line.earlier else "NAME"
             yield (
-                "a $NAME without braces, which stays as written, but which Compose would replace:"
-                " write ${NAME}, or use single quotes to keep it"
+                f"a ${name} without braces, which stays as written, but which Compose would"
+                f" replace: write ${{{name}}}, or use single quotes to keep it"
             )
         elif one["end"] != ":-" and not (one["escaped"] in given or one["escaped"] in line.earlier):
             yield "$$, which stays $$ here, and is one $ in Compose: write $, in single quotes"

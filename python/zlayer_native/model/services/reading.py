@@ -35,7 +35,7 @@ class Declared(NamedTuple, Generic[W]):
     service: W
     places: Mapping[KeyPath, Origin]
     files: Sequence[str]
-    #: About its `env_file`s.
+    #: About its variables and `env_file`s.
     warnings: Sequence[str] = ()
 
     @property
@@ -107,11 +107,14 @@ def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
         if isinstance(one, ConfigProblem):
             yield one
         else:
-            yield from one.expand(variables) or checked(one, model)
+            warnings = [f"warning: {warning}" for warning in one.vars_warnings()]
+            yield from one.expand(variables) or checked(one, model, warnings)
 
 
-def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
-    """Yield the service of an expanded document, or its problems."""
+def checked(
+    document: Document, model: type[W], warnings: Sequence[str] = ()
+) -> Iterator[Declared[W] | ConfigProblem]:
+    """Yield the service of an expanded document, or its problems. It keeps the `warnings`."""
     data, places, path, unread, env_files, env_lines = document
     if model.noun == "job" and is_null(data.get("kind")):
         expected = "kind: job; use `zlayerd service apply` for a service"
@@ -129,5 +132,5 @@ def checked(document: Document, model: type[W]) -> Iterator[Declared[W] | Config
         if isinstance(whole, ConfigProblem):
             yield whole
         else:
-            warnings = env_warnings(env_lines, given_variables(whole)) if env_lines else ()
-            yield Declared(whole, places, files, warnings)
+            of_env = env_warnings(env_lines, given_variables(whole)) if env_lines else ()
+            yield Declared(whole, places, files, [*warnings, *of_env])

@@ -147,3 +147,16 @@ def preparations(service: Mapping[str, Any]) -> list[str]:
 def cause(replica: Mapping[str, Any]) -> str:
     """Say what is wrong with a replica, such as `web.0 on w1: exit code 1`."""
     return f"{replica['name']} on {replica['node_name'] or replica['node_id']}: {replica['detail']}"
+
+
+def remarks(service: Mapping[str, Any]) -> list[str]:
+    """Return what nodes say of healthy replicas, such as a limit that is not enforced."""
+    by_detail: dict[str, list[Mapping[str, Any]]] = {}
+    for replica in service["replicas"]:
+        if replica["state"] == "healthy" and replica["detail"]:
+            by_detail.setdefault(replica["detail"], []).append(replica)
+    lines = []
+    for detail, (first, *others) in by_detail.items():
+        more = f" and {len(others)} more" if others else ""
+        lines.append(f"{first['name']} on {first['node_name']}{more}: {detail}")
+    return lines

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
+from zlayer_native.model.workload.image_health import health_warning
 from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import is_contained, name_of, slot_of, volume_slots
@@ -223,7 +224,9 @@ class GuardDriver:
                 self._address = None
             self._note_log(replica)
             root = additions.account and additions.account.root
-            if root and (warning := uncovered(replica, root.image)):
+            image = root.image if root else {}
+            warnings = (health_warning(replica, image), uncovered(replica, image))
+            if warning := "; ".join(filter(None, warnings)):
                 self._warnings[replica["fence"]] = warning
                 await self._note(replica["fence"], f"{warning}\n")
         except (GuardGone, CannotStart, Unsupported):

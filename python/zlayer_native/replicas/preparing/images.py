@@ -27,7 +27,7 @@ from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
-from zlayer_native.replicas.preparing.podman import prepare_store
+from zlayer_native.replicas.preparing.podman import health_check_of, prepare_store
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.system.files.state_files import read_state
@@ -93,6 +93,9 @@ class Images:
             if (found := self._read(key)) is None:
                 text = await secret(image["secret"]) if login else None
                 found = self._located(await self._pull(key, pinned, text, progress))
+        # Not from the record, because those of 0.3.0 lack it.
+        if check := health_check_of(self._folder, found["id"]):
+            found["config"]["Healthcheck"] = check
         return found
 
     def keep_only(self, fences: AbstractSet[int]) -> None:

@@ -19,6 +19,7 @@ from zlayer_native.replicas.containers.oci import in_memory
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.system.files.state_files import read_state
 
 #: Seconds without progress after which a pull is given up. One that gets on may take any time.
 _STALL_SECS = 120.0
@@ -209,6 +210,16 @@ def pull(
     if not (layers := re.findall(r"/(overlay/\w+/diff)(?::|$)", listed)):
         raise Failure(f"{name} has no files", "version")
     return {"id": pulled, "size": found["Size"], "layers": layers, "config": found["Config"] or {}}
+
+
+def health_check_of(folder: Path, image_id: str) -> Any:
+    """Return the `Healthcheck` of a stored image. `inspect` drops that of an OCI image."""
+    name = base64.b64encode(f"sha256:{image_id}".encode()).decode()
+    with contextlib.suppress(OSError):
+        stored = read_state(folder / "store/overlay-images" / image_id / f"={name}", dict)
+        if stored and isinstance(config := stored.get("config"), dict):
+            return config.get("Healthcheck")
+    return None
 
 
 def _written(pid: int) -> int:

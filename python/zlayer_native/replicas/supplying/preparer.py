@@ -159,7 +159,8 @@ class Preparer:
         found = {status["fence"]: status for status in statuses}
         for fence, warning in self._warnings.items():
             if (status := found.get(fence)) and status["state"] == "healthy":
-                found[fence] = {**status, "detail": status["detail"] or warning}
+                detail = "; ".join(filter(None, (status["detail"], warning)))
+                found[fence] = {**status, "detail": detail}
         for (fence, version), job in self._successors.items():
             if (status := found.get(fence)) is None or status["state"] != "healthy":
                 continue

@@ -11,6 +11,7 @@ from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
 from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.model.services import parse_service, rollout, to_spec
+from zlayer_native.model.workload.image_health import CHECK_NOT_RUN, health_warning
 from zlayer_native.model.workload.image_volumes import uncovered_warning
 
 WEB = "name: web\nexec: [web]\n"
@@ -117,3 +118,20 @@ def test_a_volume_of_the_image_that_a_replica_has_reported_is_warned_of_without_
     assert "the image's VOLUME /cache, /var/db, so" in warned(f"image: {image}")
     assert "VOLUME /cache, so" in warned(f"image: {image}\nvolumes: {{data: {{at: /var}}}}")
     assert "VOLUME" not in warned(f"image: other{image}")
+
+
+@pytest.mark.parametrize(
+    ("replica", "test", "is_warned"),
+    [
+        ({}, ["CMD", "true"], True),
+        ({}, ["NONE"], False),
+        ({}, None, False),
+        ({"lane": {}}, ["CMD", "true"], False),
+        ({"spec": {"health": {"probe": {}}}}, ["CMD", "true"], False),
+    ],
+)
+def test_only_a_service_without_a_probe_is_told_of_its_images_check(
+    replica: dict[str, Any], test: list[str] | None, is_warned: bool
+) -> None:
+    warning = health_warning({"spec": {}, **replica}, {"Healthcheck": {"Test": test}})
+    assert warning == CHECK_NOT_RUN * is_warned

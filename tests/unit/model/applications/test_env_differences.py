@@ -20,7 +20,7 @@ def warnings(folder: Path, lines: str, keys: str = "") -> list[str]:
 @pytest.mark.parametrize(
     ("written", "said"),
     [
-        ("cdn.$D", "without braces"),
+        ("cdn.$D", "a $D without braces"),
         ('"hun$ter2"', "without braces"),
         ("a\\$D", "without braces"),
         ("hun$$ter2", "$$, which stays"),

@@ -52,13 +52,8 @@ class ReplicaCauses:
 
     def show_remarks(self, service: Mapping[str, Any]) -> None:
         """Print what nodes say of healthy replicas, such as a limit that is not enforced."""
-        remarks: dict[str, list[Mapping[str, Any]]] = {}
-        for replica in service["replicas"]:
-            if replica["state"] == "healthy" and replica["detail"]:
-                remarks.setdefault(replica["detail"], []).append(replica)
-        for detail, (first, *others) in remarks.items():
-            more = f" and {len(others)} more" if others else ""
-            output.note(f"{first['name']} on {first['node_name']}{more}: {detail}")
+        for remark in rollout.remarks(service):
+            output.note(remark)
 
     def show_last(self, service: Mapping[str, Any]) -> None:
         """At the end of a wait that failed, print the last lines of a replica that is to blame."""

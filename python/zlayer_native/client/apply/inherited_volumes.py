@@ -1,0 +1,83 @@
+"""Warns when a service or job gets a volume whose data something else has written.
+
+A volume outlives its service, and is found by its name. So the `db` of a new application gets the
+data of a removed one's `db`. The cluster does not record which application has made a volume.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
+from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.parts import Part
+from zlayer_native.client.following.backend import Document
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.scalars.projects import DEFAULT
+from zlayer_native.model.text import text
+
+
+async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> None:
+    """Add a warning for each volume that exists, and that a part did not declare before."""
+    if not (added := [(part, key) for part in parts for key in _added_volumes(part)]):
+        return
+    listed: list[Document] = []
+    releases: list[Document] = []
+    app = (parts[0].note or {}).get("application")
+    # The application may be new, and a token may lack the right to read these.
+    with contextlib.suppress(ZLayerError):
+        listed = (await backend.volumes.listing(sizes=False))["items"]
+        if app and listed:
+            releases = (await backend.applications.show(app))["releases"]
+    members = {part.name for part in parts}.union(*map(_names, releases))
+    for part, key in added:
+        same = [one for one in listed if (one["service"], one["volume"]) == key]
+        volume = await _in_own_project(backend, same)
+        if volume is None or _is_made_by(releases, part, volume):
+            continue
+        if not (users := volume.get("users")):
+            whose = f"was made {text.since(volume['created_ms'])}, and nothing declares it now"
+        elif app and members.isdisjoint(users):
+            whose = f"is used by {users[0]}, which is not part of {app}"
+        else:
+            continue
+        part.warnings.append(
+            f"warning: it gets the data in volume {volume['name']}, which {whose}. If that is"
+            " another application's data, rename the volume in the file, or use another project"
+        )
+
+
+def _added_volumes(part: Part) -> list[tuple[str, str]]:
+    """Return the service and the name of each; a shared volume has no service."""
+    before = part.current["spec"].get("volumes", {}) if part.current else {}
+    had = {(name, bool(one.get("shared"))) for name, one in before.items() if not one.get("host")}
+    return [
+        ("" if one.shared else part.name, name)
+        for name, one in part.workload.volumes.items()
+        if not one.host and (name, one.shared) not in had
+    ]
+
+
+async def _in_own_project(backend: ApplyBackend, volumes: Sequence[Document]) -> Document | None:
+    """Return the first volume in the project that the caller acts in.
+
+    A caller without a project acts in `default`, but its list has the volumes of all projects.
+    """
+    firsts = {one["project"]: one for one in reversed(volumes)}
+    if DEFAULT in firsts or len(firsts) != 1:
+        return firsts.get(DEFAULT)
+    try:
+        await backend.volumes.show(volumes[0]["name"])
+    except ZLayerError:
+        return None
+    return volumes[0]
+
+
+def _names(release: Document) -> set[str]:
+    return {part["name"] for part in release["parts"]}
+
+
+def _is_made_by(releases: Sequence[Document], part: Part, volume: Document) -> bool:
+    """Whether a slot's volume was made while its service was in one of these, newest first."""
+    then = next((one for one in releases if one["at_ms"] <= volume["created_ms"]), None)
+    return then is not None and not volume.get("shared") and part.name in _names(then)

@@ -1,0 +1,54 @@
+"""The warnings that every way to apply adds to those of the files and of the servers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.inherited_volumes import warn_of_inherited
+from zlayer_native.client.apply.parts import Part
+from zlayer_native.model.workload.image_health import CHECK_NOT_RUN
+from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
+from zlayer_native.model.workload.variables import address_warning, addresses_used
+
+
+async def add_warnings(backend: ApplyBackend, parts: Sequence[Part]) -> None:
+    """Add to the `warnings` of parts that are applied together, and whose `current` is known."""
+    by_name = {part.name: part for part in parts}
+    for part in parts:
+        part.warnings += await _address_warnings(backend, by_name, part)
+        part.warnings += _image_warnings(part)
+    await warn_of_inherited(backend, parts)
+
+
+async def _address_warnings(
+    backend: ApplyBackend, parts: Mapping[str, Part], part: Part
+) -> list[str]:
+    """Warn of addresses that a part's needs won't give once all parts are applied."""
+    own, warnings = part.workload, []
+    for need in (name for name in own.needs if addresses_used(own, name)):
+        other = parts.get(need)
+        found = other.current if other else await find(backend, "services", need)
+        needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
+        if other:  # Without `replicas`, a service keeps its number.
+            needed |= other.workload.model_dump(include={"kind", "ports"})
+            needed |= other.workload.model_dump(include={"replicas"}, exclude_none=True)
+        if warning := address_warning(own, need, needed):
+            warnings.append(warning)
+    return warnings
+
+
+def _image_warnings(part: Part) -> list[str]:
+    """Repeat what replicas have reported of `HEALTHCHECK` and `VOLUME`, if it stays true.
+
+    An image's configuration is known only to a node that has pulled it.
+    """
+    own, current = part.workload, part.current
+    if not (own.image and current and current["spec"].get("image") == own.image):
+        return []
+    replicas = current.get("replicas", ())
+    details = {one["detail"] for one in replicas if one["version"] == current["version"]}
+    is_unchecked = not getattr(own, "health", None) and any(CHECK_NOT_RUN in one for one in details)
+    paths = {path for detail in details for path in warned_paths(detail)}
+    uncovered = uncovered_warning(paths, (one.at for one in own.volumes.values()))
+    return [*filter(None, [CHECK_NOT_RUN * is_unchecked, uncovered])]
