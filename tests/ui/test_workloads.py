@@ -258,6 +258,29 @@ def test_an_application_shows_its_releases_and_parts_and_is_rolled_back(fleet, t
     expect(tab.row("Routes", "")).to_have_text([re.compile("^staging.test/shop")])
 
 
+def test_an_application_shows_its_images_and_addresses(fleet, tab):
+    def declare(tag):
+        image = {"image": f"127.0.0.1:1/blog:{tag}@sha256:{'0' * 64}"}  # Nothing runs it.
+        front = {"name": "front", "exec": ["sleep", "3600"], "ports": {"http": "auto"}}
+        nightly = {"name": "report", "kind": "job", "schedule": {"cron": "0 0 29 2 *"}, **image}
+        parts = [{**front, "replicas": 4}, {"name": "store", "replicas": 0, **image}, nightly]
+        fleet.change("POST", "applications/blog/releases", {"declarations": parts})
+
+    declare(1)
+    tab.sign_in(sign_in_link(fleet.leader))
+    tab.show("applications/blog")
+    row = tab.row("Services and jobs", "front")
+    expect(row.get_by_role("link", name="1 more endpoint")).to_be_visible()
+    first = fleet.get("services/front")["replicas"][0]
+    expect(row).to_contain_text(f"{first['address']}:{first['ports']['http']} http")
+    expect(tab.row("Services and jobs", "/blog:1@")).to_have_count(2)
+    declare(2)
+    expect(tab.row("Services and jobs", "/blog:2@")).to_have_count(2)
+    assert (tab.violations(), tab.overflow()) == ([], 0)
+    tab.show("applications")
+    fleet.change("DELETE", "applications/blog", None)
+
+
 def test_each_project_has_its_own_pages(fleet, tab):
     fleet.change("POST", "projects", {"name": "vision"})
     fleet.change("PUT", "jobs/look?project=vision", {"exec": ["echo", "seen"]})

@@ -2,12 +2,12 @@
 
 import { everyProject, path, request } from "../lib/api.js";
 import { allOption, command, counted } from "../lib/format.js";
-import { servicesChanged, useResource } from "../lib/resource.js";
+import { serviceChanged, servicesChanged, useResource } from "../lib/resource.js";
 import { link, project, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, caller, canOperate } from "../parts/action.js";
 import { Advice, Card, Heading, Health, Loaded, Note, Notice, Reason, SameInCli, State, When, toneOf } from "../parts/basics.js";
-import { Pager, Search, Table, pageOf } from "../parts/table.js";
+import { Pager, Search, Table, addressesOf, pageOf } from "../parts/table.js";
 import { RouteTable } from "./routes.js";
 import { VolumeTable } from "./volumes.js";
 
@@ -81,11 +81,30 @@ function Releases({ name, current, rollback_to, releases }) {
 
 const STANDINGS = { changed: "changed since the release", left_over: "no longer in the files", missing: "removed" };
 
+/** Endpoints that a row lists; it links to the others. */
+const ENDPOINTS_SHOWN = 3;
+
+/** Its `key` has to change with the version. */
+function MemberImage({ name, kind, version }) {
+  const [source, query] = kind === "job" ? [path`jobs/${name}`, { max_lanes: 1 }] : [path`services/${name}/versions/${version}`];
+  const image = useResource(source, { query, isFixed: true }).data?.spec.image;
+  return image && html`<code>${image}</code>`;
+}
+
+function MemberAddresses({ name }) {
+  const query = { endpoints: true, limit: ENDPOINTS_SHOWN };
+  const { replicas = [], total = 0 } = useResource(path`dashboard/services/${name}`, { query, changed: serviceChanged(name) }).data ?? {};
+  const more = total - replicas.length;
+  return html`${replicas.map(addressesOf)}${more > 0 && html`<a href=${link(["services", name], { tab: "endpoints" })}>${counted(more, "more endpoint")}</a>`}`;
+}
+
 const MEMBER_COLUMNS = [
   { name: "Name", isName: true, kind: "tight", cell: ({ name, kind }) => html`<a href=${link([`${kind}s`, name])}>${name}</a>` },
   { name: "Kind", kind: "tight muted wide", cell: ({ kind }) => kind },
   { name: "Health", kind: "tight", cell: (one) => health(one, one.kind) },
   { name: "Version", kind: "tight number wide", cell: ({ version }) => version },
+  { name: "Image", kind: "text", cell: (one) => one.version && html`<${MemberImage} key=${one.version} ...${one} />` },
+  { name: "Address", kind: "tight", cell: ({ name, kind, version }) => version && kind === "service" && html`<${MemberAddresses} name=${name} />` },
   { name: "Status", kind: "text", cell: (one) => html`${STANDINGS[one.standing] && html`<span class="chip">${STANDINGS[one.standing]}</span>`}<${Reason} of=${one} />` },
   { name: "Output", kind: "tight", cell: (one) => one.version && logsOf(one.name, one, "Logs") },
 ];

@@ -7,8 +7,7 @@ import { link } from "../lib/route.js";
 import { html, useState } from "../lib/view.js";
 import { ActionButton, canOperateCluster } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink, verdictOf } from "../parts/basics.js";
-import { FleetMap, NoNodes, NodeState } from "../parts/fleet.js";
-import { NodeGpus, gpuCount } from "../parts/gpus.js";
+import { FleetMap, NoNodes, NodeGpus, NodeState, gpuCount } from "../parts/fleet.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
 

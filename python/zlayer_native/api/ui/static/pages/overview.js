@@ -9,8 +9,7 @@ import { html } from "../lib/view.js";
 import { Bar, Card, Heading, Health, Reason, State, Tile, jobLink, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { EventTable, useEvents } from "../parts/events.js";
-import { FleetMap } from "../parts/fleet.js";
-import { GpuTile } from "../parts/gpus.js";
+import { FleetMap, GpuTile } from "../parts/fleet.js";
 import { Table } from "../parts/table.js";
 import { quorum } from "./servers.js";
 

@@ -9,7 +9,7 @@ import { ActionButton } from "../parts/action.js";
 import { Advice, Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, readyOf, serviceLink, toneOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { Log } from "../parts/log.js";
-import { Choice, EndedReplicas, Filters, PAGE_ROWS, Pager, Table, pageOffset, replicaDetail } from "../parts/table.js";
+import { Choice, EndedReplicas, Filters, PAGE_ROWS, Pager, Table, addressesOf, pageOffset, replicaDetail } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
 import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
@@ -53,9 +53,7 @@ function ReplicasTab({ service: { name, replicas, former, counts, total, next_of
 }
 
 function EndpointsTab({ service: { name, replicas, total, next_offset } }) {
-  const addresses = ({ address, ports }) => Object.entries(ports).map(([port, number]) => html`
-    <div><code>${address.includes(":") ? `[${address}]` : address}:${number}</code> <span class="muted">${port}</span></div>`);
-  const columns = [NAME, { name: "Address", cell: (one) => (Object.keys(one.ports).length ? addresses(one) : one.address) }, NODE, VERSION];
+  const columns = [NAME, { name: "Address", cell: addressesOf }, NODE, VERSION];
   return html`
     <${Card}>
       <${Table} label="Endpoints" columns=${columns} rows=${replicas.filter((one) => one.is_endpoint)} rowKey=${replicaKey}>

@@ -2,8 +2,7 @@
 
 import { number, timeOfDay } from "../lib/format.js";
 import { now } from "../lib/live.js";
-import { LINES_MAX, LogLines } from "../lib/log_lines.js";
-import { readLog } from "../lib/log_reader.js";
+import { LINES_MAX, LogLines, readLog } from "../lib/log_lines.js";
 import { queryString, route } from "../lib/route.js";
 import { usesUtc } from "../lib/settings.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../lib/view.js";

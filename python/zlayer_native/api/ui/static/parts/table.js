@@ -99,6 +99,13 @@ export function Choice({ name, label, choices, value = route.value.query[name] ?
 /** Return why a replica is being stopped, and what its node says of it. */
 export const replicaDetail = ({ stop_cause, detail }) => [stop_cause && `cause: ${stop_cause}`, detail].filter(Boolean).join("; ");
 
+/** Return a line for each port of a replica; its address alone if it has no port. */
+export function addressesOf({ address, ports }) {
+  const lines = Object.entries(ports).map(([port, number]) => html`
+    <div><code>${address.includes(":") ? `[${address}]` : address}:${number}</code> <span class="muted">${port}</span></div>`);
+  return lines.length ? lines : html`<div><code>${address}</code></div>`;
+}
+
 /** The ended replicas that have a cause, the newest first. `subject` is the first column. */
 export function EndedReplicas({ replicas, subject }) {
   const rows = replicas.filter(({ stop_cause }) => stop_cause).reverse();
