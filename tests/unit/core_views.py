@@ -26,6 +26,8 @@ def node_view(node_id: int, name: str, state: str = "Ready", **fields: Any) -> d
         "verdict": {"health": _HEALTHS[state], "reason": "", "alarm": state in _ALARMS},
         "cordoned": False,
         "devices_in_use": [],
+        "reserved": {"cpu_millicores": 0, "memory_bytes": 0, "devices": {}},
+        "reserved_by_services": {"cpu_millicores": 0, "memory_bytes": 0, "devices": {}},
         "pinned_services": [],
         "volumes_in_use": [],
         "replicas": 0,

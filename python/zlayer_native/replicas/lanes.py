@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 #: What the guard replaces for each task. Users' texts have no NUL byte, so they can't clash.
 _INDEX_MARK, _ATTEMPT_MARK = "\0index\0", "\0attempt\0"
 _INPUT_MARK = "\0input\0"
+_RESTARTS_MARK = "\0restarts\0"
+#: Version of the guard's specification that brought the count of restarts.
+_RESTARTS_FROM = 5
 #: Among the variables of providers, the guard's file of inputs. Tasks don't get it.
 INPUTS_FILE = "ZLAYER_INPUTS_FILE"
 
@@ -51,6 +54,12 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
             "MASTER_PORT": str(gang["master_port"]),
         }
     return variables
+
+
+def restart_variables(replica: NewReplica, version: int) -> dict[str, str]:
+    """Return `TASK_RESTARTS` for a lane, if a guard that reads `version` fills it in."""
+    is_known = replica.get("lane") is not None and version >= _RESTARTS_FROM
+    return {"TASK_RESTARTS": _RESTARTS_MARK} if is_known else {}
 
 
 def keeps_changes(replica: NewReplica) -> bool:
@@ -128,8 +137,12 @@ class Lanes:
 
     async def _hand(self, guard: GuardClient, name: str, assigned: AssignedLane) -> None:
         lane = assigned["lane"]
+        ranges = [dict(tasks) for tasks in lane["tasks"]]
+        for tasks in ranges:
+            if "restarts" in tasks and guard.spec_version < _RESTARTS_FROM:
+                del tasks["restarts"]
         handed = {
-            "ranges": lane["tasks"],
+            "ranges": ranges,
             "next_seq": lane["next_seq"],
             "recall_below": lane["recall_below"],
         }

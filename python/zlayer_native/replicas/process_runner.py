@@ -92,4 +92,5 @@ def process_runner(
         services.refuse if services else (),
         driver.disk,
         guard_health=driver.health,
+        before_task_stop=secrets.write_stop_cause,
     )

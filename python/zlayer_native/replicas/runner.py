@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -84,6 +84,7 @@ class ServiceRunner:
         refused: the kinds of stream that the configuration turns off.
         disk: the named volumes of this machine; None where it can have none.
         guard_health: that of the driver's guard; None if it has none.
+        before_task_stop: gets the fence of a lane with tasks, and why the cluster stops it.
     """
 
     def __init__(
@@ -95,8 +96,10 @@ class ServiceRunner:
         disk: VolumeDisk | None = None,
         *,
         guard_health: GuardHealth | None = None,
+        before_task_stop: Callable[[int, str], Awaitable[None]] | None = None,
     ) -> None:
         self._guard_health = guard_health
+        self._before_task_stop = before_task_stop
         self._disk = disk
         self._streams = StreamServer(driver, self._assignment, refused)
         self._session = session
@@ -335,12 +338,13 @@ class ServiceRunner:
         self._stopping &= statuses.keys()
         delayed = self._delays.delayed(plan, statuses)
         causes = {stop["fence"]: stop["cause"] for stop in plan.get("stop_causes", ())}
+        busy = {lane["fence"] for lane in plan.get("lanes", ()) if lane["lane"]["tasks"]}
         names = self._driver.live_names() if plan["stop"] else {}
         for fence in plan["stop"]:
             is_running = fence in statuses and statuses[fence]["state"] != "ended"
             if is_running and fence not in self._stopping and fence not in delayed:
                 cause = causes.get(fence, "unknown" if fence in assigned else "unassigned")
-                stop = partial(self._stop, fence, names.get(fence), cause)
+                stop = partial(self._stop, fence, names.get(fence), cause, has_tasks=fence in busy)
                 self._operations.begin(fence, "stopping it", stop)
         await self._operations.settle()
         for fence, status in self._driver.statuses().items():
@@ -348,7 +352,9 @@ class ServiceRunner:
                 self._operations.begin(fence, "removing it", partial(self._driver.forget, fence))
         await self._operations.settle()
 
-    async def _stop(self, fence: int, name: str | None, cause: str) -> None:
+    async def _stop(self, fence: int, name: str | None, cause: str, *, has_tasks: bool) -> None:
+        if has_tasks and self._before_task_stop and cause != "unknown":
+            await self._before_task_stop(fence, cause)
         await self._driver.stop(fence)
         self._stopping.add(fence)
         _log.info("a replica is stopped", replica=name, fence=fence, cause=cause)

@@ -16,8 +16,11 @@ pub const NEEDS_LEVEL: FeatureLevel = 5;
 /// Level that brought [`NeedsStep::Revive`].
 pub const REVIVAL_LEVEL: FeatureLevel = 6;
 
-/// Most needs of a service or job. Chosen: each of its runs records them all.
+/// Most needs of a service, and below feature level 7 of a job. Chosen.
 pub const NEEDS_MAX: usize = 64;
+
+/// Most needs of a job. Chosen: each of its runs records them all, whenever one is met.
+pub const JOB_NEEDS_MAX: usize = 1_000;
 
 /// The needs of one run or version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -49,7 +49,7 @@ pub enum StopCause {
     Restore,
     /// Its node was out of contact for too long, so its tasks run elsewhere.
     NodeLost,
-    /// Its run is cancelled.
+    /// Its run or its task is cancelled.
     Cancelled,
     /// A run with a higher priority needs its room.
     Preempted,
@@ -57,6 +57,8 @@ pub enum StopCause {
     GangBroken,
     /// It is a job's replica that has finished its tasks, and gets no more.
     Idle,
+    /// Somebody has asked for its task to start again.
+    Requeued,
 }
 
 impl StopCause {
@@ -85,6 +87,7 @@ impl StopCause {
             Self::Preempted => "preempted",
             Self::GangBroken => "gang_broken",
             Self::Idle => "idle",
+            Self::Requeued => "requeued",
         }
     }
 

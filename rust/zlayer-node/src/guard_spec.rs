@@ -9,6 +9,8 @@ use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 const NOT_FOR_THE_GUARD: &[&str] = &[
     "each",
     "needs_end",
+    "needs_tasks",
+    "requeue_on",
     "count",
     "parallel",
     "retries",

@@ -20,8 +20,13 @@ const ITEM_BYTES: usize = 4;
 
 pub(crate) fn lane_of(wire: v1::Lane) -> Lane {
     let v1::Lane { run, tasks, next_seq, recall_below, gang, kill } = wire;
-    let range =
-        |v1::TaskRange { seq, first, count, attempt }| TaskRange { seq, first, count, attempt };
+    let range = |v1::TaskRange { seq, first, count, attempt, restarts }| TaskRange {
+        seq,
+        first,
+        count,
+        attempt,
+        restarts: (restarts > 0).then_some(restarts),
+    };
     let gang = gang.map(|gang| GangMember {
         rank: gang.rank,
         node_rank: gang.node_rank,
@@ -35,8 +40,13 @@ pub(crate) fn lane_of(wire: v1::Lane) -> Lane {
 }
 
 pub(crate) fn lane_to_wire(lane: &Lane) -> v1::Lane {
-    let range =
-        |&TaskRange { seq, first, count, attempt }| v1::TaskRange { seq, first, count, attempt };
+    let range = |&TaskRange { seq, first, count, attempt, restarts }| v1::TaskRange {
+        seq,
+        first,
+        count,
+        attempt,
+        restarts: restarts.unwrap_or(0),
+    };
     v1::Lane {
         run: lane.run,
         tasks: lane.tasks.iter().map(range).collect(),
@@ -111,7 +121,7 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         TaskEnd::OutOfMemory => (v1::TaskEnd::OutOfMemory, 0, ""),
         TaskEnd::NotStarted(why) => (v1::TaskEnd::NotStarted, 0, why.as_str()),
         TaskEnd::NoOutput(why) => (v1::TaskEnd::NoOutput, 0, why.as_str()),
-        TaskEnd::Interrupted => (v1::TaskEnd::Interrupted, 0, ""),
+        TaskEnd::Interrupted | TaskEnd::Cancelled => (v1::TaskEnd::Interrupted, 0, ""),
         TaskEnd::Returned => (v1::TaskEnd::Returned, 0, ""),
     };
     let (end, detail) = (end.into(), detail.to_owned());
@@ -213,7 +223,7 @@ mod tests {
             master_addr: "fd00::5".into(),
             master_port: 20_001,
         };
-        let tasks = vec![TaskRange { seq: 9, first: 100, count: 3, attempt: 2 }];
+        let tasks = vec![TaskRange { seq: 9, first: 100, count: 3, attempt: 2, restarts: Some(4) }];
         let lane =
             Lane { run: 4, tasks, next_seq: 12, recall_below: 10, gang: Some(gang), kill: true };
         assert_eq!(lane_of(lane_to_wire(&lane)), lane);

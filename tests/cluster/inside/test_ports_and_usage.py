@@ -179,7 +179,7 @@ def test_a_run_is_found_while_a_later_one_waits_for_it(caller: Caller) -> None:
     assert "waiting for the end of run 1" in caller.shown("job", "ls")
     code, _, err = caller.cli("job", "cancel", "edited.1")
     assert code == 4
-    assert "one task can't be cancelled; `zlayerd job cancel edited` stops all" in err
+    assert "`zlayerd job cancel edited --task 1` cancels one task" in err
     _, out, err = caller.cli("job", "cancel", "edited", "--wait")
     assert re.search(r"edited: run 1 cancel\w+, run 2 cancel\w+", out.decode() + err)
     caller.remove("jobs", "edited")

@@ -90,6 +90,7 @@ GUARDED = [
     ("DELETE", f"{JOBS}/web", Scope.OPERATE),
     ("POST", f"{JOBS}/web/trigger", Scope.OPERATE),
     ("POST", f"{JOBS}/web/cancel", Scope.OPERATE),
+    ("POST", f"{JOBS}/web/requeue", Scope.OPERATE),
     ("POST", f"{JOBS}/web/retry", Scope.OPERATE),
 ]
 SOCKETS = [

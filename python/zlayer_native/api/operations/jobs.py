@@ -14,6 +14,7 @@ from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
 from zlayer_native.model.generated.services import ReasonCount, RevivedRun, Verb
 from zlayer_native.model.generated.spec import VersionNote
+from zlayer_native.model.jobs import task_ranges
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.only import only_to_spec
 from zlayer_native.model.jobs.spec import job_to_spec
@@ -86,11 +87,26 @@ class JobOperations:
         """Add a run of the newest version."""
         return await self._change({"job": "trigger"})
 
-    async def cancel(self, run: int | None, now: bool = False) -> JobChanged:
-        """Cancel a run, or all that are unfinished. With `now`, their tasks are killed."""
+    async def cancel(
+        self, run: int | None, now: bool = False, tasks: str | None = None
+    ) -> JobChanged:
+        """Cancel a run, or all that are unfinished. With `now`, their tasks are killed.
+
+        With `tasks`, such as `3,5-7`, cancel only these, of that run or the newest.
+        """
+        if tasks is not None:
+            ranges = task_ranges.parsed(tasks)
+            return await self._change(
+                {"job": {"cancel_tasks": {"run": run, "tasks": ranges, "now": now}}}
+            )
         if now:
             return await self._change({"job": {"kill": {"run": run}}})
         return await self._change({"job": {"cancel": {"run": run}}})
+
+    async def requeue(self, run: int | None, tasks: str | None = None) -> JobChanged:
+        """Interrupt the running tasks of a run, or of the newest; with `tasks`, only these."""
+        ranges = None if tasks is None else task_ranges.parsed(tasks)
+        return await self._change({"job": {"requeue": {"run": run, "tasks": ranges}}})
 
     async def retry(self, run: int | None) -> JobChanged:
         """Reopen a run, or the newest, for its tasks that did not succeed."""

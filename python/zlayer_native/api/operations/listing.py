@@ -8,14 +8,20 @@ from zlayer_native._bridge.server import Server
 
 
 async def page_of(
-    core: Server, kind: Literal["services", "jobs"], after: str, limit: int, *, all_projects: bool
+    core: Server,
+    kind: Literal["services", "jobs"],
+    after: str,
+    limit: int,
+    *,
+    all_projects: bool,
+    **filters: Any,
 ) -> Any:
     """Return a page of the core's project, or with `all_projects` of its whole scope.
 
     Raises:
         NoLeader: no server leads.
     """
-    request: Any = {kind: {"after": after, "limit": limit}}
+    request: Any = {kind: {"after": after, "limit": limit, **filters}}
     # A leader from before projects refuses the field. It has `default` alone.
     if all_projects and core.project_count() > 1:
         request[kind]["project"] = "*"

@@ -195,6 +195,7 @@ def create_app(
         _in_project("DELETE", job, Scope.OPERATE, jobs.remove),
         _in_project("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
         _in_project("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
+        _in_project("POST", f"{job}/requeue", Scope.OPERATE, jobs.requeue),
         _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
         _in_project("POST", f"{job}/fetched", Scope.OPERATE, jobs.fetched),
         _in_project("GET", "/api/v1/applications", Scope.READ, applications.index),

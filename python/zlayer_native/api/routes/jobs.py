@@ -24,6 +24,7 @@ from zlayer_native.api.operations.logs.run_output import read_run_output
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.model.generated.jobs import JobDetails, JobsPage
 from zlayer_native.model.jobs import only as only_tasks
+from zlayer_native.model.jobs import task_ranges
 from zlayer_native.model.jobs.declaration import COUNT_MAX, Job
 from zlayer_native.model.jobs.runs import WAIT_MS_MAX
 from zlayer_native.model.jobs.spec import job_declaration_of
@@ -35,6 +36,8 @@ JobDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Job)]
 
 #: Above the live and the former lanes that the core keeps of a run.
 _LANES_MAX = 10_000
+#: The parameters of a listing that the leader applies, and that a search does not have.
+_OF_LEADER = {"names", "active", "ended_since_ms", "tasks", "env_prefix"}
 
 
 class JobsParameters(parsing.Page, JobSearch):
@@ -42,6 +45,22 @@ class JobsParameters(parsing.Page, JobSearch):
 
     #: Only names after this one; pass the last name of the previous page.
     after: fields.QualifiedOrEmpty = ""
+    #: Only the jobs with these names, separated by commas; unknown names are ignored.
+    names: Annotated[
+        str | None,
+        Field(pattern="^[^,]+(,[^,]+){0,199}$", max_length=16_000),
+        fields.Expected("1 to 200 names, separated by commas"),
+    ] = None
+    #: Only jobs with a run that has not ended.
+    active: fields.Switch = False
+    #: Only jobs with a run that had not ended before this time, in Unix milliseconds.
+    ended_since_ms: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
+    #: Include `tasks` and `declared`. A page may then end early, with `more`.
+    tasks: fields.Switch = False
+    #: Include the variables with this prefix in `declared`.
+    env_prefix: Annotated[
+        str | None, Field(max_length=200), fields.Expected("at most 200 characters")
+    ] = None
 
 
 class JobsListed(JobsPage, SearchedCopy):
@@ -112,7 +131,18 @@ class ChosenRun(parsing.Body):
     run: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
 
 
-class RunToCancel(ChosenRun):
+class ChosenTasks(ChosenRun):
+    """A run of a job, or some of its tasks."""
+
+    #: Only these tasks, such as `3,5-7`. `run` then defaults to the newest.
+    tasks: Annotated[
+        str | None,
+        Field(pattern=f"^{task_ranges.PATTERN}$", max_length=task_ranges.CHARACTERS_MAX),
+        fields.Expected(task_ranges.EXPECTED),
+    ] = None
+
+
+class RunToCancel(ChosenTasks):
     """A run of a job, and how to end its tasks."""
 
     #: Kill the tasks without waiting for `stop.timeout`, also those that are already stopping.
@@ -144,15 +174,21 @@ class Jobs:
         `q`, `sort`, `order`, `offset`, `state` or `owner` make the request a search, which is
         paged with `offset` instead of `after`, and may be a second or two behind.
         """
-        if query.is_search():
+        filters = query.model_dump(include=_OF_LEADER, exclude_defaults=True)
+        if query.names:
+            filters["names"] = query.names.split(",")
+        if query.is_search(*_OF_LEADER):
+            if filters:
+                raise parsing.invalid_field(min(filters), "can't be combined with a search")
             found = await query.find(request)
             return Json(found, next_link(request, found))
         core, is_all = access.core(request), access.lists_all(request, query)
         if is_all:
             await core.read_barrier()  # A project may have been created through another server.
-        page = await page_of(core, "jobs", query.after, query.limit, all_projects=is_all)
+        page = await page_of(core, "jobs", query.after, query.limit, all_projects=is_all, **filters)
         names = [job["name"] for job in page["items"]]
-        return Json(cast("JobsListed", page), next_page(request, query.limit, names))
+        full = len(names) if page.get("more") else query.limit
+        return Json(cast("JobsListed", page), next_page(request, full, names))
 
     async def show(self, request: Request, query: JobParameters) -> Json[JobShown]:
         """Get a job: its declaration, its runs, and the failures and lanes of one run.
@@ -219,8 +255,21 @@ class Jobs:
         return Json(await self._as_caller(request).trigger())
 
     async def cancel(self, request: Request, query: Forcing, body: RunToCancel) -> Json[JobChanged]:
-        """Cancel the run `run`, or all unfinished runs, and stop their tasks."""
-        return Json(await self._as_caller(request, query.force).cancel(body.run, body.now))
+        """Cancel the run `run`, or all unfinished runs, and stop their tasks.
+
+        With `tasks`, only these are cancelled, as far as they have not ended.
+        """
+        job = self._as_caller(request, query.force)
+        return Json(await job.cancel(body.run, body.now, body.tasks))
+
+    async def requeue(
+        self, request: Request, query: Forcing, body: ChosenTasks
+    ) -> Json[JobChanged]:
+        """Stop running tasks of the run `run`, or of the newest, and start them again.
+
+        This uses no retry. A gang starts again as a whole.
+        """
+        return Json(await self._as_caller(request, query.force).requeue(body.run, body.tasks))
 
     async def retry(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
         """Retry the tasks that did not succeed in the run `run`, or in the newest run."""

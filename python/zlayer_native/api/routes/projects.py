@@ -62,6 +62,10 @@ class ProjectSettings(parsing.Body):
     owner_quota: _Amounts = Field(default_factory=dict)
     #: Whether it may run only jobs.
     no_services: fields.Switch = False
+    #: Whether its new jobs get `resources.limit: hard`.
+    hard_limits: fields.Switch = False
+    #: Whether its new jobs get `preemptible: true`, unless they are interactive.
+    preemptible: fields.Switch = False
 
 
 class NewProject(ProjectSettings):
@@ -87,6 +91,8 @@ class ProjectShown(TypedDict):
     defaults: dict[str, float]
     owner_quota: dict[str, float]
     no_services: bool
+    hard_limits: bool
+    preemptible: bool
     #: Number of its services.
     services: int
     #: Number of its jobs.
@@ -202,7 +208,8 @@ def _amount(field: str, kind: str, value: float | str) -> int:
 
 
 def _shown(view: ProjectView) -> ProjectShown:
-    settings: Mapping[str, Any] = {"max_time_ms": None, "no_services": False, **view["settings"]}
+    switches = dict.fromkeys(("no_services", "hard_limits", "preemptible"), False)
+    settings: Mapping[str, Any] = {"max_time_ms": None, **switches, **view["settings"]}
     amounts = {key: _in_units(settings.get(key, {})) for key in _AMOUNTS}
     return narrowed(ProjectShown, {**settings, **view, **amounts, "notes": [*_notes(view)]})
 

@@ -50,10 +50,27 @@ class ClusterJobs(ProcessBound):
         return self._loop.run(self._inner.trigger(name))
 
     def cancel(
-        self, name: str, run: int | None = None, *, force: bool = False, now: bool = False
+        self,
+        name: str,
+        run: int | None = None,
+        *,
+        force: bool = False,
+        now: bool = False,
+        tasks: str | Iterable[int] | None = None,
     ) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks."""
-        return self._loop.run(self._inner.cancel(name, run, force=force, now=now))
+        return self._loop.run(self._inner.cancel(name, run, force=force, now=now, tasks=tasks))
+
+    def requeue(
+        self,
+        name: str,
+        run: int | None = None,
+        *,
+        force: bool = False,
+        tasks: str | Iterable[int] | None = None,
+    ) -> JobChange:
+        """Stop the running tasks of a run, by default the newest, and start them again."""
+        return self._loop.run(self._inner.requeue(name, run, force=force, tasks=tasks))
 
     def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run."""

@@ -22,6 +22,8 @@ class Listing:
         empty: what is said where there is no item.
         gives_way: columns that a narrow terminal does without, the first ones first.
         afterwards: prints a remark after a page, in any format.
+        optional: columns that are left out while no item has a value for them.
+        order: returns the sort key of an item in a table; other formats keep the order of the API.
     """
 
     headers: Sequence[str]
@@ -31,6 +33,8 @@ class Listing:
     wide_headers: Sequence[str] = ()
     gives_way: Sequence[str] = ()
     afterwards: Callable[[], None] | None = None
+    optional: Sequence[str] = ()
+    order: Callable[[Any], Any] | None = None
 
     def show(self, form: Format, page: Mapping[str, Any]) -> None:
         """Print a page of the API in the wanted format."""
@@ -41,10 +45,14 @@ class Listing:
 
     def draw(self, items: Sequence[Any], wide: bool) -> None:
         """Print the table; `wide` adds columns, and none gives way."""
-        output.table(
-            (*self.headers, *(self.wide_headers if wide else ())),
-            [self.row(item, wide) for item in items],
-            gives_way=() if wide else self.gives_way,
-        )
+        headers = [*self.headers, *(self.wide_headers if wide else ())]
+        ordered = sorted(items, key=self.order) if self.order else items
+        rows = [self.row(item, wide) for item in ordered]
+        for column in sorted(map(headers.index, self.optional), reverse=True):
+            if all(row[column].text == Cell(None).text for row in rows):
+                del headers[column]
+                for row in rows:
+                    del row[column]
+        output.table(headers, rows, gives_way=() if wide else self.gives_way)
         if not items:
             output.note(self.empty)

@@ -42,7 +42,8 @@ def read_list(
         size = PAGE_MAX if limit is None else min(PAGE_MAX, limit - len(items))
         page = api.get(path, {"after": after, "limit": size, **query})
         items += page["items"]
-        if len(page["items"]) < size or len(items) == limit:
+        is_cut = page["items"] and page.get("more")  # It has reached its limit in bytes.
+        if (len(page["items"]) < size and not is_cut) or len(items) == limit:
             return {**page, "items": items[:limit]}
         last = id_of(page["items"][-1])
         if last <= after:  # Pages that do not advance would go on for ever.

@@ -13,7 +13,7 @@ from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.service_output import OutputLine, read_task_lines
 from zlayer_native.client.library.workloads import applied, listed
 from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout, Refused
-from zlayer_native.model.jobs import runs
+from zlayer_native.model.jobs import runs, task_ranges
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.only import only_text
 from zlayer_native.model.jobs.removal import OVERTAKEN, removals
@@ -95,15 +95,43 @@ class ClusterJobs(ProcessBound):
         return await self._change(name, "trigger")
 
     async def cancel(
-        self, name: str, run: int | None = None, *, force: bool = False, now: bool = False
+        self,
+        name: str,
+        run: int | None = None,
+        *,
+        force: bool = False,
+        now: bool = False,
+        tasks: str | Iterable[int] | None = None,
     ) -> JobChange:
         """Cancel a run, or by default all unfinished runs, and stop their tasks.
 
         Outside the project `default`, another owner's run raises `NotOwner` unless `force` is set.
         `now` kills the tasks without waiting for `stop.timeout`, even if they are already stopping.
+        With `tasks`, such as `[3, 5]` or `"3,5-7"`, only these tasks of the run are cancelled, by
+        default of the newest run. That raises `InvalidRequest` for a gang.
         """
-        how = {"now": True} if now else {}  # A server before 0.4.0 refuses the field.
+        how: dict[str, Any] = {"now": True} if now else {}  # A server before 0.4.0 refuses both.
+        if tasks is not None:
+            how["tasks"] = task_ranges.checked(tasks)
         return await self._change(name, "cancel", run=run, force=force, **how)
+
+    async def requeue(
+        self,
+        name: str,
+        run: int | None = None,
+        *,
+        force: bool = False,
+        tasks: str | Iterable[int] | None = None,
+    ) -> JobChange:
+        """Stop the running tasks of a run, by default the newest, and start them again.
+
+        This uses no retry. A gang starts again as a whole. `force` and `tasks` are as for `cancel`.
+
+        Raises:
+            InvalidRequest: none of the tasks is running.
+        """
+        chosen = None if tasks is None else task_ranges.checked(tasks)
+        return await self._change(name, "requeue", run=run, force=force, tasks=chosen)
 
     async def retry(self, name: str, run: int | None = None) -> JobChange:
         """Retry the tasks that did not succeed in a run, by default the newest run.

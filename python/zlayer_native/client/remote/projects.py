@@ -26,6 +26,8 @@ class ProjectSettings(TypedDict, total=False):
     defaults: Mapping[str, float | str | None]
     owner_quota: Mapping[str, float | str | None]
     no_services: bool
+    hard_limits: bool
+    preemptible: bool
 
 
 @public
@@ -51,6 +53,8 @@ class Project:
         defaults: the `cpu` and `memory` that a task or replica reserves unless it names its own.
         owner_quota: the most that each of its owners may reserve at a time, as in `quota`.
         no_services: whether it may run only jobs.
+        hard_limits: whether its new jobs get `resources.limit: hard`.
+        preemptible: whether its new jobs are preemptible, unless they are interactive.
     """
 
     name: str
@@ -69,6 +73,8 @@ class Project:
     defaults: Mapping[str, float] = field(default_factory=dict, hash=False)
     owner_quota: Mapping[str, float] = field(default_factory=dict, hash=False)
     no_services: bool = False
+    hard_limits: bool = False
+    preemptible: bool = False
 
 
 @public

@@ -1038,6 +1038,8 @@ class ProjectRecord(TypedDict):
     """Whether its programs must run in a sandbox or a container."""
     defaults: NotRequired[ProjectDefaults]
     """What a task or replica reserves unless its declaration says so itself."""
+    hard_limits: NotRequired[bool]
+    """Whether its jobs get `limit: hard`. This field and the next are of feature level 7."""
     max_time_ms: NotRequired[int | None]
     """
     Longest `timeout` of its jobs, which is also that of a job without one, milliseconds;
@@ -1047,6 +1049,8 @@ class ProjectRecord(TypedDict):
     """Whether it may run only jobs. Services come before all jobs in the queue."""
     owner_quota: NotRequired[Quota]
     """The most that each of its owners may reserve at a time."""
+    preemptible: NotRequired[bool]
+    """Whether its jobs get `preemptible: true`, unless they are interactive."""
 
 
 class VolumeChangeSwitch(TypedDict):

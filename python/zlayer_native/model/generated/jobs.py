@@ -17,8 +17,21 @@ class JobsQuery(TypedDict):
     """Only jobs with names after this."""
     limit: NotRequired[int]
     """Jobs at most, up to 1,000; 0 stands for 200."""
+    active: NotRequired[bool]
+    """Only jobs with a run that has not ended."""
+    ended_since_ms: NotRequired[int | None]
+    """Only jobs with a run that had not ended before this Unix time, in milliseconds."""
+    env_prefix: NotRequired[str | None]
+    """List the variables with this prefix in `declared`."""
+    names: NotRequired[list[str]]
+    """
+    Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and
+    the following ones.
+    """
     project: NotRequired[str | None]
     """Name of the project; none for `default`, `*` for all."""
+    tasks: NotRequired[bool]
+    """Add `tasks` and `declared` to each job."""
 
 
 class JobQuery(TypedDict):
@@ -94,8 +107,22 @@ class LaneView(TypedDict):
     task: int | None
     """Index of the task that the lane is running."""
     attempt: int | None
+    restarts: NotRequired[int]
+    """How often the task was interrupted or requeued; absent if never."""
     stop_cause: NotRequired[StopCause]
     """Why it was stopped or given up; absent if it ran out of tasks, and below feature level 7."""
+
+
+class DeclaredKeys(TypedDict):
+    """Some keys of the version that a job's newest run has."""
+
+    timeout_ms: int | None
+    parallel: int
+    workdir: str | None
+    user: str | None
+    select: str
+    env: dict[str, str]
+    """The variables whose names begin with `env_prefix`; none without that."""
 
 
 class LeftView(TypedDict):
@@ -129,6 +156,10 @@ TaskState: TypeAlias = Literal["pending", "running", "succeeded", "failed"]
 """Where a task is."""
 
 
+TaskRowState: TypeAlias = Literal["pending", "running", "succeeded", "failed", "cancelled"]
+"""Where the tasks of a row are. Those that a run will never start are `cancelled`."""
+
+
 class RunSummary(TypedDict):
     """A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`."""
 
@@ -147,7 +178,7 @@ class RunSummary(TypedDict):
     count: int
     succeeded: int
     failed: int
-    """Tasks that failed and have no retries left."""
+    """Tasks that failed and have no retries left, or were cancelled one by one."""
     running: int
     pending: int
     """Tasks that are waiting; in a run that has ended, the tasks that never finished."""
@@ -183,6 +214,8 @@ class RunSummary(TypedDict):
     """
     note: NotRequired[VersionNote]
     """The note of that version."""
+    restarted: NotRequired[int]
+    """How often tasks were interrupted or requeued; absent if never, and below feature level 7."""
 
 
 class FailureView(TypedDict):
@@ -206,6 +239,28 @@ class TaskView(TypedDict):
     """Null for a task that succeeded."""
     text: str | None
     """How the task failed."""
+    restarts: NotRequired[int]
+    """How often the task was interrupted or requeued; absent if never."""
+
+
+class TaskRow(TypedDict):
+    """
+    Consecutive tasks of which the same is known. Tasks that have ended have a node and times
+    in runs of up to 1,001 tasks.
+    """
+
+    first: int
+    last: int
+    state: TaskRowState
+    end: NotRequired[TaskEnd]
+    """How they failed."""
+    ended_ms: NotRequired[int]
+    node_name: NotRequired[str]
+    restarts: NotRequired[int]
+    """How often the task was interrupted or requeued; absent if never."""
+    started_ms: NotRequired[int]
+    stopping: NotRequired[bool]
+    """The task is running, and was told to stop."""
 
 
 class JobDetails(TypedDict):
@@ -263,10 +318,14 @@ class JobDetails(TypedDict):
     """Why no more lanes can be placed."""
     nodes: list[NodeReason]
     """The reason for each node; empty unless requested with `why`."""
+    declared: NotRequired[DeclaredKeys]
+    """Some keys of its declaration; only in a listing with `tasks`."""
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
     stored_checkpoints: NotRequired[dict[str, StoredOutput]]
     """Its stored checkpoints, in the same form; only if the outputs were asked for."""
+    tasks: NotRequired[list[TaskRow]]
+    """All tasks of `run`, by index; only in a listing with `tasks`."""
 
 
 class JobView(TypedDict):
@@ -325,10 +384,14 @@ class JobView(TypedDict):
     nodes: list[NodeReason]
     """The reason for each node; empty unless requested with `why`."""
     spec: Spec
+    declared: NotRequired[DeclaredKeys]
+    """Some keys of its declaration; only in a listing with `tasks`."""
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
     stored_checkpoints: NotRequired[dict[str, StoredOutput]]
     """Its stored checkpoints, in the same form; only if the outputs were asked for."""
+    tasks: NotRequired[list[TaskRow]]
+    """All tasks of `run`, by index; only in a listing with `tasks`."""
 
 
 class JobSummary(TypedDict):
@@ -364,6 +427,10 @@ class JobSummary(TypedDict):
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
     """Health of the job. Absent while the leader runs a release before 0.2.0."""
+    declared: NotRequired[DeclaredKeys]
+    """Some keys of its declaration; only in a listing with `tasks`."""
+    tasks: NotRequired[list[TaskRow]]
+    """All tasks of `run`, by index; only in a listing with `tasks`."""
 
 
 class JobsPage(TypedDict):
@@ -371,3 +438,8 @@ class JobsPage(TypedDict):
 
     items: list[JobSummary]
     revision: int
+    more: NotRequired[bool]
+    """
+    The page ends before its limit because of its size, and more jobs follow. This only
+    happens with `tasks`.
+    """

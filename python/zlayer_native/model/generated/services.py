@@ -280,6 +280,22 @@ class JobVerbKillFields(TypedDict):
     """Number of the run; none for all."""
 
 
+class JobVerbCancelTasksFields(TypedDict):
+    tasks: list[list[int]]
+    """Ranges, each with its first and last index."""
+    now: NotRequired[bool]
+    """Kill them without waiting for their stop timeout."""
+    run: NotRequired[int | None]
+    """Number of the run; none for the newest."""
+
+
+class JobVerbRequeueFields(TypedDict):
+    run: NotRequired[int | None]
+    """Number of the run; none for the newest."""
+    tasks: NotRequired[list[list[int]] | None]
+    """Ranges, each with its first and last index; none for all tasks."""
+
+
 class ServiceItem(TypedDict):
     """A service, without its replicas."""
 
@@ -489,6 +505,18 @@ class JobVerbKill(TypedDict):
     kill: JobVerbKillFields
 
 
+class JobVerbCancelTasks(TypedDict):
+    """Cancel some tasks of a run; the others go on."""
+
+    cancel_tasks: JobVerbCancelTasksFields
+
+
+class JobVerbRequeue(TypedDict):
+    """Stop running tasks, and start them again without using a retry."""
+
+    requeue: JobVerbRequeueFields
+
+
 class ItemOfServiceService(TypedDict):
     service: ServiceItem
 
@@ -519,7 +547,15 @@ class Verdict(TypedDict):
     """The commands that the reason suggests; left out if there are none."""
 
 
-JobVerb: TypeAlias = JobVerbCancel | JobVerbRetry | JobVerbFetched | JobVerbKill | PlainJobVerb
+JobVerb: TypeAlias = (
+    JobVerbCancel
+    | JobVerbRetry
+    | JobVerbFetched
+    | JobVerbKill
+    | JobVerbCancelTasks
+    | JobVerbRequeue
+    | PlainJobVerb
+)
 """What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
 
 

@@ -278,6 +278,7 @@ StopCause: TypeAlias = Literal[
     "preempted",
     "gang_broken",
     "idle",
+    "requeued",
 ]
 """Why the cluster stops a replica."""
 
@@ -322,7 +323,7 @@ class TaskEndNoOutput(TypedDict):
 
 
 PlainTaskEnd: TypeAlias = Literal[
-    "succeeded", "timed_out", "out_of_memory", "interrupted", "returned"
+    "succeeded", "timed_out", "out_of_memory", "interrupted", "returned", "cancelled"
 ]
 
 
@@ -340,6 +341,8 @@ class TaskRange(TypedDict):
     """Number of tasks."""
     attempt: int
     """Number of the attempt, from 1."""
+    restarts: NotRequired[int]
+    """How often each was restarted without using a retry; absent if never. Of feature level 7."""
 
 
 class GangMember(TypedDict):

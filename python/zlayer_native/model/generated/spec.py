@@ -309,8 +309,15 @@ class Demand(TypedDict):
     Name of the service if programs of the nodes run it themselves; else empty. The service's
     record fills it in.
     """
+    exclude: NotRequired[list[int]]
+    """Ids of the nodes that it is never placed on."""
     node: NotRequired[int | None]
     """Id of the only node that it may be placed on."""
+    nodes: NotRequired[list[int]]
+    """
+    Ids of the only nodes that it may be placed on; empty for any. Workers do not get this
+    field and the next.
+    """
 
 
 class UpdatePolicy(TypedDict):
@@ -449,6 +456,11 @@ class JobSpec(TypedDict):
     The jobs among its `needs` whose run does not have to succeed, and how that has to end
     instead.
     """
+    needs_tasks: NotRequired[dict[str, list[list[int]]]]
+    """
+    The jobs among its `needs` of which it waits only for some tasks: ranges, each with its
+    first and last index. Workers do not get it.
+    """
     only: NotRequired[Only | None]
     """
     Run only these tasks, and take the results of the others from the newest run. It is part
@@ -458,6 +470,11 @@ class JobSpec(TypedDict):
     """Files that are kept of each task: paths or patterns, relative to where it starts."""
     preemptible: NotRequired[bool]
     """Its tasks may be stopped, and started again later, to make room for a higher priority."""
+    requeue_on: NotRequired[list[int]]
+    """
+    Exit codes with which a task asks to be started again, without using a retry. Workers do
+    not get it.
+    """
     wait_for_reader: NotRequired[bool]
     """
     A task waits for the caller that follows its output, as in a pipe. The leader unsets it

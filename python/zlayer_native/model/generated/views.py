@@ -16,6 +16,7 @@ from zlayer_native.model.generated.commands import (
 )
 from zlayer_native.model.generated.coordination import Binding
 from zlayer_native.model.generated.inventory import Inventory
+from zlayer_native.model.generated.jobs import Amounts
 from zlayer_native.model.generated.services import Verdict
 
 
@@ -637,6 +638,10 @@ class Node(TypedDict):
     Services with a replica pinned to the node; a drain stops such a replica instead of moving
     it. Omitted if there are none.
     """
+    reserved: NotRequired[Amounts]
+    """What its replicas and tasks reserve. Omitted if that is nothing."""
+    reserved_by_services: NotRequired[Amounts]
+    """The part of that which services reserve, and so no task will get. Omitted likewise."""
     volumes_in_use: NotRequired[list[str]]
     """
     Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`.

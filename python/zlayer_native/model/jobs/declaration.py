@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpac
 from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from zlayer_native._public import public
+from zlayer_native.model.jobs import task_ranges
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.validation.fields import Name, Switch, choice, whole
@@ -24,7 +25,14 @@ if TYPE_CHECKING:
 
 COUNT_MAX, _PARALLEL_MAX = limits_of("count")[1], limits_of("parallel")[1]
 
-_TASK_VARIABLES = ("JOB_NAME", "JOB_RUN", "TASK_ATTEMPT", "TASK_COUNT", "TASK_INDEX")
+_TASK_VARIABLES = (
+    "JOB_NAME",
+    "JOB_RUN",
+    "TASK_ATTEMPT",
+    "TASK_COUNT",
+    "TASK_INDEX",
+    "TASK_RESTARTS",
+)
 _GANG_VARIABLES = (
     *("RANK", "WORLD_SIZE", "NODE_RANK", "NNODES", "LOCAL_RANK", "LOCAL_WORLD_SIZE"),
     *("MASTER_ADDR", "MASTER_PORT", "PORT_MASTER"),
@@ -50,6 +58,14 @@ def _inputs(value: object) -> object:
                 raise field_error(str(error), "one input for each task") from None
             return lines
     raise field_error(f"got {shown(value)}", "a file with one line for each task, or a list")
+
+
+def _tasks(value: object) -> str:
+    items = value if isinstance(value, list | tuple | range) else [value]
+    text = ",".join(map(str, items)).replace(", ", ",")
+    if not re.fullmatch(task_ranges.PATTERN, text):
+        raise field_error(f"got {shown(value)}", task_ranges.EXPECTED)
+    return text
 
 
 class JobSchedule(Block):
@@ -104,6 +120,8 @@ class Job(Workload):
         parallel: maximum number of tasks that run at once. 0 means as many as fit, or one for each
             core of the cluster if the job asks for no resources.
         retries: how many times a failed task is retried. Losing a node does not use up a retry.
+        requeue_on: exit codes with which a task asks to be started again, after its `backoff` and
+            without using up a retry.
         timeout: time limit of one attempt. The task then gets `stop.signal`, is killed after
             `stop.timeout`, and counts as failed.
         priority: runs with a higher priority are scheduled first; can be negative.
@@ -112,6 +130,7 @@ class Job(Workload):
         schedule: when runs start automatically; a string is short for `schedule.cron`.
         needs_end: for jobs in `needs`, the end to wait for in place of success: `any` or
             `failure`, as in `{train: any}`.
+        needs_tasks: for jobs in `needs`, the only tasks to wait for, as in `{shards: "3,5-7"}`.
         keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
             however many others follow them.
         keep_for: how long a finished run is kept; the newest is kept regardless.
@@ -137,6 +156,7 @@ class Job(Workload):
     ] = None
     parallel: Annotated[int, whole(*limits_of("parallel"))] = default("job.parallel")
     retries: Annotated[int, whole(*limits_of("retries"))] = default("job.retries")
+    requeue_on: tuple[Annotated[int, whole(1, 255)], ...] = ()
     backoff: Backoff = Backoff()
     timeout: PositiveDuration | None = None
     priority: Annotated[int, whole(*limits_of("priority"))] = default("job.priority")
@@ -146,6 +166,7 @@ class Job(Workload):
     needs_end: dict[Name, Annotated[Literal["any", "failure"], choice("any", "failure")]] = Field(
         default_factory=dict
     )
+    needs_tasks: dict[Name, Annotated[str, BeforeValidator(_tasks)]] = Field(default_factory=dict)
     keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
     keep_for: Duration = default("job.keep_for_ms")
     temporary: Switch = False
@@ -201,8 +222,9 @@ class Job(Workload):
         if self.checkpoint and self.workdir is not None:
             why = "it would overwrite the files in workdir"
             yield ("checkpoint",), field_error(why, "only one of them", sibling="workdir")
-        for name in (name for name in self.needs_end if name not in self.needs):
-            yield ("needs_end", name), field_error(f"{name} is not in needs", "a name from needs")
+        for key in ("needs_end", "needs_tasks"):
+            for name in sorted(getattr(self, key).keys() - {*self.needs}):
+                yield (key, name), field_error(f"{name} is not in needs", "a name from needs")
         if self.place.affinity == "pin":
             yield ("place", "affinity"), field_error("tasks can't be pinned", "spread or pack")
         if self.stop.unready_first != "0s":

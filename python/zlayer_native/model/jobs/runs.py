@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from zlayer_native.model.jobs import task_ranges
+
 #: Longest wait of one request for a change of a job, milliseconds. The core has the same limit.
 WAIT_MS_MAX = 10_000
 #: Lanes whose output is read at once. Chosen: as many as the replicas of a service.
@@ -45,7 +47,7 @@ def progress(run: Mapping[str, Any]) -> str:
 def ranges_text(ranges: Sequence[Sequence[int]], count: int) -> str:
     """Format the first ranges of `count` tasks, such as `3,7-9 and 20 more`."""
     shown = ranges[:_RANGES_MAX]
-    text = ",".join(str(first) if first == last else f"{first}-{last}" for first, last in shown)
+    text = task_ranges.written(shown)
     more = count - sum(last - first + 1 for first, last in shown)
     return f"{text} and {more} more" if more else text
 

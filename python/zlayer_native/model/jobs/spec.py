@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
 from zlayer_native.model.generated.spec import JobSpec, Spec
+from zlayer_native.model.jobs import task_ranges
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars import units
 from zlayer_native.model.services.spec import declaration_of, shared_spec
@@ -35,6 +36,8 @@ def job_to_spec(job: Job) -> Spec:
             own[field] = value if field == key else value and units.milliseconds(value)
     if schedule := own["schedule"]:
         schedule["catch_up_ms"] = units.milliseconds(schedule.pop("catch_up"))
+    for name, tasks in job.needs_tasks.items():
+        own["needs_tasks"][name] = task_ranges.parsed(tasks)
     spec = shared_spec(job, {**declared, "restart": declared["backoff"]})
     return cast("Spec", {**spec, "job": own})
 
@@ -50,6 +53,8 @@ def job_declaration_of(name: str, spec: Spec) -> dict[str, Any]:
     if schedule := declared["schedule"]:
         declared["schedule"] = schedule = dict(schedule)
         schedule["catch_up"] = units.duration_text(schedule.pop("catch_up_ms"))
+    if needed := own.get("needs_tasks"):
+        declared["needs_tasks"] = {job: task_ranges.written(needed[job]) for job in needed}
     declared["backoff"] = {
         key: declared["restart"][key] for key in ("delay", "factor", "max_delay")
     }

@@ -49,6 +49,7 @@ _MODE = _optional(_Codec(units.mode, units.mode_text))
 _TEXT = _Codec(lambda value: value or "", lambda value: value or None)
 # Maps in order of key, in both forms: another order in the file is no new version.
 _ENV = _Codec(_same, lambda env: dict(sorted(env.items())))
+_SET = _Codec(lambda items: sorted(set(items)), _same)
 _DEVICES = _Codec(
     lambda kinds: [
         {"kind": kind, "thousandths": units.thousandths(count)}
@@ -81,6 +82,8 @@ _FIELDS = (
     ("place.max_per_node", "place.max_per_node", _SAME),
     ("place.max_per_zone", "place.max_per_zone", _SAME),
     ("place.node", "place.node", _SAME),
+    ("place.nodes", "place.nodes", _SET),
+    ("place.exclude", "place.exclude", _SET),
     ("resources.cpu", "place.cpu_millicores", _THOUSANDTHS),
     ("resources.memory", "place.memory_bytes", _BYTES),
     ("resources.devices", "place.devices", _DEVICES),
@@ -164,8 +167,9 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     spec.setdefault("health", None)
     if not spec["update"]["unready_first_ms"]:
         del spec["update"]["unready_first_ms"]  # As the core writes it.
-    if spec["place"]["node"] is None:
-        del spec["place"]["node"]
+    for key in ("node", "nodes", "exclude"):
+        if not spec["place"][key]:
+            del spec["place"][key]
     if spec["pids"] is None:
         del spec["pids"]
     return spec

@@ -70,7 +70,7 @@ class JobRun:
         ended_ms: when it ended; None until then.
         count: number of its tasks: the sum of the next four.
         succeeded: tasks that succeeded.
-        failed: tasks that failed and have no attempt left.
+        failed: tasks that failed and have no attempt left, or were cancelled one by one.
         running: tasks that are running.
         pending: tasks that are waiting; in a run that has ended, those that never finished.
         retried: failed attempts that were tried again.
@@ -84,6 +84,7 @@ class JobRun:
         left_files: number of files that its tasks have left on their nodes, beside their outputs.
         checkpoints: number of its tasks that have a stored checkpoint.
         kept_until_ms: when it is deleted; None unless it has ended and its job is temporary.
+        restarted: how often its tasks were interrupted or requeued.
     """
 
     run: int
@@ -110,6 +111,7 @@ class JobRun:
     left_files: int = field(default=0, compare=False, kw_only=True)
     checkpoints: int = field(default=0, compare=False, kw_only=True)
     kept_until_ms: int | None = field(default=None, compare=False, kw_only=True)
+    restarted: int = field(default=0, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobRun:
@@ -117,6 +119,7 @@ class JobRun:
         given = {**view, "verdict": Verdict.of(view), "notes": tuple(view.get("notes", ()))}
         unknown = {"busy_ms": 0, "cpu_ms": None, "peak_bytes": None, "kept_until_ms": None}
         given["checkpoints"] = view.get("checkpoints") or 0
+        given["restarted"] = view.get("restarted", 0)
         given["left_files"] = (view.get("left") or {}).get("files", 0)
         return cls(**of_view(cls, {**unknown, **given, **(view.get("usage") or {})}))
 

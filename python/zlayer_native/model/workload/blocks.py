@@ -64,6 +64,9 @@ class Block(Model):
         __init__.__pydantic_base_init__ = True  # As in `Model`.
 
 
+_NodeId = Annotated[int, whole(1, 2**53 - 1)]
+
+
 class Place(Block):
     """Placement preferences for replicas.
 
@@ -76,6 +79,8 @@ class Place(Block):
         max_per_node: maximum number of replicas on a node; 0 means no limit.
         max_per_zone: maximum number of replicas in a zone; 0 means no limit.
         node: id of the only node that it may run on.
+        nodes: ids of the only nodes that it may run on; at most 1,000.
+        exclude: ids of nodes that it never runs on; at most 1,000.
     """
 
     affinity: Annotated[
@@ -84,7 +89,9 @@ class Place(Block):
     over: LabelKey | None = None
     max_per_node: Rate = 0
     max_per_zone: Rate = 0
-    node: Annotated[int, whole(1, 2**53 - 1)] | None = None
+    node: _NodeId | None = None
+    nodes: tuple[_NodeId, ...] = ()
+    exclude: tuple[_NodeId, ...] = ()
 
 
 class Resources(Block):

@@ -100,6 +100,7 @@ class JobKeywords(TypedDict, total=False):
     )
     parallel: int | None
     retries: int | None
+    requeue_on: Sequence[Any] | None
     backoff: Mapping[str, Any] | BaseModel | None
     timeout: str | float | None
     priority: int | None
@@ -107,6 +108,7 @@ class JobKeywords(TypedDict, total=False):
     gang: bool | None
     schedule: Mapping[str, Any] | BaseModel | str | None
     needs_end: Mapping[str, Any] | None
+    needs_tasks: Mapping[str, Any] | None
     keep_runs: int | None
     keep_for: str | float | None
     temporary: bool | None

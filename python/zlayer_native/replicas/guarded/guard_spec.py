@@ -19,7 +19,7 @@ from zlayer_native.replicas.additions import HOSTS, NOTHING, Additions
 from zlayer_native.replicas.assigned import folder_of, is_contained, name_of, variables_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.isolation.faults import printable
-from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command
+from zlayer_native.replicas.lanes import INPUTS_FILE, filled_command, restart_variables
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.storage.volumes import prepare_volumes
 from zlayer_native.replicas.workdir import make_workdir, without_own_links
@@ -79,6 +79,7 @@ def guard_spec(
     if account.root and not is_image:
         base["HOME"] = own_folder
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}
+    prepared |= restart_variables(replica, version)
     prepared |= prepare_volumes(replica, folder, account.ids, additions)
     if additions.folder is not None:
         prepared["REPLICA_ARTIFACT"] = str(additions.folder)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import functools
 from collections.abc import Mapping, Set
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 _KIND = "files"
 #: Requests at a time. Chosen: below what a server takes from one worker.
 _REQUESTS_MAX = 8
+#: The file that tells a task why it is stopped, and the seconds that its stop waits for that.
+_CAUSE_FILE, _CAUSE_SECS = ".stop-cause", 2.0
 
 _log = get_logger("zlayer_native.replicas.secrets")
 
@@ -111,6 +114,15 @@ class SecretsProvider:
     async def text(self, fence: int, of_successor: bool, name: str) -> str:
         """Return a secret of a replica, or of the version that will replace it, as a variable."""
         return _text(name, await self._fetch(fence, name, of_successor=of_successor))
+
+    async def write_stop_cause(self, fence: int, cause: str) -> None:
+        """Tell a task with `files` why it is about to be stopped. It is stopped in any case."""
+        if self._folders is not None:
+            write = functools.partial(
+                self._folders.replace, fence, _CAUSE_FILE, f"{cause}\n".encode()
+            )
+            with contextlib.suppress(OSError):
+                await Bulkhead("").call("writing the cause of a stop", write, secs=_CAUSE_SECS)
 
     def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
         if self._folders is not None:

@@ -21,9 +21,9 @@
 //! gets it after its upgrade.
 
 use crate::desired::{DesiredItem, DesiredState};
-use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL};
+use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL, TASKS_LEVEL};
 use crate::level_range::FeatureLevel;
-use crate::needs::{NEEDS_LEVEL, REVIVAL_LEVEL};
+use crate::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::record::KEEP_SERVING_LEVEL;
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
@@ -52,7 +52,16 @@ impl Spec {
             if self.keeps_results() { RESULTS_LEVEL } else { FIRST },
             if self.place.affinity == Affinity::Auto { 6 } else { FIRST },
             if self.has_middlewares() { MIDDLEWARES_LEVEL } else { FIRST },
+            if self.needs_tasks_level() { TASKS_LEVEL } else { FIRST },
         ])
+    }
+
+    /// Whether it has keys of [`TASKS_LEVEL`]. Only servers act on those.
+    pub(super) fn needs_tasks_level(&self) -> bool {
+        let is_new = |job: &JobSpec| !job.requeue_on.is_empty() || !job.needs_tasks.is_empty();
+        self.job.as_deref().is_some_and(is_new)
+            || self.place.lists_nodes()
+            || self.needs.len() > NEEDS_MAX
     }
 
     /// Return the level of the spec as workers get it: see [`Spec::for_workers`].
@@ -189,6 +198,8 @@ fn demand_level(demand: &Demand) -> FeatureLevel {
         max_per_node: _,
         max_per_zone: _,
         node,
+        nodes: _, // Workers do not get these two: see `Spec::min_level`.
+        exclude: _,
     } = demand;
     highest([
         if node.is_none() { FIRST } else { 5 },
@@ -230,6 +241,15 @@ fn update_level(update: &UpdatePolicy) -> FeatureLevel {
 }
 
 impl ServiceVerb {
+    /// Whether all that hold the job's record must have [`TASKS_LEVEL`], although any worker could run its tasks.
+    pub fn needs_tasks_level(&self) -> bool {
+        match self {
+            Self::Apply { spec, .. } => spec.needs_tasks_level(),
+            Self::Job(JobVerb::CancelTasks { .. } | JobVerb::Requeue { .. }) => true,
+            _ => false,
+        }
+    }
+
     /// Return the lowest active level at which the verb may enter the log.
     pub(super) fn min_level(&self) -> FeatureLevel {
         match self {
@@ -252,6 +272,10 @@ impl ServiceVerb {
             ) => 4,
             Self::Job(JobVerb::Fetched { run: _ }) => RESULTS_LEVEL,
             Self::Job(JobVerb::Kill { run: _ }) => KILL_LEVEL,
+            Self::Job(
+                JobVerb::CancelTasks { run: _, tasks: _, now: _ }
+                | JobVerb::Requeue { run: _, tasks: _ },
+            ) => TASKS_LEVEL,
         }
     }
 }
@@ -279,6 +303,7 @@ impl DesiredState {
         let specs = versions.map(|version| &version.spec).chain(superseded);
         let runs = record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
         let of_runs = runs.filter_map(|run| match run.results {
+            _ if run.has_task_marks() => Some(TASKS_LEVEL),
             _ if run.revives => Some(REVIVAL_LEVEL),
             Some(_) => Some(RESULTS_LEVEL),
             None => run.history.as_ref().map(|_| HISTORY_LEVEL),

@@ -68,6 +68,15 @@ impl Spec {
         if self.has_middlewares() {
             spec.to_mut().route.iter_mut().for_each(|route| route.middlewares.clear());
         }
+        if self.needs_tasks_level() {
+            let Self { place, job, .. } = spec.to_mut();
+            place.nodes.clear();
+            place.exclude.clear();
+            if let Some(job) = job {
+                job.requeue_on.clear();
+                job.needs_tasks.clear();
+            }
+        }
         spec
     }
 

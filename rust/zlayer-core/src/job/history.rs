@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::index_set::IndexSet;
 use super::outcome::{Output, TaskEnd, TaskOutcome, Usage};
 use super::past::Pasts;
 use super::pending::Tasks;
@@ -133,6 +134,14 @@ impl History {
             past.fence = fence;
             self.pasts.set(part, Some(past));
         }
+    }
+
+    /// Whether one of these tasks has failed on a node that may yet be blamed, which would give it another attempt.
+    pub(crate) fn may_excuse(&self, tasks: &IndexSet) -> bool {
+        let pasts = self.pasts.0.iter().filter(|(first, last, _)| tasks.overlaps(*first, *last));
+        pasts
+            .flat_map(|(_, _, past)| &past.failed_on)
+            .any(|(node, count)| *count > 0 && self.troubles.contains_key(node))
     }
 
     /// Return the nodes that are to blame for their failures. `runs_elsewhere`: a node without trouble has tasks now.

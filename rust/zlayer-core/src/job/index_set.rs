@@ -2,12 +2,36 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Most ranges of tasks in a request. Chosen: a run keeps track of as many ranges of failed tasks.
+pub const RANGES_MAX: usize = 10_000;
+
 /// Indexes of tasks: the first and the last of each range, in order. Ranges neither overlap nor touch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct IndexSet(Vec<(u32, u32)>);
 
 impl IndexSet {
+    /// Make the set of the ranges of a request, each with its first and last index, for a run of `count` tasks.
+    ///
+    /// # Errors
+    /// What is wrong with them.
+    pub fn checked(ranges: &[[u32; 2]], count: u32) -> Result<Self, String> {
+        if ranges.is_empty() || ranges.len() > RANGES_MAX {
+            return Err(format!("1 to {RANGES_MAX} indexes or ranges, got {}", ranges.len()));
+        }
+        let checked = ranges.iter().map(|&[first, last]| {
+            if first > last {
+                Err(format!("the range {first}-{last} is backwards: write {last}-{first}"))
+            } else if last >= count {
+                let highest = count.saturating_sub(1);
+                Err(format!("there is no task {last}: the job has tasks 0 to {highest}"))
+            } else {
+                Ok((first, last))
+            }
+        });
+        checked.collect()
+    }
+
     /// Add the indexes `first..=last`.
     pub fn insert(&mut self, first: u32, last: u32) {
         let from = self.0.partition_point(|(_, end)| end.saturating_add(1) < first);
@@ -31,6 +55,23 @@ impl IndexSet {
     pub fn contains(&self, index: u32) -> bool {
         let at = self.0.partition_point(|(_, last)| *last < index);
         self.0.get(at).is_some_and(|(first, _)| *first <= index)
+    }
+
+    /// Return the parts of its ranges that lie within `first..=last`.
+    pub fn within(&self, first: u32, last: u32) -> impl Iterator<Item = (u32, u32)> {
+        let from = self.0.partition_point(|(_, end)| *end < first);
+        let touched = self.0[from..].iter().take_while(move |range| range.0 <= last);
+        touched.map(move |range| (range.0.max(first), range.1.min(last)))
+    }
+
+    /// Whether it has any of the indexes `first..=last`.
+    pub fn overlaps(&self, first: u32, last: u32) -> bool {
+        self.within(first, last).next().is_some()
+    }
+
+    /// Whether it has no index.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Return the number of indexes.

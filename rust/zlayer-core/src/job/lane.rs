@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::index_set::IndexSet;
 use super::outcome::TaskOutcome;
 use super::pending::Tasks;
 
@@ -41,6 +42,9 @@ pub struct TaskRange {
     pub count: u32,
     /// Number of the attempt, from 1.
     pub attempt: u32,
+    /// How often each was restarted without using a retry; absent if never. Of feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<u32>,
 }
 
 /// The place of a task in a gang.
@@ -80,7 +84,7 @@ impl TaskRange {
             seq: from,
             first: self.first + (from - self.seq) as u32,
             count: (to - from) as u32,
-            attempt: self.attempt,
+            ..self
         })
     }
 
@@ -110,17 +114,28 @@ impl Lane {
         self.tasks.iter().any(|range| range.covered_by(outcome).is_some())
     }
 
-    /// Append tasks.
-    pub fn push(&mut self, Tasks { first, count, attempt }: Tasks) {
-        let seq = self.next_seq;
+    /// Whether it has any of these tasks.
+    pub fn has_any(&self, chosen: &IndexSet) -> bool {
+        self.tasks.iter().any(|range| chosen.overlaps(range.first, range.tasks().last()))
+    }
+
+    /// Whether the task that it is running is one of these.
+    pub fn runs_any(&self, chosen: &IndexSet) -> bool {
+        self.tasks.first().is_some_and(|range| chosen.contains(range.first))
+    }
+
+    /// Append tasks that were restarted this often.
+    pub fn push(&mut self, Tasks { first, count, attempt }: Tasks, restarts: u32) {
+        let (seq, restarts) = (self.next_seq, (restarts > 0).then_some(restarts));
         self.next_seq += u64::from(count);
         match self.tasks.last_mut() {
             Some(last)
-                if (last.end(), last.first + last.count, last.attempt) == (seq, first, attempt) =>
+                if (last.end(), last.first + last.count, last.attempt) == (seq, first, attempt)
+                    && last.restarts == restarts =>
             {
                 last.count += count;
             }
-            _ => self.tasks.push(TaskRange { seq, first, count, attempt }),
+            _ => self.tasks.push(TaskRange { seq, first, count, attempt, restarts }),
         }
     }
 

@@ -13,6 +13,7 @@
 //!
 //! Each task is in exactly one of these places. This module keeps the books; [`crate::reconcile`] decides.
 
+mod cancelled_tasks;
 mod failures;
 mod history;
 mod index_set;
@@ -22,28 +23,33 @@ mod outcome;
 mod past;
 mod pending;
 mod record;
+mod restarts;
 mod results;
 mod retry;
 mod run;
 mod run_files;
 mod spec;
 mod step;
+mod timeline;
 mod verb;
 
 pub use failures::{FailedAttempt, FailureGroup};
 pub use history::{HISTORY_LEVEL, History, Trouble};
-pub use index_set::IndexSet;
+pub use index_set::{IndexSet, RANGES_MAX};
 pub use lane::{GangMember, LANE_TASKS_MAX, Lane, TaskRange};
 pub use only::Only;
 pub use outcome::{Output, TaskEnd, TaskOutcome, Usage};
 pub use past::{Past, Pasts};
 pub use pending::{Pending, Tasks};
 pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
+pub use restarts::REQUEUES_MAX;
 pub use results::{FileSample, LEFT_NAMES_MAX, LaneFiles, LeftFiles, RESULTS_LEVEL, Results};
 pub use retry::RetryPolicy;
 pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
 pub use spec::{
     COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX, RESUME_LEVEL,
+    TASKS_LEVEL,
 };
 pub use step::{Firing, JobStep, NewLane, OWNERS_LEVEL};
+pub use timeline::{TaskTimes, Timeline};
 pub use verb::{JobVerb, KILL_LEVEL};

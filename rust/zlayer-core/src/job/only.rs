@@ -11,9 +11,6 @@ use super::pending::{Pending, Tasks};
 use super::run::RunRecord;
 use crate::time::UnixMs;
 
-/// Most ranges of [`Only::Tasks`]. Chosen: a run keeps track of as many ranges of failed tasks.
-pub(super) const ONLY_RANGES_MAX: usize = 10_000;
-
 /// The tasks that a declaration runs. JSON form: `"failed"`, or `{"tasks": [[166, 166], [180, 186]]}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -29,19 +26,7 @@ impl Only {
     /// Check the indexes against the number of tasks.
     pub(super) fn check(&self, count: u32) -> Result<(), String> {
         let Self::Tasks(ranges) = self else { return Ok(()) };
-        if ranges.is_empty() || ranges.len() > ONLY_RANGES_MAX {
-            return Err(format!("1 to {ONLY_RANGES_MAX} indexes or ranges, got {}", ranges.len()));
-        }
-        ranges.iter().try_for_each(|&[first, last]| {
-            if first > last {
-                Err(format!("the range {first}-{last} is backwards: write {last}-{first}"))
-            } else if last >= count {
-                let highest = count.saturating_sub(1);
-                Err(format!("there is no task {last}: the job has tasks 0 to {highest}"))
-            } else {
-                Ok(())
-            }
-        })
+        IndexSet::checked(ranges, count).map(drop)
     }
 
     /// Return the tasks that it stands for after this run, which has ended.

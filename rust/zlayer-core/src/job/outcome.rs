@@ -27,12 +27,14 @@ pub enum TaskEnd {
     Interrupted,
     /// Its lane gave it back without starting it.
     Returned,
+    /// It was cancelled by itself, without its run. No worker reports this. Of feature level 7.
+    Cancelled,
 }
 
 impl TaskEnd {
     /// Whether the task ran to an end of its own, so that its run time says something about the others.
     pub fn has_run(&self) -> bool {
-        !matches!(self, Self::NotStarted(_) | Self::Interrupted | Self::Returned)
+        !matches!(self, Self::NotStarted(_) | Self::Interrupted | Self::Returned | Self::Cancelled)
     }
 
     /// Whether it counts against the task's retries.
@@ -53,6 +55,7 @@ impl fmt::Display for TaskEnd {
             Self::NoOutput(why) => write!(f, "outputs: {why}"),
             Self::Interrupted => f.write_str("interrupted"),
             Self::Returned => f.write_str("not started"),
+            Self::Cancelled => f.write_str("cancelled"),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::index_set::IndexSet;
 use crate::time::UnixMs;
 
 /// Waiting ranges from which on no further task is begun until some are tried again. Chosen: it bounds the record of a run in
@@ -47,7 +48,7 @@ impl Tasks {
 pub struct Pending {
     /// Those that were never handed out: the last ones of the run.
     fresh: Option<Tasks>,
-    /// Those that came back, by index, each with the end of its back-off.
+    /// Those that came back or precede a cancelled one, by index, each with the end of its back-off.
     waiting: Vec<(Tasks, UnixMs)>,
 }
 
@@ -112,6 +113,27 @@ impl Pending {
         let left = [before, rest].into_iter().filter(|tasks| tasks.count > 0);
         self.waiting.splice(at..=at, left.map(|tasks| (tasks, not_before)));
         Some(taken)
+    }
+
+    /// Remove those that are among `chosen`, and return them.
+    pub(super) fn remove(&mut self, chosen: &IndexSet) -> Vec<Tasks> {
+        let (mut removed, mut kept) = (Vec::new(), Vec::new());
+        let waiting = self.waiting.iter().map(|&(tasks, not_before)| (tasks, not_before, false));
+        let fresh = self.fresh.take().map(|tasks| (tasks, UnixMs(0), true));
+        for (mut rest, not_before, is_fresh) in waiting.chain(fresh) {
+            for (first, last) in chosen.within(rest.first, rest.last()) {
+                kept.push((rest.take(first - rest.first), not_before));
+                removed.push(rest.take(last - first + 1));
+            }
+            if is_fresh && rest.count > 0 {
+                self.fresh = Some(rest);
+            } else {
+                kept.push((rest, not_before));
+            }
+        }
+        kept.retain(|(tasks, _)| tasks.count > 0);
+        self.waiting = kept;
+        removed
     }
 
     /// Put tasks back, to be handed out again from this time on.

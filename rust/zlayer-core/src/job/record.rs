@@ -104,8 +104,15 @@ impl JobRecord {
         self.unfinished().count() < UNFINISHED_RUNS_MAX
     }
 
-    /// Add a run.
+    /// Add a run. Those that have ended lose the times of their tasks, which are only listed for the newest.
     pub fn add(&mut self, run: RunRecord) {
+        for earlier in self.runs.values_mut().filter(|earlier| earlier.ended_ms.is_some()) {
+            if earlier.timeline.as_ref().is_some_and(|timeline| !timeline.tasks.is_empty())
+                && let Some(timeline) = &mut Arc::make_mut(earlier).timeline
+            {
+                timeline.tasks = Vec::new();
+            }
+        }
         self.last_run = self.last_run.max(self.lost_up_to) + 1;
         self.runs.insert(self.last_run, Arc::new(run));
     }
@@ -123,9 +130,20 @@ impl JobRecord {
     pub fn take_back(&mut self, lane: &Lane, fence: u64) {
         for range in &lane.tasks {
             if let Some(run) = self.run_mut(lane.run) {
+                run.note_loss(range.tasks());
                 run.lose(range.tasks(), fence);
             }
         }
+    }
+
+    /// End the cancelled tasks that have come back from their lanes; return whether there were any.
+    pub(crate) fn end_cancelled_tasks(&mut self) -> bool {
+        let mut has_any = false;
+        for run in self.runs.values_mut().filter(|run| run.has_cancelled_pending()) {
+            Arc::make_mut(run).end_cancelled();
+            has_any = true;
+        }
+        has_any
     }
 
     /// Give each unfinished run a history, unless it has one.

@@ -1,6 +1,6 @@
 //! One run of a job: where each of its tasks is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::failures::{self, FailedAttempt, FailureGroup};
 use super::history::History;
+use super::index_set::IndexSet;
 use super::outcome::{Output, TaskEnd};
 use super::pending::{Pending, Tasks};
 use super::results::Results;
 use super::retry::RetryPolicy;
+use super::timeline::Timeline;
 use crate::needs::{Needs, NeedsState};
 use crate::record::NodeId;
 use crate::stop_cause::StopCause;
@@ -86,6 +88,15 @@ pub struct RunRecord {
     /// It came back in that way, and nobody has retried it since. Such a run also has `revives`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revived: bool,
+    /// The times and restarts of its tasks. This field and the next two need [`super::TASKS_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
+    /// Tasks that are never handed out again, and are stopped if they run.
+    #[serde(default, skip_serializing_if = "IndexSet::is_empty")]
+    pub cancelled: IndexSet,
+    /// Fences of the lanes that are stopped so that their tasks start again.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub requeued: BTreeSet<u64>,
 }
 
 /// The lane that an outcome comes from.
@@ -142,6 +153,9 @@ pub struct GangAttempt {
     pub failure: Option<FailedAttempt>,
     /// A member went with its node. Others usually fail before that is known, and it costs no retry all the same.
     pub is_lost: bool,
+    /// A member has asked to be requeued, so the attempt counts as lost, and the next one waits until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ready_ms: Option<UnixMs>,
 }
 
 /// A lane that has or had tasks of a run.
@@ -208,6 +222,9 @@ impl RunRecord {
             results: None,
             revives: false,
             is_revived: false,
+            timeline: None,
+            cancelled: IndexSet::default(),
+            requeued: BTreeSet::new(),
         }
     }
 
@@ -403,17 +420,32 @@ impl RunRecord {
     /// Draw the conclusions from the fact that no lane has tasks of the run: end the attempt of a gang, and the run itself if
     /// nothing is left to do.
     pub fn conclude(&mut self, policy: &RetryPolicy, at_ms: UnixMs) {
-        if let Some(GangAttempt { attempt, finished, failure, is_lost }) = self.gang.clone() {
+        if let Some(GangAttempt { attempt, finished, failure, is_lost, ready_ms }) =
+            self.gang.clone()
+        {
             let all = Tasks { first: 0, count: self.count, attempt };
             match failure.filter(|_| !is_lost) {
                 _ if finished == self.count => self.succeeded = self.count,
                 Some(failure) => _ = self.fail(all, 0, &failure, policy, at_ms),
-                None => self.pending.put_back(all, UnixMs(0)),
+                None => {
+                    self.pending.put_back(all, ready_ms.unwrap_or_default());
+                    if let (Some(timeline), None) = (&mut self.timeline, &self.halt) {
+                        timeline.count_gang_restart();
+                    }
+                }
             }
             self.gang = None;
         }
         if self.is_over() {
             self.ended_ms = Some(at_ms);
+            if matches!(&self.failures[..], [only] if only.first.end == TaskEnd::Cancelled)
+                && !self.cancelled.is_empty()
+            {
+                self.halt.get_or_insert(Halt::Cancelled);
+            }
+            if let Some(timeline) = &mut self.timeline {
+                timeline.tasks.shrink_to_fit(); // Finished jobs are kept by the thousand.
+            }
             // A retry reads what the tasks before it have read. Without any success, it begins with the newest runs.
             if self.succeeded == 0 || self.succeeded == self.count {
                 self.needed_outputs.clear();
@@ -445,6 +477,8 @@ impl RunRecord {
         }
         (self.created_ms, self.started_ms, self.ended_ms) = (at_ms, None, None);
         (self.halt, self.unstarted, self.is_revived) = (None, 0, false);
+        (self.cancelled, self.requeued) = (IndexSet::default(), BTreeSet::new());
+        self.timeline.iter_mut().for_each(Timeline::reset_restarts);
         self.results.iter_mut().for_each(|results| results.fetched_ms = None);
         if let Some(needs) = &mut self.needs {
             needs.bound.retain(|name, _| self.needed_outputs.contains_key(name));

@@ -8,9 +8,11 @@ use std::ops::{Not, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use super::index_set::IndexSet;
 use super::only::Only;
 use super::outcome::Output;
 use crate::level_range::FeatureLevel;
+use crate::needs::JOB_NEEDS_MAX;
 use crate::schedule::{Overlap, Schedule};
 
 /// Most tasks of a run.
@@ -27,6 +29,12 @@ const OUTPUTS_MAX: (usize, usize) = (64, 1_024);
 
 /// Feature level that brought checkpoints, and runs of only some tasks.
 pub const RESUME_LEVEL: FeatureLevel = 6;
+
+/// Feature level that brought the verbs on single tasks, their times and restarts, `requeue_on` and `needs_tasks`.
+pub const TASKS_LEVEL: FeatureLevel = 7;
+
+/// Most exit codes in `requeue_on`. Chosen.
+const REQUEUE_CODES_MAX: usize = 16;
 
 /// Name of the port that each member of a gang is granted; that of rank 0 is `MASTER_PORT`.
 pub const MASTER_PORT: &str = "master";
@@ -85,6 +93,13 @@ pub struct JobSpec {
     /// Run only these tasks, and take the results of the others from the newest run. It is part of a request, and of no version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only: Option<Only>,
+    /// Exit codes with which a task asks to be started again, without using a retry. Workers do not get it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub requeue_on: Vec<i32>,
+    /// The jobs among its `needs` of which it waits only for some tasks: ranges, each with its first and last index. Workers do
+    /// not get it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needs_tasks: BTreeMap<String, Vec<[u32; 2]>>,
 }
 
 /// How a needed run has to end, if not with success.
@@ -120,6 +135,8 @@ impl Default for JobSpec {
             outputs: Vec::new(),
             checkpoint: Vec::new(),
             only: None,
+            requeue_on: Vec::new(),
+            needs_tasks: BTreeMap::new(),
         }
     }
 }
@@ -165,6 +182,8 @@ impl JobSpec {
             outputs,
             checkpoint,
             only,
+            requeue_on: _, // Nor are these two.
+            needs_tasks: _,
         } = self;
         if !needs_end.is_empty() {
             return 6;
@@ -220,6 +239,22 @@ impl JobSpec {
                 );
             }
             only.check(self.count).or_else(|why| invalid("only", &why))?;
+        }
+        let codes = &self.requeue_on;
+        if codes.len() > REQUEUE_CODES_MAX || !codes.iter().all(|code| (1..=255).contains(code)) {
+            let why = format!("at most {REQUEUE_CODES_MAX} exit codes from 1 to 255");
+            return invalid("requeue_on", &why);
+        }
+        if self.interactive && !codes.is_empty() {
+            return invalid("requeue_on", "an interactive task is never started again");
+        }
+        if self.needs_tasks.values().map(Vec::len).sum::<usize>() > JOB_NEEDS_MAX {
+            return invalid("needs_tasks", &format!("at most {JOB_NEEDS_MAX} ranges in all"));
+        }
+        for ranges in self.needs_tasks.values() {
+            if let Err(why) = IndexSet::checked(ranges, COUNT_MAX) {
+                return invalid("needs_tasks", &why);
+            }
         }
         match &self.schedule {
             Some(_) if self.interactive => invalid("interactive", "not for a job with a schedule"),

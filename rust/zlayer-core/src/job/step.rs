@@ -6,7 +6,7 @@ use super::history::HISTORY_LEVEL;
 use super::lane::GangMember;
 use super::outcome::TaskOutcome;
 use super::results::{LeftFiles, RESULTS_LEVEL};
-use super::spec::RESUME_LEVEL;
+use super::spec::{RESUME_LEVEL, TASKS_LEVEL};
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
@@ -17,6 +17,7 @@ pub const OWNERS_LEVEL: FeatureLevel = 6;
 /// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones have no fence yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each came with a feature level")]
 pub struct JobStep {
     /// The time at which the leader decided. Back-offs are counted from it, so every server finds the same tasks ready.
     pub at_ms: UnixMs,
@@ -59,11 +60,17 @@ pub struct JobStep {
     /// What lanes have left on their nodes. This field needs [`super::RESULTS_LEVEL`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
+    /// The runs whose tasks it hands out have a [`super::Timeline`] from now on. This field needs [`TASKS_LEVEL`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_times: bool,
 }
 
 impl JobStep {
     /// Return the lowest active level at which the step may enter the log.
     pub fn min_level(&self) -> FeatureLevel {
+        if self.keeps_times {
+            return TASKS_LEVEL;
+        }
         if self.spares_others || !self.preempted.is_empty() {
             return OWNERS_LEVEL;
         }

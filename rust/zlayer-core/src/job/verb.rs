@@ -10,7 +10,7 @@ use crate::level_range::FeatureLevel;
 pub const KILL_LEVEL: FeatureLevel = 7;
 
 /// What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum JobVerb {
@@ -42,6 +42,48 @@ pub enum JobVerb {
         #[serde(default)]
         run: Option<u64>,
     },
+    /// Cancel some tasks of a run; the others go on.
+    CancelTasks {
+        /// Number of the run; none for the newest.
+        #[serde(default)]
+        run: Option<u64>,
+        /// Ranges, each with its first and last index.
+        tasks: Vec<[u32; 2]>,
+        /// Kill them without waiting for their stop timeout.
+        #[serde(default)]
+        now: bool,
+    },
+    /// Stop running tasks, and start them again without using a retry.
+    Requeue {
+        /// Number of the run; none for the newest.
+        #[serde(default)]
+        run: Option<u64>,
+        /// Ranges, each with its first and last index; none for all tasks.
+        #[serde(default)]
+        tasks: Option<Vec<[u32; 2]>>,
+    },
+}
+
+/// Ranges of tasks that an event names. Chosen: its detail has 256 bytes.
+const NAMED_MAX: usize = 8;
+
+fn write_tasks(
+    f: &mut fmt::Formatter<'_>,
+    verb: &str,
+    run: Option<u64>,
+    ranges: &[[u32; 2]],
+) -> fmt::Result {
+    write!(f, "{verb} tasks")?;
+    for (position, [first, last]) in ranges.iter().take(NAMED_MAX).enumerate() {
+        write!(f, "{}{first}", if position == 0 { ' ' } else { ',' })?;
+        if first != last {
+            write!(f, "-{last}")?;
+        }
+    }
+    if ranges.len() > NAMED_MAX {
+        f.write_str(" and more")?;
+    }
+    run.map_or(Ok(()), |run| write!(f, " of run {run}"))
 }
 
 impl fmt::Display for JobVerb {
@@ -54,6 +96,12 @@ impl fmt::Display for JobVerb {
             Self::Retry { run: None } => f.write_str("retry"),
             Self::Kill { run: Some(run) } => write!(f, "cancel run {run} now"),
             Self::Kill { run: None } => f.write_str("cancel now"),
+            Self::CancelTasks { run, tasks, now } => {
+                write_tasks(f, if *now { "kill" } else { "cancel" }, *run, tasks)
+            }
+            Self::Requeue { run, tasks } => {
+                write_tasks(f, "requeue", *run, tasks.as_deref().unwrap_or_default())
+            }
             Self::Remove => f.write_str("remove"),
             Self::Fetched { run: Some(run) } => write!(f, "fetched the outputs of run {run}"),
             Self::Fetched { run: None } => f.write_str("fetched the outputs"),

@@ -15,6 +15,9 @@ pub const WHOLE_DEVICE: u32 = 1_000;
 /// Most ports of a replica. Chosen.
 const PORTS_MAX: usize = 16;
 
+/// Most nodes in `nodes`, and in `exclude`. Chosen.
+const LISTED_NODES_MAX: usize = 1_000;
+
 /// Most kinds of devices of a replica. Chosen.
 const DEVICES_MAX: usize = 8;
 
@@ -63,6 +66,12 @@ pub struct Demand {
     /// Id of the only node that it may be placed on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
+    /// Ids of the only nodes that it may be placed on; empty for any. Workers do not get this field and the next.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub nodes: BTreeSet<NodeId>,
+    /// Ids of the nodes that it is never placed on.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub exclude: BTreeSet<NodeId>,
 }
 
 /// Preference among suitable nodes.
@@ -122,9 +131,19 @@ pub struct DemandError {
 }
 
 impl Demand {
-    /// Whether `node` leaves this node open.
+    /// Whether `node`, `nodes` and `exclude` leave this node open.
     pub(super) fn allows(&self, node: NodeId) -> bool {
-        self.node.is_none_or(|only| only == node)
+        self.node.is_none_or(|only| only == node) && !self.excludes(node)
+    }
+
+    /// Whether `nodes` or `exclude` keeps it from this node.
+    pub(super) fn excludes(&self, node: NodeId) -> bool {
+        self.exclude.contains(&node) || !self.nodes.is_empty() && !self.nodes.contains(&node)
+    }
+
+    /// Whether `nodes` or `exclude` is set.
+    pub(crate) fn lists_nodes(&self) -> bool {
+        !self.nodes.is_empty() || !self.exclude.is_empty()
     }
 
     /// Check the shape of the demand.
@@ -142,6 +161,20 @@ impl Demand {
         }
         if self.max_per_zone != 0 && self.over.is_empty() {
             return error("max_per_zone", "needs `over`, the label that tells zones apart");
+        }
+        for (field, ids) in [("nodes", &self.nodes), ("exclude", &self.exclude)] {
+            if ids.len() > LISTED_NODES_MAX {
+                return error(
+                    field,
+                    format!("at most {LISTED_NODES_MAX} nodes, got {}: use labels", ids.len()),
+                );
+            }
+        }
+        if self.node.is_some() && !self.nodes.is_empty() {
+            return error("nodes", "either this or `node`");
+        }
+        if let Some(id) = self.node.iter().chain(&self.nodes).find(|id| self.exclude.contains(id)) {
+            return error("exclude", format!("node {id} is also asked for: remove one of the two"));
         }
         self.check_devices()?;
         self.check_ports()
@@ -228,6 +261,8 @@ impl Demand {
             max_per_node,
             max_per_zone,
             node,
+            nodes,
+            exclude,
         } = other;
         self.covers(other)
             && (*max_per_node, *max_per_zone) == (0, 0)
@@ -235,6 +270,8 @@ impl Demand {
             && self.container == *container
             && (ports.is_empty() || self.ports == *ports)
             && (node.is_none() || self.node == *node)
+            && (nodes.is_empty() || self.nodes == *nodes)
+            && exclude.is_subset(&self.exclude)
             && (&self.attached, &self.os, &self.arch, &self.selector)
                 == (attached, os, arch, selector)
     }

@@ -148,6 +148,9 @@ impl Fleet {
         if let Some(to) = question.pinned.filter(|to| *to != slot.id) {
             return PlacementReason::Pinned { to };
         }
+        if question.demand.excludes(slot.id) {
+            return PlacementReason::Excluded;
+        }
         if let Some(&Avoid { failures, retry_in_ms }) = question.avoid.get(&slot.id)
             && retry_in_ms > 0
         {

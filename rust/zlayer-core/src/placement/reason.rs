@@ -69,6 +69,8 @@ pub enum PlacementReason {
         /// That node.
         to: NodeId,
     },
+    /// The declaration excludes the node, or lists only others.
+    Excluded,
     /// Replicas of the service failed here lately.
     RecentlyFailed {
         /// How often.
@@ -145,6 +147,7 @@ pub enum ReasonKind {
     WorkerTooOld,
     Containers,
     Pinned,
+    Excluded,
     RecentlyFailed,
     Cpu,
     Memory,
@@ -194,6 +197,7 @@ impl PlacementReason {
             Self::WorkerTooOld { .. } => ReasonKind::WorkerTooOld,
             Self::Containers { .. } => ReasonKind::Containers,
             Self::Pinned { .. } => ReasonKind::Pinned,
+            Self::Excluded => ReasonKind::Excluded,
             Self::RecentlyFailed { .. } => ReasonKind::RecentlyFailed,
             Self::Cpu { .. } => ReasonKind::Cpu,
             Self::Memory { .. } => ReasonKind::Memory,
@@ -232,6 +236,7 @@ impl fmt::Display for PlacementReason {
             }
             Self::Containers { wants, has } => write!(f, "containers: {}", has.remedy(*wants)),
             Self::Pinned { to } => write!(f, "pinned to node {to}"),
+            Self::Excluded => f.write_str("excluded by place.exclude or place.nodes"),
             Self::RecentlyFailed { retry_in_ms: u64::MAX, .. } => {
                 f.write_str("avoided: the tasks of this run fail there")
             }

@@ -57,7 +57,7 @@ impl Fleet {
     ) -> Vec<Found> {
         self.build_trees();
         let mut avoid = Cow::Borrowed(avoid);
-        if demand.node.is_some() {
+        if demand.node.is_some() || demand.lists_nodes() {
             let others = self.slots.iter().map(|slot| slot.id).filter(|id| !demand.allows(*id));
             avoid.to_mut().extend(others.map(|id| (id, Avoid::FOR_THE_RUN)));
         }

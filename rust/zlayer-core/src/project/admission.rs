@@ -5,7 +5,7 @@ use super::record::ProjectRecord;
 use crate::advice::{Advice, AdviceVerb};
 use crate::grant::Grant;
 use crate::qualified_name::DEFAULT;
-use crate::service::{Run, ServiceError, Spec};
+use crate::service::{Limit, Run, ServiceError, Spec};
 
 impl ProjectRecord {
     /// Give a declaration its author's account or the project's, and the project's nodes and defaults. Refuse what the project
@@ -24,6 +24,13 @@ impl ProjectRecord {
         // Not a restriction: that would suspend the schedules of versions which earlier releases have admitted.
         if let Some(most) = self.max_time_ms.filter(|_| spec.is_job()) {
             spec.update.stop_within_ms = spec.update.stop_within_ms.min(most);
+        }
+        spec.complete_job();
+        if let Some(job) = &mut spec.job {
+            job.preemptible |= self.preemptible && !job.interactive;
+            if self.hard_limits && (spec.place.cpu_millicores > 0 || spec.place.memory_bytes > 0) {
+                spec.limit = Limit::Hard;
+            }
         }
         self.restrict(spec, author)
     }

@@ -22,6 +22,7 @@ const PATH_BYTES_MAX: usize = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ProjectRecord {
     /// Name of the project.
     pub name: String,
@@ -51,6 +52,12 @@ pub struct ProjectRecord {
     /// Whether it may run only jobs. Services come before all jobs in the queue.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub no_services: bool,
+    /// Whether its jobs get `limit: hard`. This field and the next are of feature level 7.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub hard_limits: bool,
+    /// Whether its jobs get `preemptible: true`, unless they are interactive.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub preemptible: bool,
 }
 
 fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
@@ -108,11 +115,16 @@ impl ProjectRecord {
             defaults: Defaults::default(),
             owner_quota: Quota::default(),
             no_services: false,
+            hard_limits: false,
+            preemptible: false,
         }
     }
 
     /// Return the lowest active level at which the settings may enter the log.
     pub(crate) fn min_level(&self) -> FeatureLevel {
+        if self.hard_limits || self.preemptible {
+            return 7;
+        }
         let has_policy = self.max_time_ms.is_some()
             || !is_unset(&self.defaults)
             || !is_unset(&self.owner_quota)

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::job::RunTotals;
 use crate::placement::ServiceId;
-use crate::service::Intent;
+use crate::qualified_name::local_name;
+use crate::service::{Intent, ServiceRecord};
 use crate::state::State;
 use crate::time::{MonoMs, UnixMs};
 
@@ -23,9 +24,14 @@ pub(super) struct Dependants {
 
 impl Dependants {
     /// Have `dependant` looked at when `needed` is no longer as it is in this state.
-    pub(super) fn add(&mut self, state: &State, needed: String, dependant: &str) {
+    pub(super) fn add(&mut self, state: &State, needed: String, dependant: &ServiceRecord) {
+        let awaits_tasks = dependant.awaits_tasks_of(local_name(&needed));
         let new = |name: &String| (progress(state, name), BTreeSet::new());
-        self.by_need.entry(needed).or_insert_with_key(new).1.insert(dependant.to_owned());
+        let (seen, names) = self.by_need.entry(needed).or_insert_with_key(new);
+        names.insert(dependant.name.clone());
+        if awaits_tasks {
+            *seen = None; // Then every change matters.
+        }
     }
 
     /// Add the dependants of what is due to it.

@@ -26,6 +26,7 @@ mod fleet_state;
 mod found_data;
 mod incidents;
 mod memory;
+mod needed_tasks;
 mod needs;
 mod next_reconcile;
 mod obstacles;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::fleet_state::FleetState;
+use super::needed_tasks::of_tasks;
 use super::revival;
 use crate::command::Refusal;
 use crate::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
@@ -157,15 +158,19 @@ impl NeedsLook<'_> {
             let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
             let known = known.filter(|bound| !is_replaced_by_other(service, run, needed, *bound));
             let end = service.needed_end(version, name);
+            let of_chosen = |bound: Bound| {
+                let ranges = service.needed_tasks(version, name)?;
+                of_tasks(self.state.service_by_id(bound.id)?, bound.number, ranges, end)
+            };
             let state = match (needed, known.or_else(|| bind(service, run, needed?))) {
                 (_, Some(Bound { is_met: true, .. })) => Met,
                 (None, None) => Failed(format!("there is no service or job {name}")),
                 (Some(_), None) => Waiting(format!("waiting for the next run of {name}")),
                 (Some(needed), Some(bound)) if needed.id == bound.id => {
-                    let state = match &needed.job {
+                    let state = of_chosen(bound).unwrap_or_else(|| match &needed.job {
                         Some(job) => of_run(name, job, bound.number, end),
                         None => self.of_service(name, needed, bound.number),
-                    };
+                    });
                     let is_met = state == Met && needed.job.is_some();
                     new.bound.insert(name.clone(), Bound { is_met, ..bound });
                     state
@@ -173,8 +178,9 @@ impl NeedsLook<'_> {
                 (_, Some(bound)) if end.is_some() => {
                     // A job that is being removed still has its runs, whose tasks may have yet to stop.
                     let job = self.state.service_by_id(bound.id).and_then(|one| one.job.as_ref());
-                    let state =
-                        of_run(name, job.unwrap_or(&JobRecord::default()), bound.number, end);
+                    let state = of_chosen(bound).unwrap_or_else(|| {
+                        of_run(name, job.unwrap_or(&JobRecord::default()), bound.number, end)
+                    });
                     new.bound.insert(name.clone(), Bound { is_met: state == Met, ..bound });
                     state
                 }

@@ -10,7 +10,7 @@ use crate::qualified_name::{local_name, project_of};
 use crate::service::{Intent, ServiceRecord};
 use crate::state::State;
 
-/// Refuse a change that ends another owner's run or deletes its outputs, whatever its verb, and also by way of needs.
+/// Refuse a change that stops another owner's tasks or deletes its outputs, whatever its verb, and also by way of needs.
 pub(super) fn check(
     state: &State,
     actor: &str,
@@ -19,8 +19,13 @@ pub(super) fn check(
 ) -> Result<(), Refusal> {
     let none = JobRecord::default();
     let (old, new) = (before.job.as_ref().unwrap_or(&none), after.job.as_ref().unwrap_or(&none));
-    let is_halted = |number| new.runs.get(&number).is_none_or(|run| run.halt.is_some());
-    let ended = old.unfinished().filter(|(number, run)| run.halt.is_none() && is_halted(*number));
+    let is_cut_short = |number, known: &RunRecord| {
+        new.runs
+            .get(&number)
+            .is_none_or(|run| run.halt.is_some() || run.cancelled != known.cancelled)
+    };
+    let ended =
+        old.unfinished().filter(|(number, run)| run.halt.is_none() && is_cut_short(*number, run));
     let ended: Vec<_> = ended.collect();
     let is_removed = after.intent == Intent::Remove && before.intent != Intent::Remove;
     let deleted = old.runs.iter().filter(|(_, run)| is_removed && run.is_wanted());
@@ -31,7 +36,10 @@ pub(super) fn check(
     let killed = after.lanes().zip(before.lanes()).filter(|(new, old)| new.2.kill && !old.2.kill);
     let killed =
         killed.filter_map(|((_, _, lane), _)| Some((lane.run, old.runs.get(&lane.run)?.as_ref())));
-    let own = ended.into_iter().chain(deleted).chain(killed);
+    let requeued = old.unfinished().filter(|(number, known)| {
+        new.runs.get(number).is_some_and(|run| run.requeued != known.requeued)
+    });
+    let own = ended.into_iter().chain(deleted).chain(killed).chain(requeued);
     let own = own.map(|(number, run)| (before, number, run));
     let mut lost = own.chain(dependent);
     lost.find(|(job, _, run)| job.owner_of(run) != actor).map_or(Ok(()), |(job, number, run)| {

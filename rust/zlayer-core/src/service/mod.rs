@@ -24,6 +24,7 @@ mod shared_volumes;
 mod slots;
 mod spec;
 mod step;
+mod task_verbs;
 mod verb;
 mod versions;
 mod volume_identity;

@@ -60,7 +60,7 @@ impl ServiceRecord {
     ) -> Result<(), ServiceError> {
         let newest = |service: &Self| service.job.as_ref()?.runs.keys().next_back().copied();
         if newest(self) == Some(number) {
-            self.carry_out_on_job(JobVerb::Trigger, at_ms, by)?;
+            self.carry_out_on_job(&JobVerb::Trigger, at_ms, by)?;
         }
         // Another owner's lanes may have run as another account.
         let is_own = self.owner_of(earlier) == by;

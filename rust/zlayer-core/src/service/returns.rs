@@ -73,6 +73,6 @@ impl ServiceRecord {
         let unbegun = runs.filter(|(_, run)| run.started_ms.is_none() && run.ended_ms.is_none());
         let numbers: Vec<u64> = unbegun.map(|(number, _)| *number).collect();
         let mut cancels = numbers.into_iter().map(|number| JobVerb::Cancel { run: Some(number) });
-        cancels.try_for_each(|verb| self.carry_out_on_job(verb, at_ms, ""))
+        cancels.try_for_each(|verb| self.carry_out_on_job(&verb, at_ms, ""))
     }
 }

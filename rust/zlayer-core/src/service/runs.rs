@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::advice::{Advice, AdviceVerb};
 use crate::job::{
     Firing, GangAttempt, Halt, History, JobRecord, JobSpec, JobStep, JobVerb, LANE_TASKS_MAX, Lane,
-    LanePlace, LaneTrace, NewLane, Output, RunRecord, RunState, TaskEnd, TaskOutcome,
+    LanePlace, LaneTrace, NewLane, Output, RunRecord, RunState, TaskEnd, TaskOutcome, Tasks,
     UNFINISHED_RUNS_MAX,
 };
 use crate::qualified_name::local_name;
@@ -137,12 +137,12 @@ impl ServiceRecord {
             return Ok(());
         }
         self.conclude_runs(at_ms);
-        self.carry_out_on_job(JobVerb::Trigger, at_ms, by)
+        self.carry_out_on_job(&JobVerb::Trigger, at_ms, by)
     }
 
     pub(super) fn carry_out_on_job(
         &mut self,
-        verb: JobVerb,
+        verb: &JobVerb,
         at_ms: UnixMs,
         by: &str,
     ) -> Result<(), ServiceError> {
@@ -157,7 +157,7 @@ impl ServiceRecord {
                 format!("{name} has {UNFINISHED_RUNS_MAX} unfinished runs: wait, or cancel some");
             return invalid("run", why);
         }
-        match verb {
+        match *verb {
             JobVerb::Trigger => job.add(RunRecord::new(version, count, at_ms, by)),
             JobVerb::Cancel { run: None } => job.cancel(|_, _| true),
             JobVerb::Cancel { run: Some(number) } => {
@@ -165,11 +165,21 @@ impl ServiceRecord {
                 job.cancel(|other, _| other == number);
             }
             JobVerb::Kill { run } => {
-                self.carry_out_on_job(JobVerb::Cancel { run }, at_ms, by)?;
+                self.carry_out_on_job(&JobVerb::Cancel { run }, at_ms, by)?;
                 let replicas = self.slots.values_mut().flat_map(|slot| &mut slot.replicas);
                 for lane in replicas.filter_map(|replica| replica.lane.as_mut()) {
                     lane.kill |= run.is_none_or(|number| number == lane.run);
                 }
+            }
+            JobVerb::CancelTasks { run, ref tasks, now } => {
+                let number = run.unwrap_or(job.last_run);
+                find_run(job, name, number)?;
+                self.cancel_tasks(number, tasks, now)?;
+            }
+            JobVerb::Requeue { run, ref tasks } => {
+                let number = run.unwrap_or(job.last_run);
+                find_run(job, name, number)?;
+                self.requeue_tasks(number, tasks.as_deref())?;
             }
             JobVerb::Retry { run } => {
                 let number = run.unwrap_or(job.last_run);
@@ -225,6 +235,8 @@ impl ServiceRecord {
         let (node, was_told) = (replica.grant.node, replica.stopping);
         let place = LanePlace { node, fence: outcome.fence, was_told };
         let policy = version.spec.retry_policy();
+        let mut codes = version.spec.job.iter().flat_map(|job| &job.requeue_on);
+        let is_requeued = codes.any(|code| outcome.end == TaskEnd::Exit(*code));
         for tasks in lane.take(outcome) {
             if outcome.end.has_run() {
                 let (count, all) = (u64::from(tasks.count), u64::from(outcome.count));
@@ -238,7 +250,19 @@ impl ServiceRecord {
             if let (Some(history), Some(checkpoint)) = (&mut run.history, &outcome.checkpoint) {
                 history.checkpoints.insert(tasks.first, Arc::new(checkpoint.clone()));
             }
-            run.record(tasks, &outcome.end, place, &policy, at_ms);
+            run.note_end(tasks, outcome, node, at_ms);
+            if is_requeued {
+                run.requeue(tasks, &outcome.end, place, &policy, at_ms);
+            } else {
+                run.record(tasks, &outcome.end, place, &policy, at_ms);
+            }
+            run.trim_timeline(tasks, &outcome.end);
+        }
+        if let (Some(timeline), Some(next)) = (&mut run.timeline, lane.tasks.first())
+            && !was_told
+            && outcome.end != TaskEnd::Interrupted
+        {
+            timeline.begin(next.first, node, at_ms);
         }
         // Another start would have no caller.
         if outcome.end == TaskEnd::Interrupted
@@ -285,11 +309,12 @@ impl ServiceRecord {
         }
     }
 
-    /// End the runs and the attempts of gangs that are over; return whether there were any.
+    /// End cancelled tasks, and the runs and the attempts of gangs that are over; return whether there were any.
     pub fn conclude_runs(&mut self, at_ms: UnixMs) -> bool {
         let lanes = self.lanes().filter(|(_, _, lane)| !lane.tasks.is_empty());
         let busy: BTreeSet<u64> = lanes.map(|(_, _, lane)| lane.run).collect();
         let Some(job) = &mut self.job else { return false };
+        let has_cancelled = job.end_cancelled_tasks();
         let is_due = |(number, run): &(u64, &RunRecord)| {
             !busy.contains(number) && (run.gang.is_some() || run.is_over())
         };
@@ -301,7 +326,7 @@ impl ServiceRecord {
             let state = run.state();
             job.count_end(state, at_ms);
         }
-        !due.is_empty()
+        has_cancelled || !due.is_empty()
     }
 
     /// Move the schedule on. With `spares_others`, the new run replaces only those of its own owner.
@@ -338,7 +363,7 @@ impl ServiceRecord {
         let assigned = step.assign.iter().map(|&(slot, first, count)| (slot, Some(first), count));
         for (slot, first, count) in assigned.chain(step.hand.iter().map(|one| (one.0, None, one.1)))
         {
-            if self.hand(slot, first, count, step.at_ms).is_none() {
+            if self.hand(slot, first, count, step).is_none() {
                 return invalid("step", format!("slot {slot} can't get {count} more tasks"));
             }
         }
@@ -356,7 +381,14 @@ impl ServiceRecord {
     }
 
     /// Give the lane in a slot the tasks from `first` on, or else the lowest that are ready.
-    fn hand(&mut self, slot: u32, first: Option<u32>, mut count: u32, at_ms: UnixMs) -> Option<()> {
+    fn hand(
+        &mut self,
+        slot: u32,
+        first: Option<u32>,
+        mut count: u32,
+        step: &JobStep,
+    ) -> Option<()> {
+        let at_ms = step.at_ms;
         let replica = self.slots.get_mut(&slot)?.replicas.last_mut()?;
         let lane = replica.lane.as_mut()?;
         let run = self.job.as_mut()?.run_mut(lane.run).filter(|run| run.ended_ms.is_none())?;
@@ -370,8 +402,17 @@ impl ServiceRecord {
                 None => run.pending.take(count, at_ms)?,
             };
             count -= tasks.count;
-            lane.push(tasks);
             let (fence, node) = (replica.fence, replica.grant.node);
+            if step.keeps_times && lane.tasks.is_empty() {
+                run.timeline.get_or_insert_default().begin(tasks.first, node, at_ms);
+            }
+            if run.timeline.as_ref().is_some_and(|timeline| timeline.restarts > 0) {
+                for index in tasks.first..=tasks.last() {
+                    lane.push(Tasks { first: index, count: 1, ..tasks }, run.restarts_of(index));
+                }
+            } else {
+                lane.push(tasks, 0);
+            }
             run.trace(LaneTrace {
                 fence,
                 slot,

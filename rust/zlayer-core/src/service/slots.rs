@@ -150,10 +150,11 @@ impl ServiceRecord {
         self.rollout.forbids_gap
             || self.former.iter().any(|former| former.stop_cause.is_some())
             || self.replicas().any(|(_, replica)| replica.stop_cause.is_some())
+            || runs.clone().any(|run| run.timeline.is_some())
             || runs.flat_map(|run| &run.traces).any(|trace| trace.stop_cause.is_some())
     }
 
-    /// Forget the causes of all stops, so that an older release can read the record.
+    /// Forget all of that, so that an older release can read the record.
     pub(crate) fn forget_causes(&mut self) {
         self.rollout.forbids_gap = false;
         for former in &mut self.former {
@@ -161,10 +162,16 @@ impl ServiceRecord {
         }
         for replica in self.slots.values_mut().flat_map(|slot| &mut slot.replicas) {
             replica.stop_cause = None;
+            for range in replica.lane.iter_mut().flat_map(|lane| &mut lane.tasks) {
+                range.restarts = None;
+            }
         }
         let runs = self.job.iter_mut().flat_map(|job| job.runs.values_mut());
-        for trace in runs.flat_map(|run| &mut Arc::make_mut(run).traces) {
-            trace.stop_cause = None;
+        for run in runs.map(Arc::make_mut) {
+            run.timeline = None;
+            for trace in &mut run.traces {
+                trace.stop_cause = None;
+            }
         }
     }
 

@@ -148,7 +148,7 @@ impl ServiceRecord {
             // Which replicas move is for the step to say.
             ServiceVerb::Rebalance { .. } => {}
             ServiceVerb::Remove => self.intent = Intent::Remove,
-            ServiceVerb::Job(verb) => return self.carry_out_on_job(*verb, at_ms, by),
+            ServiceVerb::Job(verb) => return self.carry_out_on_job(verb, at_ms, by),
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::job::{JobVerb, NeededEnd, RunState};
+use crate::job::{JobRecord, JobVerb, NeededEnd, RunState};
 use crate::needs::{NeedsState, NeedsStep};
 use crate::rollout::Phase;
 use crate::time::UnixMs;
@@ -65,6 +65,17 @@ impl ServiceRecord {
         self.spec(version).ok()?.job.as_ref()?.needs_end.get(name).copied()
     }
 
+    /// Return the tasks of a job that a version needs; none if it needs the whole run.
+    pub(crate) fn needed_tasks(&self, version: u64, name: &str) -> Option<&[[u32; 2]]> {
+        self.spec(version).ok()?.job.as_ref()?.needs_tasks.get(name).map(Vec::as_slice)
+    }
+
+    /// Whether one of its runs waits for single tasks of this job.
+    pub(crate) fn awaits_tasks_of(&self, name: &str) -> bool {
+        let mut runs = self.job.iter().flat_map(JobRecord::unfinished);
+        runs.any(|(_, run)| run.waits_for_needs() && self.needed_tasks(run.version, name).is_some())
+    }
+
     /// Return the addresses that a version gets as variables, without those that it sets itself.
     pub fn address_variables(&self, version: u64) -> BTreeMap<String, String> {
         let Ok(spec) = self.spec(version) else { return BTreeMap::new() };
@@ -95,7 +106,7 @@ impl ServiceRecord {
         by: &str,
     ) -> Result<(), ServiceError> {
         match step {
-            NeedsStep::RunAgain => self.carry_out_on_job(JobVerb::Trigger, at_ms, by)?,
+            NeedsStep::RunAgain => self.carry_out_on_job(&JobVerb::Trigger, at_ms, by)?,
             NeedsStep::Revive(number) => self.revive(*number, at_ms)?,
             NeedsStep::Run(number, needs) => {
                 let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(*number)) else {

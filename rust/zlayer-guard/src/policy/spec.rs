@@ -145,7 +145,8 @@ impl Spec {
         match (&self.tasks, &self.health) {
             (None, _) => self.check_strings()?,
             (Some(_), None) => {
-                self.of_task(Task { seq: 0, index: 0, attempt: 1 }, "").check_strings()?;
+                self.of_task(Task { seq: 0, index: 0, attempt: 1, restarts: 0 }, "")
+                    .check_strings()?;
             }
             (Some(_), Some(_)) => {
                 return Err("health: the tasks of a job can't have a health check".into());

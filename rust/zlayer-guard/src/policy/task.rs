@@ -10,6 +10,9 @@ const INDEX_MARK: &str = "\0index\0";
 /// Stands for the number of the attempt.
 const ATTEMPT_MARK: &str = "\0attempt\0";
 
+/// Stands for the number of its restarts.
+const RESTARTS_MARK: &str = "\0restarts\0";
+
 /// Stands for the task's input.
 pub(crate) const INPUT_MARK: &str = "\0input\0";
 
@@ -63,6 +66,8 @@ pub(crate) struct Task {
     pub(crate) seq: u64,
     pub(crate) index: u32,
     pub(crate) attempt: u32,
+    #[serde(default)]
+    pub(crate) restarts: u32,
 }
 
 impl Task {
@@ -72,6 +77,7 @@ impl Task {
             *text = text
                 .replace(INDEX_MARK, &self.index.to_string())
                 .replace(ATTEMPT_MARK, &self.attempt.to_string())
+                .replace(RESTARTS_MARK, &self.restarts.to_string())
                 .replace(INPUT_MARK, input);
         }
     }
@@ -85,6 +91,8 @@ pub(crate) struct TaskRange {
     pub(crate) first: u32,
     pub(crate) count: u32,
     pub(crate) attempt: u32,
+    #[serde(default)]
+    pub(crate) restarts: u32,
 }
 
 impl TaskRange {
@@ -93,6 +101,7 @@ impl TaskRange {
             seq: self.seq.saturating_add(offset.into()),
             index: self.first.saturating_add(offset),
             attempt: self.attempt,
+            restarts: self.restarts,
         })
     }
 }

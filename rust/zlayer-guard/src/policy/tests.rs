@@ -75,7 +75,7 @@ fn a_task_succeeds_only_if_it_exits_with_0_before_its_stop_signal() {
         let tasks = Some(TaskPolicy { run: 1, timeout_ms, ..TaskPolicy::default() });
         let mut bench =
             Bench::new(Spec { tasks, fence_after_ms: Some(0), fence_grace_ms: 1_000, ..spec() });
-        let ranges = vec![TaskRange { seq: 0, first: 0, count: 1, attempt: 1 }];
+        let ranges = vec![TaskRange { seq: 0, first: 0, count: 1, attempt: 1, restarts: 0 }];
         let handed = Handed { ranges, next_seq: 1, recall_below: 0 };
         bench.replica.lane.as_mut().expect("it is a lane").hand(&handed);
         assert_eq!(bench.on(0, ReplicaEvent::Tick), [Action::Spawn]);

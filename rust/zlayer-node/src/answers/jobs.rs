@@ -12,6 +12,7 @@ use zlayer_core::service::{Spec, StopCause, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_core::verdict::Verdict;
 
+use super::job_listing::{DeclaredKeys, TaskRow};
 use super::services::{NodeReason, ReasonCount, ShownState};
 
 /// A summary of a job.
@@ -51,6 +52,12 @@ pub(crate) struct JobSummary {
     /// Health of the job. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
+    /// Some keys of its declaration; only in a listing with `tasks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) declared: Option<DeclaredKeys>,
+    /// All tasks of `run`, by index; only in a listing with `tasks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tasks: Option<Vec<TaskRow>>,
 }
 
 /// A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`.
@@ -75,13 +82,16 @@ pub(crate) struct RunSummary {
     pub(crate) ended_ms: Option<UnixMs>,
     pub(crate) count: u32,
     pub(crate) succeeded: u32,
-    /// Tasks that failed and have no retries left.
+    /// Tasks that failed and have no retries left, or were cancelled one by one.
     pub(crate) failed: u32,
     pub(crate) running: u32,
     /// Tasks that are waiting; in a run that has ended, the tasks that never finished.
     pub(crate) pending: u32,
     /// Failed attempts that were retried.
     pub(crate) retried: u64,
+    /// How often tasks were interrupted or requeued; absent if never, and below feature level 7.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restarted: Option<u64>,
     /// Estimated time until the run ends.
     pub(crate) left_ms: Option<u64>,
     /// What the run is waiting for, or why it ended early.
@@ -140,6 +150,9 @@ pub(crate) struct LeftView {
 pub(crate) struct JobsPage {
     pub(crate) items: Vec<JobSummary>,
     pub(crate) revision: u64,
+    /// The page ends before its limit because of its size, and more jobs follow. This only happens with `tasks`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) more: bool,
 }
 
 /// Tasks that failed in the same way.
@@ -195,6 +208,9 @@ pub(crate) struct LaneView {
     /// Index of the task that the lane is running.
     pub(crate) task: Option<u32>,
     pub(crate) attempt: Option<u32>,
+    /// How often the task was interrupted or requeued; absent if never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restarts: Option<u32>,
 }
 
 /// Where a task is.
@@ -218,6 +234,9 @@ pub(crate) struct TaskView {
     pub(crate) attempt: Option<u32>,
     /// How the task failed.
     pub(crate) text: Option<String>,
+    /// How often the task was interrupted or requeued; absent if never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restarts: Option<u32>,
 }
 
 /// All that is known of a job and one of its runs, but for the spec.

@@ -10,6 +10,7 @@ pub(crate) mod claims;
 pub(crate) mod client;
 pub(crate) mod coordination;
 pub(crate) mod disks;
+pub(crate) mod job_listing;
 pub(crate) mod jobs;
 pub(crate) mod logs;
 pub(crate) mod material;

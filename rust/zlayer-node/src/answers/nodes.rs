@@ -3,6 +3,7 @@
 use serde::Serialize;
 use zlayer_core::event_record::{EventClass, EventKind, EventRecord};
 use zlayer_core::grant::Grant;
+use zlayer_core::placement::Amounts;
 use zlayer_core::record::{DrainRecord, Inventory, Labels, NodeId, Profile, Reason, TokenRole};
 use zlayer_core::scope::Scope;
 use zlayer_core::time::UnixMs;
@@ -91,6 +92,12 @@ pub(crate) struct NodeView {
     /// The devices that replicas hold, such as GPUs. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) devices_in_use: Vec<DeviceUse>,
+    /// What its replicas and tasks reserve. Omitted if that is nothing.
+    #[serde(default, skip_serializing_if = "Amounts::is_empty")]
+    pub(crate) reserved: Amounts,
+    /// The part of that which services reserve, and so no task will get. Omitted likewise.
+    #[serde(default, skip_serializing_if = "Amounts::is_empty")]
+    pub(crate) reserved_by_services: Amounts,
     pub(crate) labels: Labels,
     pub(crate) profile: Profile,
     /// The resources that the node offers to replicas; null if it does not run replicas.

@@ -1,5 +1,7 @@
 //! Requests about jobs, as JSON between the embedding program and the servers. Changes are requests about services.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// A page of jobs, by name.
@@ -14,6 +16,21 @@ pub struct JobsQuery {
     pub project: Option<String>,
     /// Jobs at most, up to 1,000; 0 stands for 200.
     pub limit: usize,
+    /// Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and the following ones.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub names: BTreeSet<String>,
+    /// Only jobs with a run that has not ended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub active: bool,
+    /// Only jobs with a run that had not ended before this Unix time, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_since_ms: Option<u64>,
+    /// Add `tasks` and `declared` to each job.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tasks: bool,
+    /// List the variables with this prefix in `declared`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub env_prefix: Option<String>,
 }
 
 /// One job with one of its runs, now or once it has changed.

@@ -624,6 +624,9 @@ pub struct TaskRange {
     /// Number of the attempt, from 1.
     #[prost(uint32, tag = "4")]
     pub attempt: u32,
+    /// How often each was interrupted or requeued before; 0 below feature level 7.
+    #[prost(uint32, tag = "5")]
+    pub restarts: u32,
 }
 /// The position of a lane in its gang. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

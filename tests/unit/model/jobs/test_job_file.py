@@ -27,6 +27,9 @@ def written(tmp_path: Path, text: str) -> str:
 @pytest.mark.parametrize(
     ("text", "told"),
     [
+        (f"{HEAD}requeue_on: [0]", "0 is out of range"),
+        (f"{HEAD}needs_tasks: {{b: 3}}", "b is not in needs"),
+        (f"{HEAD}needs: b\nneeds_tasks: {{b: []}}", "indexes and ranges such as 3,5-7"),
         (f"{HEAD}count: 10000001", "4: count: 10000001 is out of range"),
         (f"{HEAD}count: 0", "4: count: 0 is out of range"),
         (f"{HEAD}gang: true\ncount: 2001", "5: count: a gang of 2001 tasks is too large"),

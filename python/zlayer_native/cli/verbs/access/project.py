@@ -92,6 +92,20 @@ _Services = Annotated[
         help="Allow services, which come before all jobs in the queue; a new project does.",
     ),
 ]
+_HardLimits = Annotated[
+    bool | None,
+    typer.Option(
+        "--hard-limits/--no-hard-limits",
+        help="Limit the tasks of new jobs to the CPU and memory that they reserve.",
+    ),
+]
+_Preemptible = Annotated[
+    bool | None,
+    typer.Option(
+        "--preemptible/--no-preemptible",
+        help="Make new jobs and batch scripts preemptible, unless they are interactive.",
+    ),
+]
 
 _CREATE = """Create a project: its own services, jobs and secrets, with limits on what they may do.
 
@@ -131,6 +145,8 @@ def put(
     default: _Default = None,
     owner_quota: _OwnerQuota = None,
     services: _Services = None,
+    hard_limits: _HardLimits = None,
+    preemptible: _Preemptible = None,
     form: options.Output = Format.TABLE,
 ) -> None:
     """Create or update a project: both verbs take the same options."""
@@ -146,6 +162,8 @@ def put(
         ("defaults", default, _limits(default, "--default")),
         ("owner_quota", owner_quota, _limits(owner_quota, "--owner-quota")),
         ("no_services", services, not services),
+        ("hard_limits", hard_limits, hard_limits),
+        ("preemptible", preemptible, preemptible),
     )
     body = {key: value for key, given, value in settings if given is not None}
     is_new = context.command.name == "create"
@@ -248,6 +266,8 @@ def _cells(item: dict[str, Any]) -> dict[str, Cell]:
         "select": Cell(item["select"]),
         "sandbox": Cell("required" if item["sandbox"] else "optional"),
         "may run": Cell("only jobs" if item.get("no_services") else "services and jobs"),
+        "hard limits": Cell("all jobs" if item.get("hard_limits") else "optional"),
+        "preemptible": Cell("all jobs" if item.get("preemptible") else "optional"),
         "services": Cell(item["services"]),
         "jobs": Cell(item["jobs"]),
         "tokens": Cell(", ".join(item["tokens"])),

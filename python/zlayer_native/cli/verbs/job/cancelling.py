@@ -11,7 +11,16 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.job import display, waiting
-from zlayer_native.cli.verbs.job.lookup import Force, Names, WaitTimeout, given, path_of, time_limit
+from zlayer_native.cli.verbs.job.lookup import (
+    Force,
+    Names,
+    Tasks,
+    WaitTimeout,
+    given,
+    path_of,
+    tasks_field,
+    time_limit,
+)
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.queue import joined, page_windows
@@ -32,6 +41,7 @@ def cancel(
         int | None,
         typer.Option(metavar="N", min=1, help="Number of the run; all unfinished runs by default."),
     ] = None,
+    task: Tasks = None,
     owner: Annotated[
         str | None,
         typer.Option(
@@ -56,10 +66,12 @@ def cancel(
 ) -> None:
     """Cancel runs of jobs, and stop their tasks. The jobs and their schedules are kept.
 
-    If one can't be cancelled, the others still are, and the command then fails.
+    If one can't be cancelled, the others still are, and the command then fails. With --task, the
+    rest of the run goes on; that is the newest run unless --run names another.
 
     Examples:
         zlayerd job cancel shards --wait
+        zlayerd job cancel shards --task 3,5-7
         zlayerd job cancel prep train --now
         zlayerd job cancel --owner ada --project lab
     """
@@ -68,7 +80,13 @@ def cancel(
         raise typer.BadParameter("expected the names of jobs, or --owner with a token's name")
     if run is not None and (len(names) != 1 or owner):
         raise typer.BadParameter("--run goes with one NAME, and without --owner")
+    if (tasks := tasks_field(task)) and (len(names) != 1 or owner or wait):
+        raise typer.BadParameter("--task goes with one NAME, and without --owner and --wait")
     with remote.connect() as api:
+        if tasks:
+            body = {**given(run=run, now=now or None), **tasks}
+            _cancel_tasks(api, names[0], body, form, force=force)
+            return
         targets = [*_owned(api, owner, names)] if owner else [_Target(one, run) for one in names]
         stopping: list[_Target] = []
         errors: list[ApiError] = []
@@ -126,7 +144,7 @@ def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) 
             error.add_note("--now needs version 0.4.0 on all servers")
         job, _, index = name.rpartition(".")
         if error.code == "job_not_found" and job and index.isdecimal():
-            error.add_note(f"one task can't be cancelled; `zlayerd job cancel {job}` stops all")
+            error.add_note(f"`zlayerd job cancel {job} --task {index}` cancels one task")
         raise
     try:
         kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
@@ -138,6 +156,17 @@ def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) 
     display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
     numbers = (one["run"] for one in kept if one["state"] == "cancelling")
     return [_Target(name, number) for number in numbers if run in (None, number)]
+
+
+def _cancel_tasks(api: Api, name: str, body: dict[str, Any], form: Format, *, force: bool) -> None:
+    try:
+        answer = api.post(f"{path_of(name)}/cancel", body, {"force": "true"} if force else {})
+    except ApiError as error:
+        if "unknown field" in str(error):
+            error.add_note("--task needs version 0.4.0 on all servers")
+        raise
+    told = f"cancelled tasks {body['tasks']} of run {answer['run']}, unless they had ended"
+    display.change(form, answer, f"{name}: {told}")
 
 
 def _cancelled(answer: dict[str, Any], kept: list[dict[str, Any]]) -> str:

@@ -27,6 +27,7 @@ from zlayer_native.cli.verbs.job.lookup import (
     time_limit,
 )
 from zlayer_native.cli.verbs.job.removing import remove
+from zlayer_native.cli.verbs.job.requeuing import requeue
 from zlayer_native.client.http.client import Query
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paging import read_list
@@ -225,6 +226,6 @@ def get(
         raise typer.Exit(exits.DEGRADED)
 
 
-for _verb in (logs, cancel, retry, trigger):
+for _verb in (logs, cancel, requeue, retry, trigger):
     app.command()(_verb)
 app.command("rm")(remove)

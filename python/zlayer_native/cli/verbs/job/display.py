@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,6 +11,7 @@ from zlayer_native.cli.output import Cell, Format, resources
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.job import results
+from zlayer_native.cli.verbs.job.scripts import ArrayIndices, script_name
 from zlayer_native.cli.verbs.service.display import (
     detail_cell,
     draw_node_reasons,
@@ -59,7 +61,12 @@ def _job_row(job: Mapping[str, Any], wide: bool) -> list[Cell]:
     cells += [Cell(text.until(job["next_run_ms"])), Cell(job.get("owner"))]
     cells += [Cell(resources.listed(job.get("resources"))), health_cell(job), detail]
     more = (schedule and _schedule_text(schedule), job["priority"], job["version"])
-    return [Cell(job["name"]), *cells, *map(Cell, more * wide)]
+    return [Cell(job["name"]), Cell(script_name(job)), *cells, *map(Cell, more * wide)]
+
+
+def _numbers_by_value(job: Mapping[str, Any]) -> str:
+    """Return a sort key that puts job 9 before job 10, and `fold-9` before `fold-10`."""
+    return re.sub("[0-9]+", lambda number: number[0].zfill(20), job["name"])
 
 
 def _schedule_text(schedule: Mapping[str, Any]) -> str:
@@ -67,19 +74,22 @@ def _schedule_text(schedule: Mapping[str, Any]) -> str:
 
 
 JOBS = Listing(
-    headers=("NAME", *_RUN_HEADERS, "NEXT RUN", "OWNER", "RESOURCES", "HEALTH", "DETAIL"),
+    headers=("NAME", "SCRIPT", *_RUN_HEADERS, "NEXT RUN", "OWNER", "RESOURCES", "HEALTH", "DETAIL"),
     wide_headers=("SCHEDULE", "PRIORITY", "VERSION"),
     row=_job_row,
     name="name",
     empty="no jobs in this project; start one with `zlayerd run -- COMMAND` or"
     " `zlayerd job apply -f FILE`",
     gives_way=("TOOK", "RUN", "STARTED", "RESOURCES", "RUNNING"),
+    optional=("SCRIPT",),
+    order=_numbers_by_value,
 )
 RUNS = Listing(
-    headers=(*_RUN_HEADERS, "BY", "HEALTH", "DETAIL"),
+    headers=(*_RUN_HEADERS, "RESTARTS", "BY", "HEALTH", "DETAIL"),
     wide_headers=("RETRIED", "VERSION"),
     row=lambda run, wide: [
         *_run_cells(run),
+        Cell(run.get("restarted")),
         Cell("schedule" if run["scheduled_ms"] else run["by"]),
         health_cell(run),
         reason_cell(run, run["message"]),
@@ -88,18 +98,20 @@ RUNS = Listing(
     name="run",
     empty="no runs",
     gives_way=("BY", "TOOK", "STARTED"),
+    optional=("RESTARTS",),
 )
 _LANES = Listing(
-    headers=("TASK", "ATTEMPT", "NODE", "STATE", "DETAIL"),
+    headers=("TASK", "ARRAY INDEX", "ATTEMPT", "RESTARTS", "NODE", "STATE", "DETAIL"),
     wide_headers=("SLOT", "NODE ID", "FENCE"),
     row=lambda lane, wide: [
-        *(Cell(lane[key]) for key in ("task", "attempt", "node_name")),
+        *(Cell(lane.get(key)) for key in ("task", "index", "attempt", "restarts", "node_name")),
         Cell(_lane_state(lane)),
         detail_cell(lane),
         *(Cell(lane[key]) for key in ("slot", "node_id", "fence") * wide),
     ],
     name="task",
     empty="",
+    optional=("ARRAY INDEX", "RESTARTS"),
 )
 
 
@@ -111,7 +123,7 @@ def _lane_state(lane: Mapping[str, Any]) -> str:
 
 def draw_run(job: Mapping[str, Any], wide: bool) -> None:
     """Print one run: its failures by cause, its tasks that run, and why others wait."""
-    name, run = job["name"], job["run"]
+    name, run, indices = job["name"], job["run"], ArrayIndices(job)
     RUNS.draw([run] if run else [], wide)
     if run and (used := run.get("usage")):
         output.plain_line()
@@ -120,17 +132,24 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         output.plain_line()
         output.plain_line(f"version {run['version']}{note}")
     if task := job["task"]:
-        facts = (task["state"], task["attempt"] and f"attempt {task['attempt']}", task["text"])
+        facts = (
+            f"array index {indices.of(task['index'])}" if indices else None,
+            task["state"],
+            task["attempt"] and f"attempt {task['attempt']}",
+            task.get("restarts") and f"restart {task['restarts']}",
+            task["text"],
+        )
         output.plain_line()
         output.plain_line(f"task {task['index']}: {', '.join(filter(None, facts))}")
     elif job["failures"]:
         output.plain_line()
         output.table(
-            ("FAILED", "CAUSE", "TASKS", "FOR EXAMPLE"), [*map(_failure_row, job["failures"])]
+            ("FAILED", "CAUSE", "TASKS", *["ARRAY INDICES"] * bool(indices), "FOR EXAMPLE"),
+            [_failure_row(failure, indices) for failure in job["failures"]],
         )
     if live := [lane for lane in job["lanes"] if lane["state"] is not None]:
         output.plain_line()
-        _LANES.draw(live, wide)
+        _LANES.draw([_with_index(lane, indices) for lane in live], wide)
         if len(live) == len(job["lanes"]) < job["lane_count"]:
             output.note(f"the first {len(live)} lanes are listed; -o wide lists all")
     note_ends((lane for lane in job["lanes"] if not lane["state"]), lambda _: "an attempt", wide)
@@ -165,13 +184,19 @@ def _usage_text(run: Mapping[str, Any], used: Mapping[str, int]) -> str:
     )
 
 
-def _failure_row(failure: Mapping[str, Any]) -> list[Cell]:
+def _with_index(lane: Mapping[str, Any], indices: ArrayIndices) -> Mapping[str, Any]:
+    is_known = indices and lane["task"] is not None
+    return {**lane, "index": indices.of(lane["task"])} if is_known else lane
+
+
+def _failure_row(failure: Mapping[str, Any], indices: ArrayIndices) -> list[Cell]:
     example = failure["example"]
     node = example["node_name"] or example["node_id"]  # None, for a task that was left out.
     return [
         Cell(failure["count"], "red"),
         Cell(failure["text"]),
         Cell(runs.ranges_text(failure["tasks"], failure["count"])),
+        *([Cell(indices.of_failure(failure))] if indices else []),
         Cell(f"task {example['task']}" + f" on {node}" * bool(node)),
     ]
 

@@ -11,6 +11,7 @@ from zlayer_native.cli import options, suggestions
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ApiError
+from zlayer_native.model.jobs import task_ranges
 
 Name = Annotated[
     str, typer.Argument(metavar="NAME", autocompletion=suggestions.jobs, help="Name of the job.")
@@ -28,6 +29,10 @@ Run = Annotated[
 ]
 Task = Annotated[
     int | None, typer.Argument(metavar="[INDEX]", min=0, help="Show only the task with this index.")
+]
+Tasks = Annotated[
+    list[str] | None,
+    typer.Option("--task", metavar="INDEXES", help="Only these tasks, such as 3,5-7; repeatable."),
 ]
 Wait = Annotated[bool, typer.Option("--wait", help="Wait until the run has ended.")]
 WaitTimeout = Annotated[
@@ -55,6 +60,16 @@ def job_and_task(api: Api, name: str, task: int | None) -> tuple[str, int | None
                 raise
             return parts[1], int(parts[2])
     return name, task
+
+
+def tasks_field(task: list[str] | None) -> dict[str, str]:
+    """Return the field of a request for `--task`; nothing if it was not given."""
+    if not task:
+        return {}
+    if not re.fullmatch(task_ranges.PATTERN, text := ",".join(task)):
+        why = f"expected {task_ranges.EXPECTED}, got {text[:80]!r}"
+        raise typer.BadParameter(why, param_hint="--task")
+    return {"tasks": text}
 
 
 def time_limit(timeout: str | None) -> float:

@@ -14,6 +14,7 @@ import typer
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.job.display import duration_ms
+from zlayer_native.cli.verbs.job.scripts import ArrayIndices
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs import runs
@@ -100,8 +101,10 @@ def report(job: Mapping[str, Any], *, with_results: bool = True) -> bool:
     name, run = job["name"], job["run"]
     took = "" if run["started_ms"] is None else f" ({text.span(duration_ms(run))})"
     output.note(f"{name}: {runs.progress(run)}{took}")
+    indices = ArrayIndices(job)
     for failure in job["failures"]:
-        output.note(f"{name}: {runs.failure_text(failure)}")
+        of_array = f" (array index {indices.of_failure(failure)})" if indices else ""
+        output.note(f"{name}: {runs.failure_text(failure)}{of_array}")
     for line in runs.avoided_texts(job):
         output.note(f"{name}: {line}")
     is_newest = all(one["run"] <= run["run"] for one in job["runs"])

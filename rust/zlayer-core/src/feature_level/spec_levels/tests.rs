@@ -21,9 +21,10 @@ use crate::time::UnixMs;
 const RELEASED: [(FeatureLevel, usize); 5] = [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15)];
 
 /// Maps whose keys are the user's own.
-const FREE_MAPS: [&str; 9] = [
+const FREE_MAPS: [&str; 10] = [
     "/certificates",
     "/job/needs_end",
+    "/job/needs_tasks",
     "/image/digests",
     "/env",
     "/env_from_secret",

@@ -138,6 +138,14 @@ impl<'a> RunPlan<'a> {
         if self.run.halt == Some(Halt::Cancelled) {
             let is_removed = self.service.intent == Intent::Remove;
             Some(if is_removed { StopCause::Removed } else { StopCause::Cancelled })
+        } else if replica
+            .lane
+            .as_ref()
+            .is_some_and(|lane| lane.kill || lane.runs_any(&self.run.cancelled))
+        {
+            Some(StopCause::Cancelled)
+        } else if self.run.requeued.contains(&replica.fence) {
+            Some(StopCause::Requeued)
         } else if view.reservations.preempted.contains(&replica.fence) {
             Some(StopCause::Preempted)
         } else if view.forced.contains(&node) {

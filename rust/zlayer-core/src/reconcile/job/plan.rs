@@ -83,6 +83,7 @@ pub fn reconcile_job(
         let preempted = change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
         step.preempted = service.replicas_among(preempted).map(|(slot, _)| slot).collect();
     }
+    step.keeps_times = view.records_stops && !(step.hand.is_empty() && step.assign.is_empty());
     let has_effect = concludes || step != empty;
     let reconcile_in_ms = times.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
     change.job = Some(JobChange { step, has_effect, missing, avoided, reconcile_in_ms });

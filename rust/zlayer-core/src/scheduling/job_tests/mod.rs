@@ -32,6 +32,7 @@ mod services;
 mod serving;
 mod shared_volumes;
 mod sharing;
+mod single_tasks;
 mod stalls;
 mod stop_causes;
 mod volumes;

@@ -7,7 +7,7 @@ use crate::placement::PortDemand;
 use crate::project::{Defaults, ProjectRecord, Quota};
 use crate::schedule::Schedule;
 use crate::scheduling::{MIN_RUN_MS, Wanted};
-use crate::service::{ServiceVerb, Spec};
+use crate::service::{Limit, ServiceVerb, Spec};
 
 fn put(rig: &mut Rig, project: ProjectRecord) -> Outcome {
     rig.commit(Command::PutProject { project: Box::new(project), if_revision: None })
@@ -220,15 +220,35 @@ fn a_task_that_is_stopping_can_be_killed_by_its_owner_or_by_force() {
             assigned.stopping && assigned.lane.as_ref().unwrap().kill
         };
         rig.tell("lab..a", first).unwrap();
-        assert!(rig.tell("lab..a", kill).unwrap_err().contains("0.4.0"));
+        assert!(rig.tell("lab..a", kill.clone()).unwrap_err().contains("0.4.0"));
         rig.commit(Command::RaiseFeatureLevel { to: 7 });
         rig.caller = ("bob", false);
-        assert!(rig.tell("lab..a", kill).unwrap_err().contains("ada"));
+        assert!(rig.tell("lab..a", kill.clone()).unwrap_err().contains("ada"));
         assert!(!is_killed(&rig));
         rig.caller = caller;
         rig.tell("lab..a", kill).unwrap();
         assert!(is_killed(&rig));
         rig.fail_over(true);
         assert!(is_killed(&rig));
+    }
+}
+
+#[test]
+fn a_project_makes_new_jobs_preemptible_and_their_limits_hard() {
+    let strict = ProjectRecord { hard_limits: true, preemptible: true, ..lab() };
+    let mut rig = cluster(lab(), 20);
+    rig.apply("lab..earlier", job(1, array(1)));
+    assert_ne!(put(&mut rig, strict.clone()), Outcome::Done);
+    rig.commit(Command::RaiseFeatureLevel { to: 7 });
+    assert_eq!(put(&mut rig, strict), Outcome::Done);
+    assert_eq!(rig.state.outdated(rig.state.service("lab..earlier").unwrap(), 1), None);
+    for (name, spec, expected) in [
+        ("lab..a", job(1, array(1)), (Limit::Hard, true)),
+        ("lab..b", job(1, JobSpec { interactive: true, ..array(1) }), (Limit::Hard, false)),
+        ("lab..c", Spec { job: None, ..job(1, array(1)) }, (Limit::None, false)),
+    ] {
+        rig.apply(name, spec);
+        let Spec { limit, job, .. } = rig.state.service(name).unwrap().spec(1).unwrap().clone();
+        assert_eq!((limit, job.is_some_and(|job| job.preemptible)), expected);
     }
 }

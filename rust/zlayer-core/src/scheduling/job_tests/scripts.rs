@@ -1,6 +1,6 @@
-//! What batch scripts rely on: needs that do not ask for success, and a secret that belongs to its job.
+//! What batch scripts rely on: needs that do not ask for success, lists of nodes, and a secret that belongs to its job.
 
-use super::rig::{Rig, array, job};
+use super::rig::{Rig, array, gang, job};
 use crate::command::{Command, Outcome};
 use crate::job::{JobSpec, JobVerb, NeededEnd, RunState, TaskEnd};
 use crate::record::Value;
@@ -37,7 +37,7 @@ fn a_run_follows_the_end_that_it_needs() {
         rig.apply("next", Spec { needs: vec!["prep".into()], ..job(1, tasks) });
         rig.pass(200);
         assert!(rig.starts_of("next").is_empty());
-        if let Some(verb) = verb {
+        if let Some(verb) = verb.clone() {
             rig.tell("prep", verb).unwrap();
         }
         assert_eq!(rig.finish("next", 3_000).state(), expected, "{verb:?} {end:?}");
@@ -79,4 +79,19 @@ fn a_secret_that_jobs_share_goes_with_the_last_of_them() {
         rig.tell(name, JobVerb::Remove).unwrap();
     }
     assert_eq!(rig.state.secrets().count(), 0);
+}
+
+#[test]
+fn tasks_keep_to_the_listed_nodes_and_hold_up_nobody_on_others() {
+    let mut rig = Rig::at_level(7, &[2, 2, 2], 60_000);
+    let (mut spread, mut barred) = (job(1, gang(2)), job(2, array(1)));
+    (spread.place.nodes, spread.place.max_per_node) = ([1_001, 1_002].into(), 1);
+    barred.place.exclude = [1_000].into();
+    assert_eq!((barred.min_level(), barred.for_workers().min_level()), (7, 4));
+    for (name, spec) in [("spread", spread), ("barred", barred), ("free", job(2, array(1)))] {
+        rig.apply(name, spec);
+        rig.pass(200);
+    }
+    let starts: Vec<_> = rig.starts.iter().map(|start| (start.job.as_str(), start.node)).collect();
+    assert_eq!(starts, [("spread", 1_001), ("spread", 1_002), ("free", 1_000)]);
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::assignment::Assignment;
-use crate::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome};
+use crate::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange};
 use crate::record::NodeId;
 use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use crate::service::DiskVolume;
@@ -16,6 +16,7 @@ pub(super) struct Start {
     pub(super) run: u64,
     pub(super) task: u32,
     pub(super) attempt: u32,
+    pub(super) restarts: u32,
     pub(super) node: NodeId,
     pub(super) fence: u64,
     pub(super) at: u64,
@@ -82,23 +83,29 @@ impl Worker {
             let own = self.lanes.entry(fence).or_default();
             if let Some(lane) = &item.lane {
                 let service = state.service_by_id(item.service).unwrap();
-                own.advance(item, lane, now, &mut |seq, task, attempt| {
-                    let (job, run, gang) = (service.name.clone(), lane.run, lane.gang.clone());
-                    let saved = service.checkpoints_of(lane).find(|(of, _)| *of == seq);
-                    let checkpoint = saved.map(|(_, one)| one.clone());
-                    starts.push(Start {
-                        job,
-                        run,
-                        task,
-                        attempt,
-                        node,
-                        fence,
-                        at: now,
-                        gang,
-                        checkpoint,
-                    });
-                    program(starts.last().unwrap())
-                });
+                own.advance(
+                    item,
+                    lane,
+                    now,
+                    &mut |seq, task, TaskRange { attempt, restarts, .. }| {
+                        let (job, run, gang) = (service.name.clone(), lane.run, lane.gang.clone());
+                        let saved = service.checkpoints_of(lane).find(|(of, _)| *of == seq);
+                        let checkpoint = saved.map(|(_, one)| one.clone());
+                        starts.push(Start {
+                            job,
+                            run,
+                            task,
+                            attempt,
+                            restarts: restarts.unwrap_or(0),
+                            node,
+                            fence,
+                            at: now,
+                            gang,
+                            checkpoint,
+                        });
+                        program(starts.last().unwrap())
+                    },
+                );
             }
             if let Some((task, _)) = own.running.take_if(|_| item.stopping) {
                 let is_fooled = self.takes_stop_for_success;
@@ -133,7 +140,7 @@ impl RunningLane {
         item: &Assignment,
         lane: &Lane,
         now: u64,
-        start: &mut dyn FnMut(u64, u32, u32) -> (u64, TaskEnd),
+        start: &mut dyn FnMut(u64, u32, TaskRange) -> (u64, TaskEnd),
     ) {
         self.outcomes.retain(|outcome| lane.awaits(outcome));
         self.outcomes.extend(self.running.take_if(|(_, end)| *end <= now).map(|(done, _)| done));
@@ -152,7 +159,7 @@ impl RunningLane {
                 } else if self.running.is_some() {
                     return;
                 } else {
-                    let (busy_ms, end) = start(seq, first, range.attempt);
+                    let (busy_ms, end) = start(seq, first, *range);
                     let outcome = TaskOutcome { end, busy_ms, ..returned.clone() };
                     match busy_ms {
                         0 => self.outcomes.push(outcome),

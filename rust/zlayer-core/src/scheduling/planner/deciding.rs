@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Planner;
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Command, Refusal};
-use crate::job::{JobVerb, KILL_LEVEL};
+use crate::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
 use crate::placement::Failures;
 use crate::qualified_name::local_name;
 use crate::reconcile::{Change, PlanBug, rebalance, reconcile, reconcile_unheard, release};
@@ -47,6 +47,11 @@ impl Planner {
             let why =
                 "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
             return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why }));
+        }
+        if verb.needs_tasks_level() && !state.all_hold(TASKS_LEVEL) {
+            let (command, needed) = ("change_service".into(), TASKS_LEVEL);
+            let level = state.feature_level().min(needed - 1);
+            return Err(Undecided::Refused(Refusal::FeatureLevelTooLow { command, needed, level }));
         }
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {

@@ -122,7 +122,7 @@ impl Planner {
             () if needs.contains(&NeedsStep::RunAgain) => Some(JobVerb::Trigger),
             () => has_failed.then_some(JobVerb::Retry { run: None }),
         };
-        if let Some(then) = then {
+        if let Some(then) = then.clone() {
             self.draft(state, &request.about(name, ServiceVerb::Job(then)), now)?;
         }
         Ok(NewPart { name: name.clone(), replicas: *replicas, spec, then })

@@ -6,7 +6,7 @@ use super::{Kind, Run, Spec, sigterm};
 use crate::grant::GRANTS_MAX;
 use crate::job::JobSpec;
 use crate::labels::{NAME_RULE, is_name};
-use crate::needs::{NEEDS_MAX, variable_name};
+use crate::needs::{JOB_NEEDS_MAX, NEEDS_MAX, variable_name};
 use crate::placement::Affinity;
 use crate::service::artifact::{Artifact, is_sha256};
 use crate::service::error::{ServiceError, invalid};
@@ -98,8 +98,9 @@ impl Spec {
     }
 
     fn check_needs(&self) -> Result<(), ServiceError> {
-        if self.needs.len() > NEEDS_MAX || !self.needs.iter().all(|name| is_name(name)) {
-            return invalid("needs", format!("at most {NEEDS_MAX} names: {NAME_RULE}"));
+        let most = if self.is_job() { JOB_NEEDS_MAX } else { NEEDS_MAX };
+        if self.needs.len() > most || !self.needs.iter().all(|name| is_name(name)) {
+            return invalid("needs", format!("at most {most} names: {NAME_RULE}"));
         }
         let mut seen = BTreeMap::new();
         for name in &self.needs {
@@ -111,6 +112,10 @@ impl Spec {
         let mut ends = self.job.iter().flat_map(|job| job.needs_end.keys());
         if let Some(name) = ends.find(|name| !self.needs.contains(name)) {
             return invalid("job.needs_end", format!("{name:.80?} is not among its needs"));
+        }
+        let mut limited = self.job.iter().flat_map(|job| job.needs_tasks.keys());
+        if let Some(name) = limited.find(|name| !self.needs.contains(name)) {
+            return invalid("job.needs_tasks", format!("{name:.80?} is not among its needs"));
         }
         let inputs = self.job.as_ref().and_then(|job| job.each.as_ref());
         if inputs.is_some_and(|inputs| !is_sha256(&inputs.sha256)) {

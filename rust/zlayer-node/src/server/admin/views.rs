@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
-use zlayer_core::placement::Affinity;
+use zlayer_core::placement::{Affinity, Amounts};
 use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRole};
 use zlayer_core::scope::Scope;
 use zlayer_core::service::Kind;
@@ -102,7 +102,7 @@ fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usiz
 fn node_view(
     admin: &Admin,
     now: MonoMs,
-    (record, replicas, pinned, devices, volumes): NodeFacts,
+    (record, replicas, pinned, devices, volumes, [reserved, reserved_by_services]): NodeFacts,
 ) -> NodeView {
     let observed = observed_view(admin, now, &record, replicas);
     let source = || observed.address.as_ref()?.parse::<std::net::SocketAddr>().ok();
@@ -129,6 +129,8 @@ fn node_view(
         pinned_services: pinned,
         volumes_in_use: volumes,
         devices_in_use: devices,
+        reserved,
+        reserved_by_services,
         incarnation: record.incarnation.to_string(),
         certificate_not_after_ms: record.certificates.last().map(|c| c.not_after_ms),
         observed,
@@ -161,8 +163,9 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
         .collect()
 }
 
-/// A node's record, the number of its replicas, the services that are pinned to it, who holds its devices, and its volumes in use.
-type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>, Vec<String>);
+/// A node's record, the number of its replicas, the services that are pinned to it, who holds its devices, its volumes in use,
+/// and what is reserved on it.
+type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>, Vec<String>, [Amounts; 2]);
 
 fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
     let items = state.assignments(record.id).into_iter().flat_map(|assigned| assigned.items());
@@ -182,7 +185,23 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
         holders(scope, pinned),
         devices_in_use(state, scope, record),
         holders(scope, &state.volumes_holding(record.id)),
+        reserved_on(state, record.id),
     )
+}
+
+/// Return what is reserved on a node: in all, and by services.
+fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
+    let (mut all, mut of_services) = (Amounts::default(), Amounts::default());
+    for item in state.assignments(node).into_iter().flat_map(|assigned| assigned.items()) {
+        if let Some(Ok(spec)) =
+            state.service_by_id(item.service).map(|service| service.spec(item.version))
+        {
+            let sum = if spec.is_job() { &mut all } else { &mut of_services };
+            sum.add(&Amounts::of(&spec.place, 1));
+        }
+    }
+    all.add(&of_services);
+    [all, of_services]
 }
 
 /// Name what stays on a node; another project is named once for all of its things.
@@ -260,6 +279,7 @@ pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8>
                         Vec::new(),
                         Vec::new(),
                         Vec::new(),
+                        [Amounts::default(), Amounts::default()],
                     )
                 } else {
                     node_facts(state, scope, record)

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zlayer_core::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
-use zlayer_core::job::{JobVerb, KILL_LEVEL};
+use zlayer_core::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
 use zlayer_core::record::{KEEP_SERVING_LEVEL, NodeId};
 use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::ServiceVerb;
@@ -154,6 +154,10 @@ impl Forwarder {
             ServiceVerb::Job(JobVerb::Kill { .. }) if level < KILL_LEVEL => {
                 let command = "change_service".into();
                 Some(Refusal::FeatureLevelTooLow { command, needed: KILL_LEVEL, level })
+            }
+            verb if level < TASKS_LEVEL && verb.needs_tasks_level() => {
+                let command = "change_service".into();
+                Some(Refusal::FeatureLevelTooLow { command, needed: TASKS_LEVEL, level })
             }
             _ => None,
         })

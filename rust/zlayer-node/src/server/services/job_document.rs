@@ -83,6 +83,8 @@ impl<'a> JobDocument<'a> {
             last_success_ms: job.last_success_ms,
             last_result: last_ended.map(|run| run.state()),
             run,
+            declared: None,
+            tasks: None,
         })
     }
 
@@ -174,6 +176,8 @@ impl<'a> JobDocument<'a> {
             ServiceVerb::Job(
                 JobVerb::Cancel { run }
                 | JobVerb::Kill { run }
+                | JobVerb::CancelTasks { run, .. }
+                | JobVerb::Requeue { run, .. }
                 | JobVerb::Retry { run }
                 | JobVerb::Fetched { run },
             ) => *run,
@@ -194,6 +198,8 @@ impl<'a> JobDocument<'a> {
             ServiceVerb::Job(
                 JobVerb::Cancel { .. }
                     | JobVerb::Kill { .. }
+                    | JobVerb::CancelTasks { .. }
+                    | JobVerb::Requeue { .. }
                     | JobVerb::Remove
                     | JobVerb::Fetched { .. }
             )
@@ -245,6 +251,7 @@ impl<'a> JobDocument<'a> {
             running,
             pending: left.saturating_sub(running),
             retried: run.retried,
+            restarted: run.timeline.as_ref().map(|all| all.restarts).filter(|count| *count > 0),
             busy_ms: run.measured.1,
             usage: run.history.as_ref().and_then(|history| history.usage),
             outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
@@ -406,6 +413,7 @@ impl<'a> JobDocument<'a> {
                 detail,
                 task: None,
                 attempt: None,
+                restarts: None,
             }
         };
         let traces = run.traces.iter();
@@ -427,6 +435,7 @@ impl<'a> JobDocument<'a> {
                 detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
                 task: lane.tasks.first().map(|range| range.first),
                 attempt: lane.tasks.first().map(|range| range.attempt),
+                restarts: lane.tasks.first().and_then(|range| range.restarts),
                 ..ended(slot, replica.fence, replica.grant.node, stop_cause)
             };
             lanes.insert(replica.fence, view);
@@ -456,7 +465,8 @@ impl<'a> JobDocument<'a> {
     }
 
     fn task(&self, number: u64, run: &RunRecord, index: u32) -> TaskView {
-        let view = |state, attempt| TaskView { index, state, attempt, text: None };
+        let restarts = Some(run.restarts_of(index)).filter(|count| *count > 0);
+        let view = |state, attempt| TaskView { index, state, attempt, text: None, restarts };
         if let Some(group) = run.failures.iter().find(|group| group.tasks.contains(index)) {
             let FailedAttempt { task, end, .. } = &group.first;
             let text = Some(if run_ends::is_gang(self.service, run) && *task != index {

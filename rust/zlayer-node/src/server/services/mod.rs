@@ -16,6 +16,7 @@ pub(super) mod feed;
 pub(super) mod feed_reader;
 mod heap;
 mod job_document;
+mod job_listing;
 pub(super) mod job_queries;
 pub(super) mod news;
 pub(super) mod node_replicas;

@@ -21,6 +21,7 @@ use super::application_document::on_member;
 use super::document;
 use super::feed::ChangedServices;
 use super::job_document::JobDocument;
+use super::job_listing;
 use super::quota::ServiceQuota;
 use super::remarks;
 use super::verdicts::{Judge, excuse_return};
@@ -415,13 +416,13 @@ impl SharedPlanner {
         let limit = if query.limit == 0 { JOBS_DEFAULT } else { query.limit.min(JOBS_MAX) };
         let (jobs, revision): (Vec<Arc<ServiceRecord>>, u64) = state.with_state(|state| {
             let jobs = listed(state, query.project.as_deref(), &query.after)
-                .filter(|one| one.job.is_some());
+                .filter(|service| job_listing::is_listed(service, query));
             (jobs.take(limit).cloned().collect(), state.revision())
         });
         self.with(state, leader, now, |planner| {
-            let items =
-                jobs.iter().filter_map(|job| JobDocument::of(planner, job, now)?.summary(None));
-            JobsPage { items: items.collect(), revision }
+            let (items, more) =
+                job_listing::items(planner, jobs.iter().map(Arc::as_ref), query, now);
+            JobsPage { items, revision, more }
         })
     }
 

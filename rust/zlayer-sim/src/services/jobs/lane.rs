@@ -84,11 +84,12 @@ impl Lane {
 
     /// Take what is assigned now. That acknowledges the outcomes of the tasks that it does not list.
     pub(in crate::services) fn hand(&mut self, lane: &job::Lane) {
-        let range = |&job::TaskRange { seq, first, count, attempt }| TaskRange {
+        let range = |&job::TaskRange { seq, first, count, attempt, restarts }| TaskRange {
             seq,
             first,
             count,
             attempt,
+            restarts: restarts.unwrap_or(0),
         };
         let ranges = lane.tasks.iter().map(range).collect();
         self.tasks.hand(&Handed {

@@ -1454,6 +1454,7 @@ class TaskRange(_message.Message):
     FIRST_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
+    RESTARTS_FIELD_NUMBER: _builtins.int
     seq: _builtins.int
     """Sequence number of the first task."""
     first: _builtins.int
@@ -1462,6 +1463,8 @@ class TaskRange(_message.Message):
     """Number of tasks."""
     attempt: _builtins.int
     """Number of the attempt, from 1."""
+    restarts: _builtins.int
+    """How often each was interrupted or requeued before; 0 below feature level 7."""
     def __init__(
         self,
         *,
@@ -1469,10 +1472,11 @@ class TaskRange(_message.Message):
         first: _builtins.int = ...,
         count: _builtins.int = ...,
         attempt: _builtins.int = ...,
+        restarts: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "count", b"count", "first", b"first", "seq", b"seq"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "count", b"count", "first", b"first", "restarts", b"restarts", "seq", b"seq"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

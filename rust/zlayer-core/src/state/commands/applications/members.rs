@@ -103,7 +103,7 @@ impl State {
             Some(known) => carry_out(ServiceRecord::clone(known), &verb)?,
             None => self.new_service(&name, Some(&verb), actor)?,
         };
-        if let Some(then) = part.then {
+        if let Some(then) = part.then.clone() {
             service = carry_out(service, &ServiceVerb::Job(then))?;
         }
         if service.withdraws_update() {

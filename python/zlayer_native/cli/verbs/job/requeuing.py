@@ -1,0 +1,31 @@
+"""`zlayerd job requeue`."""
+
+from __future__ import annotations
+
+from zlayer_native.cli import options
+from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.cli.output import Format
+from zlayer_native.cli.verbs.job import display
+from zlayer_native.cli.verbs.job.lookup import Force, Name, Run, Tasks, given, path_of, tasks_field
+
+
+def requeue(
+    remote: ChangingRemote,
+    name: Name,
+    task: Tasks = None,
+    run: Run = None,
+    force: Force = False,
+    form: options.Output = Format.TABLE,
+) -> None:
+    """Stop running tasks, and start them again without using a retry.
+
+    A gang starts again as a whole. For tasks that have failed, use `zlayerd job retry`.
+
+    Examples:
+        zlayerd job requeue train
+        zlayerd job requeue shards --task 3,5-7
+    """
+    body = {**given(run=run), **tasks_field(task)}
+    with remote.connect() as api:
+        answer = api.post(f"{path_of(name)}/requeue", body, {"force": "true"} if force else {})
+    display.change(form, answer, f"{name}: requeued running tasks of run {answer['run']}")

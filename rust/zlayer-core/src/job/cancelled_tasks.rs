@@ -1,0 +1,32 @@
+//! Tasks that are cancelled while the rest of their run goes on.
+
+use super::failures::{self, FailedAttempt};
+use super::outcome::TaskEnd;
+use super::run::RunRecord;
+
+impl RunRecord {
+    /// Whether a cancelled task waits for a lane. One that a lane had comes back here first, unless it finishes in time.
+    pub(crate) fn has_cancelled_pending(&self) -> bool {
+        !self.cancelled.is_empty()
+            && self.pending.all().any(|tasks| self.cancelled.overlaps(tasks.first, tasks.last()))
+    }
+
+    /// End those tasks.
+    pub(crate) fn end_cancelled(&mut self) {
+        for tasks in self.pending.remove(&self.cancelled) {
+            let (end, task, attempt) = (TaskEnd::Cancelled, tasks.first, tasks.attempt);
+            let failure = FailedAttempt { end, task, attempt, node: 0 };
+            failures::add(&mut self.failures, tasks, &failure);
+            if let Some(history) = &mut self.history {
+                history.pasts.set(tasks, None);
+            }
+        }
+    }
+
+    /// Whether it has anything that the verbs on single tasks leave behind.
+    pub(crate) fn has_task_marks(&self) -> bool {
+        !self.cancelled.is_empty()
+            || !self.requeued.is_empty()
+            || self.failures.iter().any(|group| group.first.end == TaskEnd::Cancelled)
+    }
+}

@@ -1,0 +1,103 @@
+//! Tasks that start again without using a retry: because they were interrupted, or have asked for it.
+
+use super::outcome::{TaskEnd, TaskOutcome};
+use super::pending::Tasks;
+use super::retry::RetryPolicy;
+use super::run::{LanePlace, RunRecord};
+use super::timeline::TIMED_TASKS_MAX;
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Restarts after which an exit code of `requeue_on` is a failure like any other. Chosen: as many as there can be retries.
+pub const REQUEUES_MAX: u32 = 1_000;
+
+impl RunRecord {
+    /// Return how often a task was restarted.
+    pub fn restarts_of(&self, index: u32) -> u32 {
+        self.timeline.as_ref().map_or(0, |timeline| timeline.restarts_of(index))
+    }
+
+    /// Note the times of tasks that have ended, and count a restart for one that was interrupted.
+    pub(crate) fn note_end(
+        &mut self,
+        tasks: Tasks,
+        outcome: &TaskOutcome,
+        node: NodeId,
+        at_ms: UnixMs,
+    ) {
+        if outcome.end == TaskEnd::Succeeded && !self.keeps_ends() {
+            return;
+        }
+        let busy_ms = outcome.busy_ms / u64::from(outcome.count);
+        for index in tasks.first..=tasks.last() {
+            let Some(timeline) = &mut self.timeline else { return };
+            // The next task of a stopped lane is recorded as interrupted too, but without a run time.
+            if outcome.end.has_run() || busy_ms > 0 {
+                timeline.begin(index, node, at_ms);
+            }
+            if timeline.end(index, Some(at_ms), busy_ms) && outcome.end == TaskEnd::Interrupted {
+                self.count_restart(index);
+            }
+        }
+    }
+
+    /// Note that the lane of these tasks is gone. Only the one that it was running is restarted.
+    pub(super) fn note_loss(&mut self, tasks: Tasks) {
+        if self.timeline.as_mut().is_some_and(|timeline| timeline.end(tasks.first, None, 0)) {
+            self.count_restart(tasks.first);
+            self.trim_timeline(tasks, &TaskEnd::Interrupted);
+        }
+    }
+
+    /// Drop the times of tasks that have ended like this, unless the run keeps them.
+    pub(crate) fn trim_timeline(&mut self, tasks: Tasks, end: &TaskEnd) {
+        let is_kept = self.gang.is_some() || self.keeps_ends() && *end != TaskEnd::Returned;
+        if let Some(timeline) = self.timeline.as_mut().filter(|_| !is_kept) {
+            timeline.forget(tasks, *end == TaskEnd::Succeeded);
+        }
+    }
+
+    /// Queue tasks again that have asked for it with their exit code. The back-off keeps a program that always asks from
+    /// flooding the log.
+    pub(crate) fn requeue(
+        &mut self,
+        tasks: Tasks,
+        end: &TaskEnd,
+        place: LanePlace,
+        policy: &RetryPolicy,
+        at_ms: UnixMs,
+    ) {
+        let requeues = RetryPolicy { retries: REQUEUES_MAX, ..*policy };
+        for index in tasks.first..=tasks.last() {
+            let task = Tasks { first: index, count: 1, ..tasks };
+            let is_counted = self.timeline.as_ref().is_none_or(|all| all.can_count(index));
+            let delay_ms = requeues.delay_after(self.restarts_of(index).saturating_add(1));
+            let Some(delay_ms) = delay_ms.filter(|_| is_counted) else {
+                self.record(task, end, place, policy, at_ms);
+                continue;
+            };
+            let ready_ms = UnixMs(at_ms.0.saturating_add(delay_ms));
+            if let Some(gang) = &mut self.gang {
+                (gang.is_lost, gang.ready_ms) = (true, Some(ready_ms));
+                continue;
+            }
+            self.pending.put_back(task, ready_ms);
+            self.count_restart(index);
+            if let Some(history) = &mut self.history {
+                history.add_interruption(task, place.fence);
+            }
+        }
+    }
+
+    fn keeps_ends(&self) -> bool {
+        self.count <= TIMED_TASKS_MAX || self.gang.is_some()
+    }
+
+    /// The restart of a gang is counted once all its members have ended.
+    fn count_restart(&mut self, index: u32) {
+        let goes_on = self.gang.is_none() && self.halt.is_none() && !self.cancelled.contains(index);
+        if let Some(timeline) = self.timeline.as_mut().filter(|_| goes_on) {
+            timeline.count_restart(index);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Where and when the tasks of a run last ran, and how often they were restarted.
+
+use serde::{Deserialize, Serialize};
+
+use super::pending::Tasks;
+use crate::record::NodeId;
+use crate::time::UnixMs;
+
+/// Most tasks of a run that keeps the times of those that have ended. Chosen: the largest array of Slurm by default.
+pub(super) const TIMED_TASKS_MAX: u32 = 1_001;
+
+/// Number of entries from which on no further task has its restarts counted. Chosen: it bounds the record.
+const ENTRIES_MAX: usize = 10_000;
+
+/// The latest start of one task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TaskTimes {
+    /// Index of the task.
+    pub index: u32,
+    /// Node that it ran on.
+    pub node: NodeId,
+    /// When it started; until its end, when its turn came in its lane.
+    pub started_ms: UnixMs,
+    /// When its end was recorded; none while it runs.
+    pub ended_ms: Option<UnixMs>,
+    /// How often it was queued again without using a retry.
+    pub restarts: u32,
+}
+
+/// The tasks of a run that are running or were restarted; in a small run, all that have started.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Timeline {
+    /// Sorted by index.
+    pub(super) tasks: Vec<TaskTimes>,
+    /// Sum of the restarts of all tasks. That of a gang counts once.
+    pub restarts: u64,
+}
+
+impl Timeline {
+    /// Return the entries of the tasks `first..=last`.
+    pub fn within(&self, first: u32, last: u32) -> &[TaskTimes] {
+        let from = self.tasks.partition_point(|task| task.index < first);
+        let to = self.tasks.partition_point(|task| task.index <= last);
+        &self.tasks[from..to]
+    }
+
+    /// Return how often a task was restarted.
+    pub fn restarts_of(&self, index: u32) -> u32 {
+        self.within(index, index).first().map_or(0, |task| task.restarts)
+    }
+
+    /// Note that a task is running, unless that is known.
+    pub(crate) fn begin(&mut self, index: u32, node: NodeId, at_ms: UnixMs) {
+        let restarts = self.restarts_of(index);
+        let new = TaskTimes { index, node, started_ms: at_ms, ended_ms: None, restarts };
+        match self.position(index) {
+            Ok(at) if self.tasks[at].ended_ms.is_none() => {}
+            Ok(at) => self.tasks[at] = new,
+            Err(at) => self.tasks.insert(at, new),
+        }
+    }
+
+    /// Note the end of a task; return whether it was running. `at_ms` is none if it was lost, and `busy_ms` is 0 if unknown.
+    pub(super) fn end(&mut self, index: u32, at_ms: Option<UnixMs>, busy_ms: u64) -> bool {
+        let Ok(at) = self.position(index) else { return false };
+        let task = &mut self.tasks[at];
+        if task.ended_ms.is_some() {
+            return false;
+        }
+        let ended_ms = at_ms.unwrap_or(task.started_ms);
+        if busy_ms > 0 {
+            task.started_ms = UnixMs(ended_ms.0.saturating_sub(busy_ms));
+        }
+        task.ended_ms = Some(ended_ms);
+        true
+    }
+
+    /// Whether there is room to count a restart of this task.
+    pub(super) fn can_count(&self, index: u32) -> bool {
+        self.tasks.len() < ENTRIES_MAX || self.restarts_of(index) > 0
+    }
+
+    /// Count a restart of a task that has just ended.
+    pub(super) fn count_restart(&mut self, index: u32) {
+        self.restarts += 1;
+        if let Ok(at) = self.position(index)
+            && self.can_count(index)
+        {
+            self.tasks[at].restarts = self.tasks[at].restarts.saturating_add(1);
+        }
+    }
+
+    /// Count a restart of a whole gang.
+    pub(super) fn count_gang_restart(&mut self) {
+        self.restarts += 1;
+        for task in &mut self.tasks {
+            task.restarts = task.restarts.saturating_add(1);
+        }
+    }
+
+    /// Count all restarts from 0 again.
+    pub(super) fn reset_restarts(&mut self) {
+        self.restarts = 0;
+        for task in &mut self.tasks {
+            task.restarts = 0;
+        }
+    }
+
+    /// Drop the entries of these tasks. Unless they have succeeded, those with restarts stay.
+    pub(super) fn forget(&mut self, tasks: Tasks, have_succeeded: bool) {
+        let from = self.tasks.partition_point(|task| task.index < tasks.first);
+        let count = self.within(tasks.first, tasks.last()).len();
+        let is_dropped = |task: &mut TaskTimes| have_succeeded || task.restarts == 0;
+        self.tasks.extract_if(from..from + count, is_dropped).for_each(drop);
+    }
+
+    fn position(&self, index: u32) -> Result<usize, usize> {
+        self.tasks.binary_search_by_key(&index, |task| task.index)
+    }
+}

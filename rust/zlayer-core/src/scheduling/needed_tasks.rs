@@ -1,0 +1,42 @@
+//! Decides how a need stands that is limited to some tasks of a run.
+
+use crate::job::{IndexSet, NeededEnd};
+use crate::needs::NeedsState::{self, Failed, Met, Waiting};
+use crate::qualified_name::local_name;
+use crate::service::ServiceRecord;
+
+/// Return how these tasks of a run stand; none if the whole run decides, because it is a gang or no longer kept.
+pub(super) fn of_tasks(
+    needed: &ServiceRecord,
+    number: u64,
+    ranges: &[[u32; 2]],
+    end: Option<NeededEnd>,
+) -> Option<NeedsState> {
+    let name = local_name(&needed.name);
+    let Some(job) = &needed.job else {
+        return Some(Failed(format!("{name} is a service, and has no tasks")));
+    };
+    let run = job.runs.get(&number)?;
+    let chosen = match IndexSet::checked(ranges, run.count) {
+        Ok(chosen) => chosen,
+        Err(why) => return Some(Failed(format!("run {number} of {name}: {why}"))),
+    };
+    if needed.spec(run.version).ok()?.job.as_ref()?.gang {
+        return None;
+    }
+    let is_unfinished = run.pending.all().any(|tasks| chosen.overlaps(tasks.first, tasks.last()))
+        || needed.lanes_of(number).any(|(_, _, lane)| lane.has_any(&chosen));
+    let may_come_back = run.history.as_ref().is_some_and(|history| history.may_excuse(&chosen));
+    if run.ended_ms.is_none() && (is_unfinished || may_come_back) {
+        return Some(Waiting(format!("waiting for tasks of run {number} of {name}")));
+    }
+    let mut failed = run.failures.iter().flat_map(|group| group.tasks.ranges());
+    let has_failed = is_unfinished || failed.any(|&(first, last)| chosen.overlaps(first, last));
+    Some(match (end, has_failed) {
+        (None, true) => Failed(format!("a needed task of run {number} of {name} did not succeed")),
+        (Some(NeededEnd::Failure), false) => {
+            Failed(format!("the needed tasks of run {number} of {name} succeeded"))
+        }
+        _ => Met,
+    })
+}

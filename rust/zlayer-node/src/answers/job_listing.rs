@@ -1,0 +1,72 @@
+//! What a listing of jobs has if it is asked for their tasks.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use zlayer_core::job::TaskEnd;
+use zlayer_core::time::UnixMs;
+
+/// Some keys of the version that a job's newest run has.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct DeclaredKeys {
+    pub(crate) timeout_ms: Option<u64>,
+    pub(crate) parallel: u32,
+    pub(crate) workdir: Option<String>,
+    pub(crate) user: Option<String>,
+    pub(crate) select: String,
+    /// The variables whose names begin with `env_prefix`; none without that.
+    pub(crate) env: BTreeMap<String, String>,
+}
+
+/// Where the tasks of a row are. Those that a run will never start are `cancelled`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TaskRowState {
+    Pending,
+    Running,
+    Succeeded,
+    Failed,
+    Cancelled,
+}
+
+/// Consecutive tasks of which the same is known. Tasks that have ended have a node and times in runs of up to 1,001 tasks.
+#[derive(Clone, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct TaskRow {
+    pub(crate) first: u32,
+    pub(crate) last: u32,
+    pub(crate) state: TaskRowState,
+    /// How they failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) end: Option<TaskEnd>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) node_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) started_ms: Option<UnixMs>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ended_ms: Option<UnixMs>,
+    /// How often the task was interrupted or requeued; absent if never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restarts: Option<u32>,
+    /// The task is running, and was told to stop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stopping: bool,
+}
+
+impl TaskRow {
+    pub(crate) const fn new(first: u32, last: u32, state: TaskRowState) -> Self {
+        Self {
+            first,
+            last,
+            state,
+            end: None,
+            node_name: None,
+            started_ms: None,
+            ended_ms: None,
+            restarts: None,
+            stopping: false,
+        }
+    }
+}
