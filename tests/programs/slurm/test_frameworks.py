@@ -39,7 +39,11 @@ def submit(site: Site, script: str, programs: Path, options: str = "") -> str:
 def output(site: Site, number: str) -> str:
     """Waits for the job's success."""
     try:
-        eventually(lambda: site.job(number)["run"]["ended_ms"], within=600, what="the job's end")
+        eventually(
+            lambda: site.server.get(f"/api/v1/jobs/{number}")["run"]["ended_ms"],
+            within=600,
+            what="the job's end",
+        )
     finally:
         print(text := (site.shared / "out").read_text())
     assert site.job(number)["run"]["state"] == "succeeded"
@@ -68,6 +72,7 @@ def test_mpirun_on_one_node_and_on_two(site: Site, program: str, package: str) -
     programs = Path(shutil.which(program)).resolve().parent
     site.shared.mkdir(exist_ok=True)
     build = [programs / "mpicc", _PROGRAMS / "sum.c", "-o", site.shared / "sum"]
+    build.append(f"-Wl,-rpath,{programs.parent}/lib")
     subprocess.run(build, env={**os.environ, "MPICH_CC": "cc", "OMPI_CC": "cc"}, check=True)
     script = "#!/bin/bash\nexport OMPI_ALLOW_RUN_AS_ROOT{,_CONFIRM}=1\nmpirun ./sum\n"
     for nodes in (1, 2):
