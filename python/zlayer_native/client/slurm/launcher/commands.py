@@ -35,7 +35,6 @@ def run_locally(name: str, words: list[str], folder: str | None) -> int | None:
         if not folder or words in (["--version"], ["-V"]):
             return None
         if name == "srun":
-            assert sys.platform == "linux"
             from zlayer_native.client.slurm.launcher.srun import srun
 
             return srun(words, folder)
@@ -82,7 +81,6 @@ def _scancel(words: list[str], folder: str) -> int | None:
 
 
 def _ask(folder: str, request: dict[str, Any]) -> int | None:
-    assert sys.platform == "linux"
     from zlayer_native.client.slurm.launcher.channel import Channel
     from zlayer_native.client.slurm.launcher.loop import Loop
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 
 from zlayer_native.client.slurm.launcher.layout import Host
 from zlayer_native.client.slurm.launcher.plan import Plan, Refusal
@@ -39,7 +38,6 @@ def node_variables(plan: Plan, task: dict[str, str], folder: str) -> dict[str, s
 
 def slurm_variables(plan: Plan, task: dict[str, str]) -> dict[str, str]:
     """Return Slurm's variables, except for those that depend on the other nodes."""
-    assert sys.platform == "linux"
     import pwd
 
     found, job, host = dict(plan["slurm"]), task["JOB_NAME"], os.uname().nodename

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import sys
 import time
 
 from zlayer_native.client.slurm.launcher import environment, files, processes, requests
@@ -14,8 +13,6 @@ from zlayer_native.client.slurm.launcher.layout import Demand
 from zlayer_native.client.slurm.launcher.node import CHECK_SECS, TIME_LIMIT, Node
 from zlayer_native.client.slurm.launcher.plan import REQUEUE_CODE, Refusal
 from zlayer_native.client.slurm.launcher.steps import Steps
-
-assert sys.platform == "linux"
 
 _PASSED_ON = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 _OF_KEYBOARD = (signal.SIGINT, signal.SIGQUIT)

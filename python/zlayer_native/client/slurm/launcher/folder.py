@@ -52,7 +52,6 @@ def own_folder(plan: Plan, temporary: str, archive: str) -> Iterator[str]:
 
 
 def _allows_programs(folder: str) -> bool:
-    assert sys.platform == "linux"
     return os.access(folder, os.W_OK) and not os.statvfs(folder).f_flag & os.ST_NOEXEC
 
 
@@ -64,7 +63,6 @@ def _write(path: str, text: str) -> None:
 
 def open_socket(folder: str, *, listens: bool = False) -> socket.socket:
     """Connect to the launcher of this folder, or listen as that launcher."""
-    assert sys.platform == "linux"
     try:
         descriptor = os.open(folder, os.O_RDONLY)
         # The folder's own path may be longer than the 107 bytes of a socket's address.

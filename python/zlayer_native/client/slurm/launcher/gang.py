@@ -10,7 +10,6 @@ import ipaddress
 import os
 import socket
 import ssl
-import sys
 import time
 from collections.abc import Callable
 
@@ -18,8 +17,6 @@ from zlayer_native.client.slurm.launcher.channel import Channel, Message, accept
 from zlayer_native.client.slurm.launcher.layout import Host
 from zlayer_native.client.slurm.launcher.node import Node
 from zlayer_native.client.slurm.launcher.plan import Refusal
-
-assert sys.platform == "linux"
 
 #: Seconds for all nodes to join, and for one connection to show the key.
 _JOIN_SECS, _HANDSHAKE_SECS = 300, 30

@@ -18,7 +18,6 @@ def caller_limits() -> dict[str, int]:
 
 def set_limits(limits: dict[str, int]) -> None:
     """Set soft limits, each at most to its hard limit; -1 asks for that."""
-    assert sys.platform == "linux"
     import resource
 
     for name, soft in limits.items():

@@ -5,11 +5,8 @@ from __future__ import annotations
 import os
 import select
 import signal
-import sys
 import time
 from collections.abc import Callable
-
-assert sys.platform == "linux"
 
 #: Longest single wait: `poll` takes at most 24 days.
 _WAIT_SECS_MAX = 3600.0

@@ -13,8 +13,6 @@ from zlayer_native.client.slurm.launcher.limits import caller_limits, set_limits
 from zlayer_native.client.slurm.launcher.node import Node
 from zlayer_native.client.slurm.launcher.plan import Refusal, read_plan
 
-assert sys.platform == "linux"
-
 
 def main(archive: str) -> int:
     """Run the plan that lies beside the launcher's archive, and end as its script did."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from functools import partial
 
@@ -12,8 +11,6 @@ from zlayer_native.client.slurm.launcher.layout import Host
 from zlayer_native.client.slurm.launcher.loop import Loop
 from zlayer_native.client.slurm.launcher.plan import Plan
 from zlayer_native.client.slurm.launcher.tasks import Tasks
-
-assert sys.platform == "linux"
 
 #: Seconds by which the worker's count towards the time limit may be ahead of the launcher's.
 _LIMIT_MARGIN_SECS = 2.0

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import signal
-import sys
 
 from zlayer_native.client.slurm.launcher import gang, processes, requests
 from zlayer_native.client.slurm.launcher.channel import Channel, Message
 from zlayer_native.client.slurm.launcher.node import CHECK_SECS, Node
 from zlayer_native.client.slurm.launcher.plan import Refusal
-
-assert sys.platform == "linux"
 
 
 class OtherNode:

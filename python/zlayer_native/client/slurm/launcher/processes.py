@@ -5,15 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import sys
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple, NoReturn
 
 from zlayer_native.client.slurm.launcher.limits import set_limits
 from zlayer_native.client.slurm.launcher.loop import Loop
-
-assert sys.platform == "linux"
 
 #: Seconds from SIGTERM to SIGKILL where the worker does not see to it. Slurm's `KillWait`.
 KILL_AFTER_SECS = 30.0

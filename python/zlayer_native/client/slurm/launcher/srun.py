@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import sys
 
 from zlayer_native.client.slurm.launcher.channel import CHUNK_BYTES, Channel, Message
 from zlayer_native.client.slurm.launcher.environment import read_variables
@@ -18,8 +17,6 @@ from zlayer_native.client.slurm.launcher.processes import KILL_AFTER_SECS
 from zlayer_native.client.slurm.launcher.srun_options import Options, usage
 from zlayer_native.client.slurm.launcher.srun_orders import start_orders
 from zlayer_native.client.slurm.launcher.srun_output import Output
-
-assert sys.platform == "linux"
 
 _PASSED_ON = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGINT)
 #: As under Slurm, these kill the step.

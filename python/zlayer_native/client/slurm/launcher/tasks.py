@@ -18,8 +18,6 @@ from zlayer_native.client.slurm.launcher.environment import (
 )
 from zlayer_native.client.slurm.launcher.loop import Loop
 
-assert sys.platform == "linux"
-
 #: Bytes of output that may be on their way to `srun`.
 _WINDOW_BYTES = 8 * CHUNK_BYTES
 #: The most that a pipe holds.
