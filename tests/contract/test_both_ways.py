@@ -412,6 +412,8 @@ REFUSED: dict[str, tuple[type[Exception], Call]] = {
     "application": (errors.ApplicationNotFound, lambda c: c.apps.status("none")),
     "application's name": (errors.ApplicationNotFound, lambda c: c.apps.remove("no/such name")),
     "trigger": (errors.JobNotFound, lambda c: c.jobs.trigger("none")),
+    "requeue": (errors.JobNotFound, lambda c: c.jobs.requeue("none")),
+    "cancel tasks": (errors.JobNotFound, lambda c: c.jobs.cancel("none", tasks=[1])),
     "job bad name": (errors.JobNotFound, lambda c: c.jobs.get("no/such name")),
     "job logs": (errors.JobNotFound, lambda c: listed(c.jobs.logs("none", follow=True))),
     "fetch": (errors.JobNotFound, lambda c: c.jobs.fetch("none", "unused")),

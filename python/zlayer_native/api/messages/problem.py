@@ -13,8 +13,8 @@ from zlayer_native.api.messages.compat import OldProblemFields
 from zlayer_native.model.generated.services import Advice
 from zlayer_native.model.text.suggestion import with_project
 
-#: Characters of a problem's `detail`. Chosen: it may quote the caller, who may send much.
-_DETAIL_CHARACTERS_MAX = 500
+#: Characters of a problem's `detail`. It may quote the caller, and has to fit all keys of a job.
+_DETAIL_CHARACTERS_MAX = 640
 
 
 class ProblemDocument(OldProblemFields):

@@ -125,7 +125,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     # Keys of later feature levels are only in the spec where they are set.
     later = {"artifact": {"sha256": "a" * 64, "size": 1, "name": "app.tar"}}
     later |= {"requirements": ["fastapi"]}
-    later |= {"place": {"node": 7}, "resources": {"pids": 9}}
+    later |= {"place": {"node": 7, "nodes": [8], "exclude": [9]}, "resources": {"pids": 9}}
     later |= {"allow": ["nodes:read"], "needs": ["db"]}
     later |= {"stop": {"unready_first": "5s"}}
     later |= {"env_from_secret": {"A": "db"}, "files": {"a": {"secret": "db"}}}

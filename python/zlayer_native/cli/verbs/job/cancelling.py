@@ -142,9 +142,9 @@ def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) 
             error.add_note(f"--run N cancels only one; `zlayerd job ls {name}` shows the owners")
         if "now: unknown field" in str(error):
             error.add_note("--now needs version 0.4.0 on all servers")
-        job, _, index = name.rpartition(".")
-        if error.code == "job_not_found" and job and index.isdecimal():
-            error.add_note(f"`zlayerd job cancel {job} --task {index}` cancels one task")
+        job, _, task = name.rpartition(".")
+        if error.code == "job_not_found" and job and task.isdecimal():
+            error.add_note(f"`zlayerd job cancel {job} --task {task}` cancels one task")
         raise
     try:
         kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
