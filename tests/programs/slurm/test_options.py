@@ -63,7 +63,7 @@ def test_names_and_partitions_choose_the_node(admin: Person, nodes: dict[str, st
             "all",
         }
     finally:
-        assert admin.cli("node", "label", first, "default-partition-")[0] == 0
+        admin.api.label(first, unset=["default-partition"])
 
 
 def test_a_whole_node_keeps_its_services_and_takes_no_other_script(
