@@ -101,8 +101,10 @@ def test_nextflow_runs_an_array_and_cancels_the_rest_after_a_failure(shell: Shel
     printed = shell.error(f"{java} nextflow.cli.Launcher {traced} run {TOOLS}/pipeline.nf >&2")
     assert "terminated with an error exit status (3)" in printed
     assert Path("squares").read_text() == "1 4 9\n"
-    assert re.search(r"job: [0-9_]+: RUNNING", Path(".nextflow.log").read_text())
-    states = ["CANCELLED", *["COMPLETED"] * 3, "FAILED"]
+    log = Path(".nextflow.log").read_text()
+    assert "queue (main) status > cmd exit: 0" in log
+    assert "invalid status line" not in log
+    states = [*["CANCELLED"] * 2, *["COMPLETED"] * 3, "FAILED"]
     shell.wait_for("sacct -nXP -o State,JobName | sed -n 's/|nf-.*//p' | sort", states)
 
 

@@ -1,4 +1,4 @@
-// An array, and then a failure while another job runs, which Nextflow must cancel.
+// An array, and then a failure while two jobs remain, which Nextflow must cancel.
 
 process square {
     array 3
@@ -15,9 +15,15 @@ process square {
     "echo -n \$(($number * $number))"
 }
 
+// The second job never starts, so Nextflow has to ask squeue about it.
 process linger {
+    clusterOptions '--job-name=nf-linger --dependency=singleton'
+
+    input:
+    val number
+
     script:
-    "touch $launchDir/lingers; sleep 600"
+    "sleep 600"
 }
 
 process report {
@@ -27,12 +33,12 @@ process report {
     script:
     """
     echo ${squares.join(' ')} >$launchDir/squares
-    until [ -e $launchDir/lingers ]; do sleep 1; done
+    until grep -q 'status > cmd exit' $launchDir/.nextflow.log; do sleep 1; done
     exit 3
     """
 }
 
 workflow {
-    linger()
+    linger(Channel.of(1, 2))
     report(square(Channel.of(1, 2, 3)).toSortedList())
 }

@@ -124,7 +124,7 @@ def site() -> Site:
         ("squeue -ho %i:%t -j 10_[1,8],12,99 -t all", "10_1:CD 10_8:PD 12:TO"),
         ("squeue -ho %i -j 12", ""),
         ("squeue -ho %i,%A,%F,%K -j 100000005", "10_5,100000005,10,5"),
-        ("squeue -ho %M,%L,%l,%m,%C,%3j -n train", "1:05,58:55,1:00:00,4G,2,tra"),
+        ("squeue -ho %M,%L,%.3l,%m,%C,%3j -n train", "1:05,58:55,1:00:00,4G,2,tra"),
         ("squeue -hO stdout: --job=9", "/home/ada/train-9.out"),
         ("sacct -nPb -s f,to -X", "10_3|FAILED|3:0 12|TIMEOUT|0:0"),
         ("sacct -nP -o jobid -j 11 -j 12", "11 12 12.batch"),

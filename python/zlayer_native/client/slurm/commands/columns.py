@@ -28,6 +28,7 @@ class Field(Generic[_Row]):
         letter: its name in `--format`; empty if it has none.
         name: its name in `--Format`; empty if it has none.
         order: its sort key, if that is not its value.
+        is_cut: whether a value is cut to its column. Slurm lets durations overflow.
     """
 
     letter: str
@@ -35,6 +36,7 @@ class Field(Generic[_Row]):
     title: str
     value: Callable[[_Row], object]
     order: Callable[[_Row], Any] | None = None
+    is_cut: bool = True
 
 
 def escaped(value: object, separator: str = "") -> str:
@@ -73,9 +75,10 @@ class _Column(Generic[_Row]):
     width: int | None
     suffix: str
 
-    def cell(self, text: str) -> str:
+    def cell(self, text: str, *, is_title: bool = False) -> str:
         if width := self.width:
-            text = text[:width].rjust(width) if self.is_right else text[:width].ljust(width)
+            text = text[:width] if is_title or self.field.is_cut else text
+            text = text.rjust(width) if self.is_right else text.ljust(width)
         return text + self.suffix
 
 
@@ -140,7 +143,9 @@ class Table(Generic[_Row]):
                 texts = (escaped(column.field.value(row), separator) for row in rows)
                 column.width = max(map(len, [column.field.title, *texts]))
         if self._has_header:
-            yield self._prefix + "".join(column.cell(column.field.title) for column in columns)
+            yield self._prefix + "".join(
+                one.cell(one.field.title, is_title=True) for one in columns
+            )
         for row in rows:
             cells = (one.cell(escaped(one.field.value(row), separator)) for one in columns)
             yield self._prefix + "".join(cells)

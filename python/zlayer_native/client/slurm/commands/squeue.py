@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from zlayer_native.client.slurm.commands.columns import Field, Table, fields_help
 from zlayer_native.client.slurm.commands.context import Context
@@ -28,8 +28,11 @@ def _gpus(row: Row) -> str:
     return f"gres:gpu:{row.job.node_gpus}" if row.job.node_gpus else "N/A"
 
 
-def _or_forever(seconds: int | None) -> float:
-    return math.inf if seconds is None else seconds
+def _duration(letter: str, name: str, title: str, secs: Callable[[Row], int | None]) -> Field[Row]:
+    def order(row: Row) -> float:
+        return math.inf if (found := secs(row)) is None else found
+
+    return Field(letter, name, title, lambda row: short_duration(secs(row)), order, is_cut=False)
 
 
 _FIELDS: tuple[Field[Row], ...] = (
@@ -72,27 +75,9 @@ _FIELDS: tuple[Field[Row], ...] = (
     Field("V", "SubmitTime", "SUBMIT_TIME", lambda row: moment(row.job.run["created_ms"])),
     Field("S", "StartTime", "START_TIME", lambda row: moment(row.started_ms, "N/A")),
     Field("e", "EndTime", "END_TIME", lambda row: moment(row.expected_end_ms, "N/A")),
-    Field(
-        "M",
-        "TimeUsed",
-        "TIME",
-        lambda row: short_duration(row.elapsed_secs),
-        lambda row: row.elapsed_secs,
-    ),
-    Field(
-        "l",
-        "TimeLimit",
-        "TIME_LIMIT",
-        lambda row: short_duration(row.job.limit_secs),
-        lambda row: _or_forever(row.job.limit_secs),
-    ),
-    Field(
-        "L",
-        "TimeLeft",
-        "TIME_LEFT",
-        lambda row: short_duration(row.left_secs),
-        lambda row: _or_forever(row.left_secs),
-    ),
+    _duration("M", "TimeUsed", "TIME", lambda row: row.elapsed_secs),
+    _duration("l", "TimeLimit", "TIME_LIMIT", lambda row: row.job.limit_secs),
+    _duration("L", "TimeLeft", "TIME_LEFT", lambda row: row.left_secs),
     Field("", "NumTasks", "TASKS", lambda row: row.job.task_count),
     Field("", "RestartCnt", "RESTART_COUNT", lambda row: row.restarts),
     Field("", "STDOUT", "STDOUT", lambda row: row.file("output")),
