@@ -26,6 +26,9 @@ def start_orders(
     command = [_located(options.command[0], folder, env), *options.command[1:]]
     program = {"command": command, "folder": folder, "umask": umask, "limits": limits}
     exported, is_bare = _exported(given.get("export", "ALL"), env)
+    for name, value in placed["slurm"].items():
+        if name.startswith("SLURM_JOB_"):  # Snakemake removes them before it calls srun.
+            exported.setdefault(name, value)
     exported.update(
         _of_step(options, str(placed["step"]), shares, hosts), SLURM_UMASK=f"{umask:04o}"
     )
