@@ -181,7 +181,7 @@ class Jobs:
             if filters:
                 raise parsing.invalid_field(min(filters), "can't be combined with a search")
             found = await query.find(request)
-            return Json(found, next_link(request, found))
+            return Json(cast("JobsListed", found), next_link(request, found))
         core, is_all = access.core(request), access.lists_all(request, query)
         if is_all:
             await core.read_barrier()  # A project may have been created through another server.
