@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import datetime
 import itertools
 import os
 import re
@@ -53,8 +54,9 @@ def read_moment(text: str, option: str, now_ms: int) -> int:
     elif short := re.fullmatch("([0-9]{2})/?([0-9]{2})", full):
         full = f"{today[:4]}-{short[1]}-{short[2]}"
     for date, clock in itertools.product(_DATES, _CLOCKS):
-        with contextlib.suppress(ValueError, OverflowError):
-            return max(0, int(time.mktime(time.strptime(full, date + clock))) * 1000)
+        with contextlib.suppress(ValueError, OverflowError, OSError):
+            local = datetime.datetime.strptime(full, date + clock).astimezone()
+            return max(0, int(local.timestamp()) * 1000)
     expected = "YYYY-MM-DD[THH:MM[:SS]], MM/DD[/YY], HH:MM[:SS], today, now or now-2days"
     raise ConfigError(f"{option}: expected {expected}, got {quoted(text)}")
 
