@@ -23,7 +23,7 @@ BY_FILE := --dist loadfile --no-loadscope-reorder
 CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked --no-fail-fast
 SIM_TEST := $(CARGO) test --quiet --locked --no-fail-fast -p zlayer-sim --profile sim
 # The tiers of the Rust tests; tests/tiers.txt has Python's. These unit tests run in the gate, but not in `make test`.
-RUST_LONG_TESTS := replicated::tests:: state::tests::limits:: histories:: any_history generations_start_over
+RUST_LONG_TESTS := replicated::tests:: state::tests::limits:: histories:: any_history generations_start_over single_tasks::
 # The programs in the crates' tests/ folders.
 RUST_GATE_PROGRAMS := durability guard server session
 RUST_MORE_PROGRAMS := descriptors load memory models peer_load servers
