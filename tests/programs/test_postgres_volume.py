@@ -211,6 +211,7 @@ def test_rows_survive_new_enrolments_a_new_cluster_and_a_lost_disk(
     with database.writing():
         cli("raft", "snapshot", "save", str(root / "backup"))
         database.restore(root / "backup")
+        assert len(database.cluster.client.get("/api/v1/volumes").json()["unreported"]) == 2
         for name in "ab":
             database.enrol_again(name)
         database.adopt()

@@ -66,7 +66,8 @@ class FakeCore:
         return None if node is None else json.dumps(node).encode()
 
     def volumes(self) -> bytes:
-        return json.dumps({"items": []}).encode()
+        unreported = self._state.unreported
+        return json.dumps({"items": []} | ({"unreported": unreported} if unreported else {})).encode()
 
     def clients(self, after: int, limit: int) -> bytes:
         return json.dumps({"items": [], "revision": self._state.revision}).encode()

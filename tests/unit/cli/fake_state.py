@@ -33,6 +33,7 @@ class FakeState:
         self.singletons: dict[int, str] = {}
         #: The replicas that any drain finds no place for.
         self.stranded: list[dict[str, Any]] = []
+        self.unreported: list[int] = []
         self.services = FakeServices()
         self.events: list[dict[str, Any]] = []
         self.first_kept = 1

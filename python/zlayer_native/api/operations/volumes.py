@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, TypedDict, cast
+from typing import TYPE_CHECKING, Literal, NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
@@ -90,6 +90,8 @@ class VolumesAnswer(TypedDict):
     items: list[VolumeSummary]
     #: What else the workers have on their disks, by node; at most 5,000.
     found: list[FoundVolume]
+    #: After a restore, the ids of the nodes that have not reported since, and may have volumes.
+    unreported: NotRequired[list[int]]
 
 
 class VolumeRemoved(TypedDict):
@@ -156,6 +158,7 @@ class VolumeOperations:
         with contextlib.suppress(ZLayerError):  # A leader of 0.2.0 knows no disks.
             disks = await self.core.admin_request({"volumes": {}})
             missing, found = {*disks["missing"]}, [*map(_found, disks["found"])]
+        recorded = parse(self.core.within(self.scope).volumes())
         items: list[VolumeSummary] = [
             {
                 **_located(
@@ -166,14 +169,17 @@ class VolumeOperations:
                 "is_missing": f"{one['service']}.{one['slot']}.{one['name']}" in missing,
                 "users": [*map(local_name, one["users"])],
             }
-            for one in parse(self.core.within(self.scope).volumes())["items"]
+            for one in recorded["items"]
         ]
         found = [one for one in found if self.scope in (None, one["project"])]
         for one in (one for one in items if one["is_missing"]):
             one["detail"] = "its node does not have its data"
         if sizes:
             await self.measure([*items, *found])
-        return {"items": items, "found": found}
+        answer: VolumesAnswer = {"items": items, "found": found}
+        if "unreported" in recorded:
+            answer["unreported"] = recorded["unreported"]
+        return answer
 
     async def on_node(self, node_id: int) -> list[VolumeSummary]:
         """Return the recorded volumes of one node."""

@@ -24,6 +24,8 @@ class Prunable(NamedTuple):
     with_replicas: list[Node]
     #: Kept; each with the names of its volumes.
     with_volumes: list[tuple[Node, str]]
+    #: Kept, because they have not reported since a restore, and may have volumes.
+    unreported: list[Node]
 
 
 def prunable(api: Api, gone: Sequence[Node], age_secs: float) -> Prunable:
@@ -32,24 +34,32 @@ def prunable(api: Api, gone: Sequence[Node], age_secs: float) -> Prunable:
     # The node of a server ends with the server: it would not come back with it.
     old = [node for node in gone if node["role"] == "worker" and node["since_ms"] <= before_ms]
     empty = [node for node in old if not is_lost_with_replicas(node)]
-    kept = with_volumes(api, empty)
-    kept_ids = {node["id"] for node, _ in kept}
+    kept, unknown = data_on(api, empty)
+    kept_ids = {node["id"] for node, _ in kept} | {node["id"] for node in unknown}
     removable = [node for node in empty if node["id"] not in kept_ids]
-    return Prunable(removable, [*filter(is_lost_with_replicas, old)], kept)
+    return Prunable(removable, [*filter(is_lost_with_replicas, old)], kept, unknown)
 
 
-def with_volumes(api: Api, nodes: Sequence[Node]) -> list[tuple[Node, str]]:
-    """Return the nodes that have named volumes, of any project, each with a list of them."""
-    names: dict[int, list[str]] = {}
+def data_on(api: Api, nodes: Sequence[Node]) -> tuple[list[tuple[Node, str]], list[Node]]:
+    """Return the nodes with named volumes of any project, and those whose disks are not known.
+
+    Each of the former comes with the names of its volumes.
+    """
     try:
         listed = api.everywhere().get(VOLUMES)
-        for one in (*listed["items"], *listed.get("found", ())):
-            project = "" if one["project"] == "default" else f"{one['project']}/"
-            names.setdefault(one["node_id"], []).append(project + one["name"])
     except ApiError as error:
         if error.code != "not_found":  # An earlier release has no volumes.
             raise
-    return [(node, ", ".join(names[node["id"]])) for node in nodes if node["id"] in names]
+        return [], []
+    names: dict[int, list[str]] = {}
+    for volume in (*listed["items"], *listed.get("found", ())):
+        project = "" if volume["project"] == "default" else f"{volume['project']}/"
+        names.setdefault(volume["node_id"], []).append(project + volume["name"])
+    unknown = {*listed.get("unreported", ())} - names.keys()
+    return (
+        [(node, ", ".join(names[node["id"]])) for node in nodes if node["id"] in names],
+        [node for node in nodes if node["id"] in unknown],
+    )
 
 
 def is_lost_with_replicas(node: Node) -> bool:

@@ -87,8 +87,8 @@ class Administration(Connection):
     ) -> list[Node]:
         """Remove the workers that have been `Left` or `Unreachable` for long; return them.
 
-        Workers with named volumes, and unreachable ones that still have replicas, are kept. A
-        warning is logged for each.
+        Workers with named volumes, those that have not reported since a restore, and unreachable
+        ones that still have replicas, are kept. A warning is logged for each.
 
         Args:
             older_than: seconds, or text such as `30d`.
@@ -102,6 +102,8 @@ class Administration(Connection):
             _log.warning("a node was not pruned: replicas may still run there", node=node["id"])
         for node, volumes in found.with_volumes:
             _log.warning("a node was not pruned: it has volumes", node=node["id"], volumes=volumes)
+        for node in found.unreported:
+            _log.warning("a node was not pruned: no report since the restore", node=node["id"])
         if dry_run:
             return [*map(Node.of, found.removable)]
         removed = []

@@ -29,6 +29,9 @@ struct VolumeView<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct VolumeList<'a> {
     items: Vec<VolumeView<'a>>,
+    /// Nodes of a restored backup that have not reported since, and may have other volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unreported: Vec<NodeId>,
 }
 
 impl<'a> VolumeList<'a> {
@@ -46,7 +49,7 @@ impl<'a> VolumeList<'a> {
                 users: state.volume_users(service, name).map(|user| user.name.as_str()).collect(),
             })
         });
-        Self { items: items.collect() }
+        Self { items: items.collect(), unreported: state.unreported_nodes().collect() }
     }
 }
 

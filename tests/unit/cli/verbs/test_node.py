@@ -289,6 +289,18 @@ def test_prune_keeps_a_lost_node_with_replicas_and_remove_tells_the_price(
     assert (removed.out, "run twice" in removed.err) == ("removed 1003 (w03)\n", True)
 
 
+def test_prune_keeps_a_node_that_may_have_volumes_after_a_restore(zlayerd, cluster):
+    cluster.state.clock["time_ms"] = 1_750_000_000_000
+    for node_id in (1003, 1004):
+        cluster.state.add_node(node_id, f"w{node_id}", "Left", since_ms=1)
+    cluster.state.unreported = [1003]
+    pruned = zlayerd("node", "prune", "--older-than", "1h", "--state", "Left", "-y")
+    assert "kept 1003 (w1003): not heard from since the restore" in pruned.err
+    assert (1003 in cluster.state.nodes, 1004 in cluster.state.nodes) == (True, False)
+    removed = zlayerd("node", "remove", "1003", "-y")
+    assert (removed.out, "starts empty" in removed.err) == ("removed 1003 (w1003)\n", True)
+
+
 def test_a_node_that_comes_back_meanwhile_is_kept(
     zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -71,7 +71,13 @@ def remove(
     with remote.connect() as api:
         found = choice.find(api)
         found.check()
-        for node, volumes in pruning.with_volumes(api, found.nodes):
+        with_volumes, unreported = pruning.data_on(api, found.nodes)
+        if unreported:
+            output.note(
+                f"warning: nothing was heard of {named(unreported)} since the restore. A volume"
+                " that was made there after the backup is forgotten, and its slot starts empty"
+            )
+        for node, volumes in with_volumes:
             output.note(
                 f"warning: {named([node])} has the volumes {volumes}; without it, their slots"
                 " wait until the volumes are adopted, imported or removed. Data that is only"
@@ -98,7 +104,8 @@ def prune(
 
     The age is measured in cluster time, not by this machine's clock. Set `cluster.node_retention`
     to have the leader remove such workers automatically. Neither removes an Unreachable worker that
-    still has replicas assigned, such as a singleton, nor a worker with named volumes.
+    still has replicas assigned, such as a singleton, nor a worker with named volumes, nor one that
+    has not reported since a restore.
 
     Examples:
         zlayerd node prune --older-than 30d --dry-run
@@ -114,7 +121,7 @@ def prune(
     check_can_ask(yes or dry_run)
     with remote.connect() as api:
         found = choice.find(api)
-        found.nodes, awaited, with_volumes = pruning.prunable(api, found.nodes, age_secs)
+        found.nodes, awaited, with_volumes, unreported = pruning.prunable(api, found.nodes, age_secs)
         if awaited:
             output.note(
                 f"kept {named(awaited)}: replicas may still run there; once the machine is off, use"
@@ -122,6 +129,11 @@ def prune(
             )
         for node, volumes in with_volumes:
             output.note(f"kept {named([node])}: it has the volumes {volumes}")
+        if unreported:
+            output.note(
+                f"kept {named(unreported)}: not heard from since the restore, so there may be"
+                " volumes; if the machine is gone for good, use `zlayerd node remove NODE`"
+            )
         _remove(api, choice, found, yes, dry_run, form)
 
 

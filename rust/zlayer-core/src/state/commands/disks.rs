@@ -26,6 +26,11 @@ impl State {
         })
     }
 
+    /// Return the nodes of a restored backup that have not reported their disks since.
+    pub fn unreported_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.disks.unreported.iter().copied()
+    }
+
     /// Whether a node has volumes or found data, or has not said so since a restore.
     pub(crate) fn may_have_data(&self, node: NodeId) -> bool {
         self.disks.unreported.contains(&node)
