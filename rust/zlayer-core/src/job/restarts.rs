@@ -67,6 +67,11 @@ impl RunRecord {
         policy: &RetryPolicy,
         at_ms: UnixMs,
     ) {
+        // A gang that has run out of memory would only do so again.
+        let failure = self.gang.as_ref().and_then(|gang| gang.failure.as_ref());
+        if failure.is_some_and(|failure| failure.end == TaskEnd::OutOfMemory) {
+            return;
+        }
         let requeues = RetryPolicy { retries: REQUEUES_MAX, ..*policy };
         for index in tasks.first..=tasks.last() {
             let task = Tasks { first: index, count: 1, ..tasks };

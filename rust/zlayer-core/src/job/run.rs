@@ -288,6 +288,13 @@ impl RunRecord {
         });
         match (&mut self.gang, failure) {
             (Some(gang), None) if *end == TaskEnd::Succeeded => gang.finished += tasks.count,
+            // The member that asked for a requeue had only seen this one die.
+            (Some(gang), Some(failure))
+                if gang.ready_ms.is_some() && *end == TaskEnd::OutOfMemory =>
+            {
+                (gang.is_lost, gang.ready_ms, gang.failure) = (false, None, None);
+                self.fail_member(tasks, failure);
+            }
             // A member that is being stopped fails because the others are gone.
             (Some(_), _) if was_told => {}
             (Some(_), Some(failure)) => self.fail_member(tasks, failure),

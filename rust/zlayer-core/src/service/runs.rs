@@ -106,7 +106,11 @@ impl ServiceRecord {
                 one.is_met &= run.needed_outputs.contains_key(name);
             }
             let spec = self.versions.get(&run.version).map(|version| &version.spec);
+            // Nobody has retried this run, so the tasks that were cancelled singly stay so.
+            let cancelled = std::mem::take(&mut run.cancelled);
             run.reopen(spec.map_or(0, |spec| spec.retry_policy().retries), at_ms);
+            run.cancelled = cancelled;
+            run.end_cancelled();
             if let Some(needs) = &mut run.needs {
                 needs.bound = bound;
             }

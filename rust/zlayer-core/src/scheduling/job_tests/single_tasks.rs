@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::rig::{Rig, array, gang, job};
+use super::rig::{Rig, TICK, array, gang, job};
 use crate::command::Command;
 use crate::job::{JobSpec, JobVerb, NeededEnd, REQUEUES_MAX, RunState, TaskEnd};
 use crate::project::ProjectRecord;
@@ -143,6 +143,39 @@ fn an_exit_code_requeues_a_task_or_its_gang_after_a_growing_delay() {
         assert_eq!((restarts(&rig, 1), restarts(&rig, 0)), (vec![0, 1, 2], of_other));
         rig.assert_fences_rise();
     }
+}
+
+#[test]
+fn a_gang_that_runs_out_of_memory_fails_whichever_member_ends_first() {
+    for (asks_ms, dies_ms) in [(100, 100 + TICK), (100 + TICK, 100), (100, 100)] {
+        for dying in [0, 1] {
+            let mut rig = Rig::at_level(7, &[1, 1], 0);
+            rig.program = Box::new(move |start| {
+                let dies = (dies_ms, TaskEnd::OutOfMemory);
+                if start.task == dying { dies } else { (asks_ms, TaskEnd::Exit(75)) }
+            });
+            rig.apply("a", job(1, JobSpec { requeue_on: vec![75], ..gang(2) }));
+            let run = rig.finish("a", 5_000);
+            assert_eq!((run.state(), rig.starts.len()), (RunState::Failed, 2));
+            assert_eq!(run.failures[0].first.end, TaskEnd::OutOfMemory);
+        }
+    }
+}
+
+#[test]
+fn a_cancelled_task_stays_so_when_its_run_is_revived() {
+    let mut rig = Rig::at_level(7, &[1], 0);
+    rig.program = Box::new(|_| (500, TaskEnd::Exit(1)));
+    rig.apply("a", job(1, array(1)));
+    rig.apply("next", Spec { needs: vec!["a".into()], ..job(1, array(3)) });
+    rig.pass(200);
+    rig.tell("next", cancel(&[[1, 1]])).unwrap();
+    assert_eq!(rig.finish("next", 3_000).state(), RunState::Cancelled);
+    rig.program = Box::new(|_| (100, TaskEnd::Succeeded));
+    rig.tell("a", JobVerb::Retry { run: None }).unwrap();
+    rig.pass(3_000);
+    assert_eq!(rig.started("next"), [0, 2]);
+    assert_eq!((rig.run("next").state(), rig.run("next").succeeded), (RunState::Cancelled, 2));
 }
 
 #[test]
