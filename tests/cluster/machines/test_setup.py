@@ -180,5 +180,7 @@ def test_a_single_node_runs_jobs_and_a_laptop_reaches_it(host: Machine):
     (create,) = re.findall(r"`(zlayerd api-token create .*)`", said)
     (connect,) = re.findall(r"^  (zlayerd context add .*)", said, re.MULTILINE)
     assert "Ready" in host.run(f"{create}; {connect}; zlayerd node ls")
+    waits = host.run("grep ^ExecStartPre= /etc/systemd/system/zlayerd-guard.service")
+    assert waits.split()[-1] == "/var/lib/zlayerd/cluster"
     assert host.run("zlayerd setup server").startswith("nothing to change\n")
     assert not failures(host)

@@ -67,7 +67,9 @@ class FakeCore:
 
     def volumes(self) -> bytes:
         unreported = self._state.unreported
-        return json.dumps({"items": []} | ({"unreported": unreported} if unreported else {})).encode()
+        return json.dumps(
+            {"items": []} | ({"unreported": unreported} if unreported else {})
+        ).encode()
 
     def clients(self, after: int, limit: int) -> bytes:
         return json.dumps({"items": [], "revision": self._state.revision}).encode()

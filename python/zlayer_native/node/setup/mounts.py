@@ -4,10 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 FSTAB, _MOUNTED = Path("/etc/fstab"), Path("/proc/self/mounts")
+#: Options and types of mounts that can fail without stopping a boot.
+_LATE = {
+    "nofail",
+    "noauto",
+    "_netdev",
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "ceph",
+    "glusterfs",
+    "lustre",
+}
 
 
 def missing_mount(folder: Path) -> Path | None:
@@ -16,14 +29,19 @@ def missing_mount(folder: Path) -> Path | None:
     return next((point for point, _ in _above(folder, FSTAB) if point not in mounted), None)
 
 
-def late_mount_units(folder: Path) -> list[str]:
-    """Return the units of the mounts above a folder that a boot does not wait for."""
-    late = {"nofail", "noauto", "_netdev"}
-    return [_unit_name(point) for point, options in _above(folder, FSTAB) if options & late]
+def late_mount_units(folders: Iterable[Path]) -> list[str]:
+    """Return the units of the mounts above some folders that a boot does not wait for."""
+    above = (mount for folder in folders for mount in _above(folder, FSTAB))
+    return [*dict.fromkeys(_unit_name(point) for point, options in above if options & _LATE)]
+
+
+def is_automounted(folder: Path) -> bool:
+    """Whether systemd mounts a folder's disk when it is used."""
+    return any("x-systemd.automount" in options for _, options in _above(folder, FSTAB))
 
 
 def _above(folder: Path, table: Path) -> Iterator[tuple[Path, set[str]]]:
-    """Yield the mount points and options of a table's lines that hold a folder, but for `/`."""
+    """Yield the mounts of a table that hold a folder, but for `/`, with their type and options."""
     with contextlib.suppress(OSError):
         ways = (folder, folder.resolve())
         for line in table.read_text(errors="replace").splitlines():
@@ -32,7 +50,7 @@ def _above(folder: Path, table: Path) -> Iterator[tuple[Path, set[str]]]:
                 continue
             point = Path(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), fields[1]))
             if point != point.parent and any(way.is_relative_to(point) for way in ways):
-                yield point.resolve(), set("".join(fields[3:4]).split(","))
+                yield point.resolve(), set(",".join(fields[2:4]).split(","))
 
 
 def _unit_name(point: Path) -> str:

@@ -20,7 +20,6 @@ from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refu
 from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
 from zlayer_native.node.setup.daemon import UNITS, account, is_profile_loaded
 from zlayer_native.node.setup.managed_file import ManagedFile
-from zlayer_native.node.setup.mounts import late_mount_units
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import CONFIGS, Rejoin, Target, decide, proxy_file
@@ -137,24 +136,26 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
 
 
 def plan_record(role: str) -> list[Step]:
-    """Return the step that ties a daemon to the cluster that it has just made or joined."""
+    """Return the step that ties a daemon and its guard to the cluster that it has just entered."""
     target = decide(Request(role=role))
+    *others, with_id = _unit_files(target)
     if target.config_text is not None:
-        file, text = ManagedFile.read(target.config_file), target.config_text
-    else:
-        *_, (file, text) = _unit_files(target)
-    if file.is_edited or file.is_based_on(text):
+        with_id = ManagedFile.read(target.config_file), target.config_text
+    files = [with_id, *((file, text) for file, text in others if file.path.parent == UNITS)]
+    files = [(file, text) for file, text in files if not (file.is_edited or file.is_based_on(text))]
+    if not files:
         return []
 
     def record() -> None:
-        before = file.path.stat()
-        file.write(text)
-        # The running daemon is in that cluster, so `check_restart` has no change to report.
-        os.utime(links.without_links(file.path), ns=(before.st_atime_ns, before.st_mtime_ns))
-        if file.path.parent == UNITS:
+        for file, text in files:
+            before = file.path.stat()
+            file.write(text)
+            # The running daemon is in that cluster, so `check_restart` has no change to report.
+            os.utime(links.without_links(file.path), ns=(before.st_atime_ns, before.st_mtime_ns))
+        if any(file.path.parent == UNITS for file, _ in files):
             systemctl.run("systemctl", "daemon-reload")
 
-    return [Step(f"record the cluster's id in {file.path}", record)]
+    return [Step(f"record the cluster's id in {files[0][0].path}", record)]
 
 
 def _join(target: Target, line: str, servers: Sequence[str]) -> Step:
@@ -244,8 +245,8 @@ def _unit_files(target: Target) -> Iterator[tuple[ManagedFile, str]]:
         user=daemon.user,
         profile=name if has_profile else None,
         variable_lines=daemon.variable_lines,
-        late_mounts=late_mount_units(target.config.data_dir),
-        identity=getattr(target.config.cluster, "identity_dir", None),
+        # A worker joins before its first start, but a first server makes its keys then.
+        identity=target.state.folder if daemon.role == "worker" or target.state.is_member else None,
     )
     if has_profile:
         yield ManagedFile.read(_PROFILES / name), units.PROFILE.format(name=name)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.node.setup.mounts import is_automounted, late_mount_units
 from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 from zlayer_native.system.machine.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.system.processes import exits
@@ -178,8 +179,7 @@ class Unit:
         has_low_port: whether it listens on a port below 1024.
         profile: name of its AppArmor profile, if it needs one.
         variable_lines: lines that set its variables, from the unit that this one replaces.
-        late_mounts: units of its folders' mounts that a boot does not wait for.
-        identity: the identity folder of a worker that has joined before its first start.
+        identity: a folder of its keys that exists before it starts, if its disk is mounted.
 
     Raises:
         ConfigError: the user is not a user's name, or a folder is relative.
@@ -195,7 +195,6 @@ class Unit:
     has_low_port: bool = False
     profile: str | None = None
     variable_lines: Sequence[str] = ()
-    late_mounts: Sequence[str] = ()
     identity: Path | None = None
 
     def __post_init__(self) -> None:
@@ -236,7 +235,8 @@ class Unit:
             secs = self.stop_secs + _REPLICAS_SECS + STORE_AT_STOP_SECS + _GOODBYE_SECS
             body = _WITH_REPLICAS.format(stop_secs=secs) + self._of_replicas()
             body += _LOW_PORTS if self.has_low_port and self.user not in ("root", "0") else ""
-        late = _LATE_MOUNTS.format(" ".join(self.late_mounts)) if self.late_mounts else ""
+        late_mounts = late_mount_units(self._required_folders())
+        late = _LATE_MOUNTS.format(" ".join(late_mounts)) if late_mounts else ""
         return head + body + _TAIL.format(late_mounts=late, wanted_by="multi-user.target")
 
     def guard_text(self, command: Sequence[str]) -> str:
@@ -267,12 +267,20 @@ class Unit:
             yield "ExecStartPre=" + " ".join(map(_quoted, words))
 
     def _mounts(self) -> str:
-        """Name the folders, the program and its configuration, and where their links lead."""
+        return "RequiresMountsFor=" + " ".join(map(str, self._required_folders()))
+
+    def _required_folders(self) -> list[Path]:
+        """Return the folders of the data, program and configuration, and where their links lead.
+
+        systemd never repeats a start that has failed for a mount. Without that dependency it does,
+        and each try makes an automount try again.
+        """
         files = [word for before, word in itertools.pairwise(self.command) if before == "--config"]
         paths = [*self.folders, *(Path(file).parent for file in (self.command[0], *files))]
         ways = [way for path in paths for way in (os.path.normpath(path), os.path.realpath(path))]
         ways.append(str(Path(os.path.realpath(self.command[0])).parent))
-        return "RequiresMountsFor=" + " ".join(filter(_PLAIN.fullmatch, dict.fromkeys(ways)))
+        folders = map(Path, filter(_PLAIN.fullmatch, dict.fromkeys(ways)))
+        return [folder for folder in folders if not is_automounted(folder)]
 
     def _of_replicas(self) -> str:
         is_same = self.replica_user in (None, self.user)

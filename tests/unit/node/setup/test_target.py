@@ -17,6 +17,7 @@ from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import Rejoin, Target, decide
+from zlayer_native.node.setup.unit_text import Unit
 
 SERVERS = {"cluster.servers": ["10.0.0.1:3670"]}
 
@@ -331,8 +332,16 @@ def test_a_disk_that_is_not_mounted_stops_a_setup(root: Path):
     put(root / "fstab", f"LABEL=a {root}/disk ext4 defaults\nLABEL=b /srv/a-b\\040c xfs nofail 0 2")
     with pytest.raises(ConfigError, match="disk, which is not mounted"):
         new_worker(data_dir=f"{root}/disk/zlayerd")
-    assert mounts.late_mount_units(root / "disk/zlayerd") == []
-    assert mounts.late_mount_units(Path("/srv/a-b c/data")) == [r"srv-a\x2db\x20c.mount"]
+    assert mounts.late_mount_units([root / "disk/zlayerd"]) == []
+    assert mounts.late_mount_units([Path("/srv/a-b c/data")]) == [r"srv-a\x2db\x20c.mount"]
+
+
+def test_a_unit_starts_after_all_if_one_of_its_mounts_has_failed(root: Path):
+    put(root / "fstab", "a:/ /nfs nfs defaults\nb:/ /auto nfs x-systemd.automount\nc /c xfs nofail")
+    command = ["/nfs/venv/bin/zlayerd", "worker", "--config", "/auto/zlayer/worker.toml"]
+    lines = Unit(role="worker", command=command, user="root", folders=[Path("/c/d")]).text()
+    assert "\nRequiresMountsFor=/c/d /nfs/venv/bin\n" in lines
+    assert "\nWantedBy=c.mount nfs.mount\n" in lines
 
 
 def test_a_new_worker_gets_the_proxy_but_no_password_unasked(root: Path):

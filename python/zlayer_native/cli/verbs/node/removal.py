@@ -121,7 +121,9 @@ def prune(
     check_can_ask(yes or dry_run)
     with remote.connect() as api:
         found = choice.find(api)
-        found.nodes, awaited, with_volumes, unreported = pruning.prunable(api, found.nodes, age_secs)
+        found.nodes, awaited, with_volumes, unreported = pruning.prunable(
+            api, found.nodes, age_secs
+        )
         if awaited:
             output.note(
                 f"kept {named(awaited)}: replicas may still run there; once the machine is off, use"
