@@ -775,6 +775,8 @@ class VolumeList(TypedDict):
     """All named volumes, sorted by service, slot and name."""
 
     items: list[VolumeView]
+    unreported: NotRequired[list[int]]
+    """Nodes of a restored backup that have not reported since, and may have other volumes."""
 
 
 class LocksPage(TypedDict):
