@@ -25,11 +25,11 @@ EVERYWHERE = {
         cpu_count defpath devnull dup dup2 environ error execve execvpe fchmod fchown fdatasync
         fdopen fork fsdecode fsencode fspath fstat fstatvfs fsync get_exec_path get_terminal_size
         getcwd getegid geteuid getgid getgrouplist getgroups getloadavg getpid getppid getuid isatty
-        kill killpg lchown link listdir lseek lstat major makedirs minor mkdir mkfifo open openpty
-        pardir path pathsep pipe posix_spawn pwrite read readlink register_at_fork rename replace
-        rmdir scandir sched_getaffinity sep set_blocking set_inheritable setegid seteuid setgid
-        setgroups setsid setuid stat stat_result statvfs strerror symlink sysconf umask uname unlink
-        urandom utime waitid waitpid waitstatus_to_exitcode walk write
+        kill killpg lchown link listdir lseek lstat major makedirs minor mkdir mkfifo name open
+        openpty pardir path pathsep pipe posix_spawn pwrite read readlink register_at_fork rename
+        replace rmdir scandir sched_getaffinity sep set_blocking set_inheritable setegid seteuid
+        setgid setgroups setsid setuid stat stat_result statvfs strerror symlink sysconf umask uname
+        unlink urandom utime waitid waitpid waitstatus_to_exitcode walk write
     """,
     "resource": """
         RLIMIT_CORE RLIMIT_DATA RLIMIT_NOFILE RLIM_INFINITY getrlimit setrlimit
