@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 import typer
 
+from zlayer_native.cli.verbs.job import local_files, removing
 from zlayer_native.cli.verbs.job.run_keys import keeping, requirements_of
 from zlayer_native.cli.verbs.job.submitting import submit
 from zlayer_native.errors import ApiError
@@ -83,3 +84,18 @@ def test_keys_that_a_server_refuses_are_left_out_whatever_its_words(known: set[s
     job = {"exec": ["true"], "wait_for_reader": True, "keep_results_for": "7d"}
     assert submit(api, "one", job, is_generated=True).run == 4
     assert api.put_repeatable.call_args.args[1].keys() == {"exec", *known}
+
+
+def test_hints_touch_no_absolute_path_since_its_mount_may_hang(monkeypatch):
+    monkeypatch.setattr(local_files.os.path, "isfile", is_file := Mock(return_value=False))
+    words = ["/nfs/tool", "job.sh", "/nfs/data"]
+    local_files.note_directives(words)
+    local_files.note_backslashes(words)
+    local_files.note_not_shipped(words)
+    assert {call.args[0] for call in is_file.call_args_list} == {"job.sh"}
+
+
+def test_a_removal_names_the_owners_if_there_are_several():
+    jobs = [{"name": owner[0], "owner": owner, "active_runs": 0} for owner in ("lee", "kim")]
+    assert removing._question(jobs) == "Remove 2 jobs (l, k) of 2 owners (kim, lee)?"
+    assert removing._question(jobs[:1]) == "Remove job l?"

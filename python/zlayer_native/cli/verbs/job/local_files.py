@@ -13,8 +13,10 @@ _HEAD_BYTES = 4096
 
 
 def _named(words: Sequence[str]) -> Iterator[str]:
+    """Yield the words that name files from the current folder. An absolute path may hang here."""
+    relative = (word for word in words if not word.startswith("/"))
     # Path.is_file raises for a word that is too long to be a name.
-    return (word for word in words if os.path.isfile(word))  # noqa: PTH113
+    return (word for word in relative if os.path.isfile(word))  # noqa: PTH113
 
 
 def note_directives(words: Sequence[str]) -> None:
@@ -29,14 +31,13 @@ def note_directives(words: Sequence[str]) -> None:
 
 def note_backslashes(words: Sequence[str]) -> None:
     """Say that a path as Windows writes it, such as PowerShell completes, names no file there."""
-    for name in _named(words):
-        if os.sep != "/" and os.sep in name:
-            output.note(f"the command runs on Linux, where {name} is no path: write it with /")
+    for name in _named([word for word in words if os.sep != "/" and os.sep in word]):
+        output.note(f"the command runs on Linux, where {name} is no path: write it with /")
 
 
 def note_not_shipped(words: Sequence[str]) -> None:
     """Say that a task without an artifact lacked a file of the current folder."""
     for name in _named(words):
-        if not name.startswith(("/", "..")):
+        if not name.startswith(".."):
             output.note(f"{name} is here, but the task did not have it: add `--artifact .`")
             return

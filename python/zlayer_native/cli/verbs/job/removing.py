@@ -96,5 +96,7 @@ def _read(api: Api, names: list[str]) -> list[dict[str, Any]]:
 def _question(jobs: list[dict[str, Any]]) -> str:
     named = ", ".join(job["name"] for job in jobs[:_NAMED_MAX]) + ", ..." * (len(jobs) > _NAMED_MAX)
     what, whose = (f"{len(jobs)} jobs ({named})", "their") if jobs[1:] else (f"job {named}", "its")
+    if len(owners := sorted({job["owner"] for job in jobs if job.get("owner")})) > 1:
+        what += f" of {len(owners)} owners ({', '.join(owners[:_NAMED_MAX])})"
     active = sum(job["active_runs"] for job in jobs)
     return f"Remove {what}{f' and cancel {active} of {whose} runs' * bool(active)}?"
