@@ -10,7 +10,7 @@ import time
 from zlayer_native.client.slurm.launcher import environment, files, processes, requests
 from zlayer_native.client.slurm.launcher.channel import Channel, Message
 from zlayer_native.client.slurm.launcher.layout import Demand
-from zlayer_native.client.slurm.launcher.node import CHECK_SECS, TIME_LIMIT, Node
+from zlayer_native.client.slurm.launcher.node import CHECK_SECS, NODE_FAILURE, TIME_LIMIT, Node
 from zlayer_native.client.slurm.launcher.plan import REQUEUE_CODE, Refusal
 from zlayer_native.client.slurm.launcher.steps import Steps
 
@@ -133,9 +133,10 @@ class FirstNode:
         elif message["kind"] == "stopping":
             self._stop(message["reason"], requeues=True)
         elif message["kind"] == "closed":
-            self._stop("NODE FAILURE", requeues=True)
+            self._stop(NODE_FAILURE, requeues=True)
             self._kill_later()
-            self._steps.announce_loss(next(n for n, one in self._links.items() if one is link))
+            rank = next(rank for rank, known in self._links.items() if known is link)
+            self._steps.announce_loss(rank, has_failed=self._reason == NODE_FAILURE)
         else:
             self._act(link, message)
 

@@ -16,14 +16,14 @@ from zlayer_native.client.slurm.launcher.tasks import Tasks
 _LIMIT_MARGIN_SECS = 2.0
 #: Seconds between checks of the processes that were asked to end.
 CHECK_SECS = 0.1
-TIME_LIMIT = "TIME LIMIT"
+TIME_LIMIT, NODE_FAILURE = "TIME LIMIT", "NODE FAILURE"
 #: Slurm's words for the causes of a stop.
 _REASONS = {
     "cancelled": "",
     "removed": "",
     "preempted": "PREEMPTION",
     "requeued": "JOB REQUEUE",
-    "gang_broken": "NODE FAILURE",
+    "gang_broken": NODE_FAILURE,
 }
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from zlayer_native.client.slurm.launcher.channel import Channel, Message, accept_all
 from zlayer_native.client.slurm.launcher.folder import open_socket
-from zlayer_native.client.slurm.launcher.node import Node
+from zlayer_native.client.slurm.launcher.node import TIME_LIMIT, Node
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
 
@@ -40,5 +40,10 @@ def _control(
         return
     if request["kind"] == "requeue" and not node.plan.get("requeue", True):
         raise Refusal(f"job {slurm['SLURM_JOB_ID']} can't be requeued: it has --no-requeue")
+    if request["kind"] == "requeue" and node.is_stopping and node.stop_reason() == TIME_LIMIT:
+        raise Refusal(
+            f"job {slurm['SLURM_JOB_ID']} can't be requeued: it has reached its time limit."
+            " Have it signalled before that, as with --signal=B:TERM@60"
+        )
     act(caller, {**request, "only": found[2] and int(found[2])})
     caller.send({"kind": "accepted"})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 
 from zlayer_native.client.slurm.launcher.channel import CHUNK_BYTES, Channel, Message
@@ -21,6 +22,7 @@ from zlayer_native.client.slurm.launcher.srun_output import Output
 _PASSED_ON = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGINT)
 #: As under Slurm, these kill the step.
 _ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+_MPI_LIBRARY, _LINKS_BYTES = re.compile(rb"\0libmpi\w*\.so"), 4 << 20
 
 
 def srun(words: list[str], folder: str) -> int:
@@ -81,7 +83,7 @@ class _Step:
         elif kind == "exit":
             self._exited(node, message["rank"], message["code"])
         elif kind in ("done", "lost") and node in self._nodes:
-            self._done(node, is_lost=kind == "lost")
+            self._done(node, message)
         elif kind == "waiting" and "quiet" not in self._options.given:
             _say("the step waits for cores or GPUs that other steps hold; --overlap shares them")
         elif kind == "aborted":
@@ -98,6 +100,11 @@ class _Step:
             for order in orders
             for task in order["tasks"]
         }
+        if len(tasks) > 1 and _is_mpi_program(self._options.command[0]):
+            _say(
+                f"warning: {self._options.command[0]} is an MPI program, and there is no PMI: its"
+                f" {len(tasks)} tasks will not find each other. Start it with mpirun instead"
+            )
         source = given.get("input", "all")
         if source.lower() not in ("all", "none") and not source.isdecimal():
             path, *others = {file_name(source, env) for env in tasks.values()}
@@ -144,13 +151,13 @@ class _Step:
             if self._options.number("kill-on-bad-exit"):
                 self._end(f"task {rank} has failed")
 
-    def _done(self, node: int, *, is_lost: bool) -> None:
+    def _done(self, node: int, message: Message) -> None:
         order = self._nodes.pop(node)
         for task in order["tasks"]:
             self._output.flush(task["rank"])
         self._taken(node, wants_more=False)
-        if is_lost:
-            self._is_cut_short = True
+        self._is_cut_short |= message["kind"] == "lost"
+        if message.get("has_failed"):
             _say(f"error: Node failure on {order['env']['SLURMD_NODENAME']}")
 
     def _taken(self, node: int, *, wants_more: bool) -> None:
@@ -175,6 +182,16 @@ class _Step:
         self._watch_input()
         for node in self._readers:
             self._send(node, {"kind": "input", "data": data})
+
+
+def _is_mpi_program(name: str) -> bool:
+    """Whether a program is linked to an MPI library, whose name is then near its start."""
+    for folder in [""] if "/" in name else os.get_exec_path():
+        path = os.path.join(folder, name)
+        if os.path.isfile(path):
+            with contextlib.suppress(OSError), open(path, "rb") as program:
+                return bool(_MPI_LIBRARY.search(program.read(_LINKS_BYTES)))
+    return False
 
 
 def _say(text: str) -> None:

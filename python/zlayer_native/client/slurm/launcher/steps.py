@@ -58,10 +58,10 @@ class Steps:
         for step in self.running.values():
             step.srun.send({"kind": "aborted"})
 
-    def announce_loss(self, node: int) -> None:
-        """Tell each `srun` not to wait for a node."""
+    def announce_loss(self, node: int, *, has_failed: bool) -> None:
+        """Tell each `srun` not to wait for a node, which has failed or was killed with the job."""
         for step in self.running.values():
-            step.srun.send({"kind": "lost", "node": node})
+            step.srun.send({"kind": "lost", "node": node, "has_failed": has_failed})
 
     def _place(self, srun: Channel, demand: Demand) -> bool:
         holding = (step.shares for step in self.running.values() if not step.demand.overlaps)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import signal
 import socket
 import ssl
@@ -63,6 +64,19 @@ def test_the_end_of_one_node_ends_the_other(job: Job, rank, number, requeue, cod
     job.nodes[rank].send_signal(number)
     assert job.codes() == codes
     assert job.text(f"saved-{1 - rank}") == "TERM\n"
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_node_that_is_killed_at_the_end_of_a_stop_has_not_failed(job: Job, is_stopped):
+    task = "trap '' TERM; : >started-$SLURM_PROCID; test $SLURM_PROCID = 0 || await never"
+    job.start(f"trap : TERM; srun bash -c {shlex.quote(task)}", nodes=2)
+    job.wait_for("started-0", "started-1")
+    if is_stopped:
+        job.nodes[0].terminate()
+        eventually(lambda: "CANCELLED" in job.text("err"), within=PATIENCE, what="the stop")
+    job.nodes[1].kill()
+    job.codes()
+    assert ("Node failure" in job.text("err")) != is_stopped
 
 
 def test_only_a_node_with_the_jobs_key_joins(job: Job):

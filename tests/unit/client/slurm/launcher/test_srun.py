@@ -75,6 +75,13 @@ def test_a_step_that_is_refused_starts_nothing(job: Job):
     assert not (job.folder / "ran").exists()
 
 
+def test_copies_of_an_mpi_program_get_a_warning(job: Job):
+    (job.folder / "solver").write_bytes(b"#!/bin/sh\nexit\n\0libmpi.so.40\0")
+    (job.folder / "solver").chmod(0o755)
+    job.run("srun -n1 ./solver; srun -n2 true; srun -n2 ./solver")
+    assert job.text("err").count("is an MPI program") == 1
+
+
 def test_output_that_cannot_be_written_fails_the_step(job: Job):
     assert job.run("srun -o /dev/full echo lost; echo $?") == ["1"]
     assert "No space left" in job.text("err")
