@@ -66,6 +66,7 @@ VALUES = {
     "job apply -f FILE": ["job apply -f job.yaml"],
     "-f FILE": ["-f app/service.yaml"],
     "--from-folder {folder}": ["--from-folder passwords"],
+    "put {secret} FILE": ["put key"],  # `follow` names the file.
     "FOLDER": ["app"],
     "PATH": ["/data"],
     "RESOURCE=AMOUNT": ["gpu=8"],

@@ -53,7 +53,10 @@ def srun(words: list[str], remote: Remote) -> int:
 def _request(options: srun_options.Options) -> Request:
     """Give the job's options to `sbatch`, and the step's to an `srun` in that job."""
     if "jobid" in options.given:
-        raise ConfigError("--jobid: enter a running job with `zlayerd exec -it JOB.0 -- bash`")
+        raise ConfigError(
+            "--jobid: enter a running job with `zlayerd exec NAME.0 -- COMMAND`, where NAME is its"
+            " number; add -it for a shell"
+        )
     of_job = [
         "--wait",
         "--no-requeue",

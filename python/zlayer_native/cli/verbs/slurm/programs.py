@@ -28,7 +28,9 @@ def write_programs(folder: Path) -> None:
         NotSupported: on Windows.
     """
     if sys.platform == "win32":
-        raise NotSupported("Windows can't run these programs: put `zlayerd slurm` before a command")
+        raise NotSupported(
+            "Windows can't run these programs: use zlayerd slurm squeue and the like"
+        )
     head = _shebang() + _MARK
     try:
         if taken := [name for name in SLURM_COMMANDS if _is_foreign(folder / name)]:

@@ -36,7 +36,10 @@ def srun(words: list[str], folder: str) -> int:
         print(usage())
         return 0
     if "pty" in options.given:
-        raise Refusal("--pty: a step has no terminal; enter the job with `zlayerd exec -it`")
+        raise Refusal(
+            "--pty: a step has no terminal. Enter the job with `zlayerd exec NAME.0 -- COMMAND`,"
+            " where NAME is its number; add -it for a shell"
+        )
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         return _Step(options, env, folder).run()
