@@ -153,6 +153,8 @@ def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
             detail += f"; its log says: {last}"
         if state.is_refused:  # Another start would end the same way.
             again = f"To join again, run `{_JOIN_AGAIN[daemon.role]}` with a new token."
+            if daemon.role == "worker":
+                again += " On a clone, add --name, or it may get the name of the original."
             return failed("unit", f"{detail}\n{again}")
         return failed("unit", detail, f"systemctl enable {unit} && systemctl restart {unit}")
     if not state.is_enabled:
