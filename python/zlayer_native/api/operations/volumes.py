@@ -162,14 +162,18 @@ class VolumeOperations:
         items: list[VolumeSummary] = [
             {
                 **_located(
-                    one["service"], one["slot"], one["name"], one["node_id"], one["node_name"]
+                    volume["service"],
+                    volume["slot"],
+                    volume["name"],
+                    volume["node_id"],
+                    volume["node_name"],
                 ),
-                "created_ms": one["created_ms"],
-                "state": one["state"],
-                "is_missing": f"{one['service']}.{one['slot']}.{one['name']}" in missing,
-                "users": [*map(local_name, one["users"])],
+                "created_ms": volume["created_ms"],
+                "state": volume["state"],
+                "is_missing": f"{volume['service']}.{volume['slot']}.{volume['name']}" in missing,
+                "users": [*map(local_name, volume["users"])],
             }
-            for one in recorded["items"]
+            for volume in recorded["items"]
         ]
         found = [one for one in found if self.scope in (None, one["project"])]
         for one in (one for one in items if one["is_missing"]):

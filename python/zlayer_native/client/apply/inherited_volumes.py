@@ -31,7 +31,7 @@ async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> Non
             releases = (await backend.applications.show(app))["releases"]
     members = {part.name for part in parts}.union(*map(_names, releases))
     for part, key in added:
-        same = [one for one in listed if (one["service"], one["volume"]) == key]
+        same = [found for found in listed if (found["service"], found["volume"]) == key]
         volume = await _in_own_project(backend, same)
         if volume is None or _is_made_by(releases, part, volume):
             continue
@@ -63,7 +63,7 @@ async def _in_own_project(backend: ApplyBackend, volumes: Sequence[Document]) ->
 
     A caller without a project acts in `default`, but its list has the volumes of all projects.
     """
-    firsts = {one["project"]: one for one in reversed(volumes)}
+    firsts = {volume["project"]: volume for volume in reversed(volumes)}
     if DEFAULT in firsts or len(firsts) != 1:
         return firsts.get(DEFAULT)
     try:
@@ -79,5 +79,7 @@ def _names(release: Document) -> set[str]:
 
 def _is_made_by(releases: Sequence[Document], part: Part, volume: Document) -> bool:
     """Whether a slot's volume was made while its service was in one of these, newest first."""
-    then = next((one for one in releases if one["at_ms"] <= volume["created_ms"]), None)
-    return then is not None and not volume.get("shared") and part.name in _names(then)
+    current = next(
+        (release for release in releases if release["at_ms"] <= volume["created_ms"]), None
+    )
+    return current is not None and not volume.get("shared") and part.name in _names(current)

@@ -165,8 +165,8 @@ def _cancel_tasks(api: Api, name: str, body: dict[str, Any], form: Format, *, fo
         if "unknown field" in str(error):
             error.add_note("--task needs version 0.4.0 on all servers")
         raise
-    told = f"cancelled tasks {body['tasks']} of run {answer['run']}, unless they had ended"
-    display.change(form, answer, f"{name}: {told}")
+    summary = f"cancelled tasks {body['tasks']} of run {answer['run']}, unless they had ended"
+    display.change(form, answer, f"{name}: {summary}")
 
 
 def _cancelled(answer: dict[str, Any], kept: list[dict[str, Any]]) -> str:
