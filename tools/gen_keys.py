@@ -34,6 +34,7 @@ from pydantic import BaseModel
 SHORT_FORMS = {
     "artifact": "str | PathLike[str]",
     "each": "PathLike[str] | Sequence[str | float | PathLike[str]]",
+    "publish": "Sequence[str | int]",
     "restart": "str",
     "schedule": "str",
     "umask": "int",

@@ -217,6 +217,9 @@ class Job(Workload):
         elif self.gang and self.parallel not in (0, self.count):
             told = f"all {self.count} tasks of a gang run at once, got {self.parallel}"
             yield ("parallel",), field_error(told, "no such key with gang", sibling="gang")
+        if self.gang and self.network:
+            why = "the tasks of a gang reach each other on their nodes' network"
+            yield ("network",), field_error(why, "only one of them", sibling="gang")
         if isinstance(self.each, str | tuple) and self.count != 1:
             yield ("count",), field_error("each sets the number of tasks", "only one of them")
         if self.checkpoint and self.workdir is not None:

@@ -16,6 +16,7 @@ from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
 from zlayer_native.model.workload.files import FileName
+from zlayer_native.model.workload.network_fields import NETWORK_UNREADY_FIRST, Aliases, Published
 from zlayer_native.model.workload.workload import Errors, Workload
 
 if TYPE_CHECKING:
@@ -57,6 +58,10 @@ class Service(Workload):
         singleton: two replicas never run at the same time, except during a partition in mode
             `static`.
         attached: programs that embed a `Worker` run the replicas, in place of `exec`.
+        aliases: up to 16 more names of the service in its networks.
+        publish: with `network`, up to 64 ports that are open on the nodes that run the service, as
+            `[[ADDRESS:]NODE_PORT:]PORT[/udp]`: `"8080:80"`, `"127.0.0.1:9000:9000"`, `"53/udp"`,
+            `"7000-7009"`. A single number is both the node's port and the replica's.
         health: the health probe, one of `http`, `https`, `tcp` and `exec`; without a probe, a
             replica is healthy as long as it runs.
         route: the requests that the ingress sends to the replicas. With it, `stop.unready_first` is
@@ -71,6 +76,8 @@ class Service(Workload):
     replicas: Replicas | None = None
     singleton: Switch = False
     attached: Switch = False
+    aliases: Aliases = ()
+    publish: Published = ()
     health: Health | None = None
     route: Route | None = None
     certificates: dict[FileName, FileName] = Field(default_factory=dict)
@@ -106,11 +113,18 @@ class Service(Workload):
 
     @model_validator(mode="after")
     def _agrees_with_itself(self) -> Self:
-        errors = [*self._contradictions(), *self._shared_errors(), *self._health_errors()]
+        errors = [
+            *self._contradictions(),
+            *self._shared_errors(),
+            *self._health_errors(),
+            *self._network_errors(),
+        ]
         if errors:
             raise field_errors(errors)
         if self.route is not None:
             self._default_stop("unready_first", UNREADY_FIRST)
+        elif self.network:
+            self._default_stop("unready_first", NETWORK_UNREADY_FIRST)
         return self
 
     def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:
@@ -145,6 +159,19 @@ class Service(Workload):
         if self.singleton and (self.replicas or 0) > 1:
             told = f"a singleton has one replica at most, got {self.replicas}"
             yield ("replicas",), field_error(told, "1, or singleton: false", sibling="singleton")
+
+    def _network_errors(self) -> Errors:
+        if self.aliases and not self.network:
+            why = "they are names in a private network, and there is none"
+            yield ("aliases",), field_error(why, "network: NAME beside it")
+        if self.publish and not self.network:
+            why = "without a private network, the program listens on the node's ports itself"
+            yield ("publish",), field_error(why, "network: NAME beside it, or ports in its place")
+        if self.name.lower() in map(str.lower, self.aliases):
+            yield ("aliases",), field_error(f"{self.name} is the service's name", "other names")
+        if self.network and self.name.lower() == "localhost":
+            why = "in a network, localhost is the replica itself"
+            yield ("name",), field_error(why, "another name")
 
     def _process_keys(self) -> Errors:
         """Yield an error for each key that only a service of processes can have."""

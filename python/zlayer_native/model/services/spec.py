@@ -17,6 +17,11 @@ from zlayer_native.model.workload.artifact import artifact_from_spec, artifact_t
 from zlayer_native.model.workload.fields import NEVER
 from zlayer_native.model.workload.files import files_from_spec, files_to_spec
 from zlayer_native.model.workload.image import image_to_spec, run_from_spec
+from zlayer_native.model.workload.network import (
+    declared_ports,
+    published_from_spec,
+    published_to_spec,
+)
 from zlayer_native.model.workload.requirements import requirements_from_spec, requirements_to_spec
 from zlayer_native.model.workload.workload import Workload
 
@@ -138,6 +143,10 @@ def to_spec(service: Service) -> Spec:
             spec["route"]["middlewares"] = list(route.middlewares)
     if service.certificates:
         spec["certificates"] = dict(service.certificates)
+    if service.aliases:
+        spec["network"]["aliases"] = list(service.aliases)
+    if service.publish:
+        spec["network"]["publish"] = published_to_spec(service.publish)
     return cast("Spec", spec)
 
 
@@ -164,6 +173,10 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     for key, field, codec in _FIELDS:
         if _has(declared, key):
             _put(spec, field, codec.to_spec(look_up(declared, _path(key))))
+    if workload.network:
+        spec["network"] = {"names": list(workload.network)}
+        if workload.ports:
+            spec["network"]["ports"], spec["place"]["ports"] = spec["place"]["ports"], []
     spec.setdefault("health", None)
     if not spec["update"]["unready_first_ms"]:
         del spec["update"]["unready_first_ms"]  # As the core writes it.
@@ -218,6 +231,7 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
         if key == "select":
             declared |= _private_material(spec)
         if key == "health.every":
+            declared |= _network_keys(spec)
             declared["health"] = None if health is None else _probed(health["probe"])
             if health and (headers := health.get("headers")):
                 declared["health"]["headers"] = dict(sorted(headers.items()))
@@ -228,9 +242,24 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
                     declared["route"]["middlewares"] = list(middlewares)
         if _has(spec, field):
             _put(declared, key, codec.from_spec(look_up(spec, _path(field))))
-    if "route" in declared:  # Left out, it would be the default of a route.
+    if "route" in declared or ("network" in declared and kind != "job"):
+        # Left out, it would be their default.
         declared["stop"].setdefault("unready_first", "0s")
     return declared
+
+
+def _network_keys(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the keys of a private network, as far as they are set."""
+    if not (network := spec.get("network")):
+        return {}
+    names = sorted(network["names"])
+    keys = {
+        "ports": _PORTS.from_spec(declared_ports(spec)),
+        "network": names if names[1:] else names[0],
+        "aliases": sorted(network.get("aliases", ())),
+        "publish": published_from_spec(spec),
+    }
+    return {key: value for key, value in keys.items() if value}
 
 
 def _private_material(spec: Spec) -> dict[str, Any]:

@@ -222,7 +222,8 @@ class Stop(Block):
         signal: signal that asks a replica to stop.
         timeout: time after which all of the replica's remaining processes are killed.
         unready_first: time between a replica's removal from the endpoints and its signal; it is not
-            part of `stop.timeout`. Not for jobs.
+            part of `stop.timeout`. By default 5s with `route`, and otherwise 2s with `network`.
+            Not for jobs.
     """
 
     signal: Signal = "SIGTERM"

@@ -41,12 +41,15 @@ class ServiceKeywords(TypedDict, total=False):
     place: Mapping[str, Any] | BaseModel | None
     resources: Mapping[str, Any] | BaseModel | None
     ports: Mapping[str, Any] | None
+    network: Sequence[str] | None
     stop: Mapping[str, Any] | BaseModel | None
     disconnect: Mapping[str, Any] | BaseModel | None
     logs: Mapping[str, Any] | BaseModel | None
     replicas: int | None
     singleton: bool | None
     attached: bool | None
+    aliases: Sequence[str] | None
+    publish: Sequence[str] | Sequence[str | int] | None
     health: Mapping[str, Any] | BaseModel | None
     route: Mapping[str, Any] | BaseModel | None
     certificates: Mapping[str, Any] | None
@@ -86,6 +89,7 @@ class JobKeywords(TypedDict, total=False):
     place: Mapping[str, Any] | BaseModel | None
     resources: Mapping[str, Any] | BaseModel | None
     ports: Mapping[str, Any] | None
+    network: Sequence[str] | None
     stop: Mapping[str, Any] | BaseModel | None
     disconnect: Mapping[str, Any] | BaseModel | None
     logs: Mapping[str, Any] | BaseModel | None

@@ -26,6 +26,7 @@ _KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
         "name": ("containername",),
         "env": ("environment",),
         "ports": ("expose",),
+        "network": ("networks", "networkmode"),
         "replicas, resources or update": ("deploy",),
         "env_from_secret or files": ("secrets",),
         "needs": ("dependson", "after", "requires"),

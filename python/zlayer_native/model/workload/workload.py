@@ -36,6 +36,7 @@ from zlayer_native.model.workload.files import (
     file_errors,
 )
 from zlayer_native.model.workload.image import PROCESS_1_STOP_TIMEOUT, Reference, image_errors
+from zlayer_native.model.workload.network_fields import Networks
 from zlayer_native.model.workload.requirements import Requirements
 from zlayer_native.model.workload.volumes import Volumes
 
@@ -94,7 +95,11 @@ class Workload(Block):
         os: operating system of the node, such as `linux`.
         arch: architecture of the node, such as `x86_64` or `aarch64`; `amd64` and `arm64` mean the
             same.
-        ports: ports by name: a number, or `auto` for a port from the worker's range.
+        ports: ports by name: a number, or `auto` for a port from the worker's range. With
+            `network` they are ports of the replica, not of its node.
+        network: a private network of the project, or a list of up to 8; only with `image` or
+            `sandbox`. A replica reaches the services of its networks by name, and the world
+            outside. Without it, replicas use their node's network.
     """
 
     #: What messages call it.
@@ -131,6 +136,7 @@ class Workload(Block):
     place: Place = Place()
     resources: Resources = Resources()
     ports: dict[Name, Port] = Field(default_factory=dict)
+    network: Networks = ()
     stop: Stop = Stop()
     disconnect: Disconnect = Disconnect()
     logs: Logs = Logs()
@@ -191,6 +197,9 @@ class Workload(Block):
                 told = "only a container can have a volume at another path"
                 yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")
         yield from image_errors(vars(self))
+        if self.network and not (self.image or self.sandbox):
+            why = "only a container can be in a private network"
+            yield ("network",), field_error(why, "image or sandbox: true with it")
         for name, port in self.ports.items():
             other = next(one for one, same in self.ports.items() if same == port)
             if port != "auto" and other != name:

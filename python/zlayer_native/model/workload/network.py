@@ -1,0 +1,110 @@
+"""A spec's private network, and published ports as text. It imports no pydantic."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+#: The core has the same limits.
+NETWORKS_MAX, ALIASES_MAX, PUBLISHED_MAX = 8, 16, 64
+
+_RANGE = "[0-9]{1,5}(?:-[0-9]{1,5})?"
+_PUBLISHED = re.compile(
+    f"(?:(?:(?P<address>[^:]+):)?(?P<port>{_RANGE}):)?(?P<target>{_RANGE})(?:/(?P<protocol>.*))?"
+)
+
+
+class PortMapping(NamedTuple):
+    """A `port` of the node that leads to a replica's `target`; no `address` stands for all."""
+
+    protocol: str
+    address: str
+    port: int
+    target: int
+
+
+def declared_ports(spec: Mapping[str, Any]) -> list[Any]:
+    """Return the `name` and `port` of each of a spec's ports, in its network or on its node."""
+    return list((spec.get("network") or spec.get("place") or {}).get("ports", ()))
+
+
+def parse_published(text: str) -> list[PortMapping]:
+    """Read `[[ADDRESS:]PORT:]TARGET[/udp]`, where the ports may be ranges of one length.
+
+    Raises:
+        ValueError: with the reason.
+    """
+    if (found := _PUBLISHED.fullmatch(text)) is None:
+        is_ipv6 = text.startswith("[") or text.count(":") > 2
+        raise ValueError(
+            "only IPv4 addresses can be published" if is_ipv6 else "not a port mapping"
+        )
+    protocol = "tcp" if found["protocol"] is None else found["protocol"].lower()
+    if protocol not in ("tcp", "udp"):
+        raise ValueError("the protocol is neither tcp nor udp")
+    ports, targets = _range(found["port"] or found["target"]), _range(found["target"])
+    if len(ports) != len(targets):
+        raise ValueError("the two ranges differ in length")
+    address = _address(found["address"]) if found["address"] else ""
+    return [PortMapping(protocol, address, *pair) for pair in zip(ports, targets, strict=True)]
+
+
+def _range(text: str) -> range:
+    first, _, last = text.partition("-")
+    if not 1 <= int(first) <= int(last or first) <= 65_535:
+        raise ValueError(f"{text} is not a {'rising range' if last else 'port'} in 1..65535")
+    return range(int(first), int(last or first) + 1)
+
+
+def _address(text: str) -> str:
+    try:
+        address = ipaddress.IPv4Address(text)
+    except ValueError:
+        raise ValueError("the address is not an IPv4 address") from None
+    if address.is_multicast or address.is_reserved:
+        raise ValueError("no node can have this address")
+    return "" if address.is_unspecified else str(address)
+
+
+def format_published(mappings: Iterable[PortMapping]) -> list[str]:
+    """Write mappings in a fixed order, with consecutive ports as a range."""
+    runs: list[list[PortMapping]] = []
+    for mapping in sorted(mappings):
+        previous = mapping._replace(port=mapping.port - 1, target=mapping.target - 1)
+        if not runs or runs[-1][-1] != previous:
+            runs.append([])
+        runs[-1].append(mapping)
+    return [_run_text(run[0], run[-1]) for run in runs]
+
+
+def _run_text(first: PortMapping, last: PortMapping) -> str:
+    ports = f"{first.port}:{first.target}"
+    if last != first:
+        ports = f"{first.port}-{last.port}:{first.target}-{last.target}"
+    return f"{first.address}:{ports}".lstrip(":") + "/udp" * (first.protocol == "udp")
+
+
+def published_to_spec(texts: Iterable[str]) -> list[dict[str, Any]]:
+    """Return the spec's `network.publish` for the file's `publish`."""
+    return [
+        ({"address": mapping.address} if mapping.address else {})
+        | {"port": mapping.port, "target": mapping.target}
+        | ({"udp": True} if mapping.protocol == "udp" else {})
+        for text in texts
+        for mapping in parse_published(text)
+    ]
+
+
+def published_from_spec(spec: Mapping[str, Any]) -> list[str]:
+    """Return a spec's published ports as the file has them."""
+    return format_published(
+        PortMapping(
+            "udp" if item.get("udp") else "tcp",
+            item.get("address") or "",
+            item["port"],
+            item["target"],
+        )
+        for item in (spec.get("network") or {}).get("publish", ())
+    )
