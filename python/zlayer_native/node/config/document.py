@@ -45,6 +45,7 @@ from zlayer_native.model.validation.model import Model
 from zlayer_native.node.config.artifacts import ArtifactsConfig
 from zlayer_native.node.config.ca import CaConfig
 from zlayer_native.node.config.cluster_mode import ClusterMode
+from zlayer_native.node.config.network import NetworkConfig
 from zlayer_native.node.config.single_node import SingleNode
 from zlayer_native.system.files.data_dir import default_data_dir
 
@@ -153,6 +154,7 @@ class ServicesConfig(Model):
             are deleted, but never the newest folder.
         refuse: what callers may not do in this node's replicas: any of `exec`, `cp` and
             `port-forward`.
+        network: settings of the private networks.
     """
 
     enabled: Switch = True
@@ -165,6 +167,7 @@ class ServicesConfig(Model):
     image_cache_size: Bytes = 50 << 30
     kept_files_size: Bytes = 50 << 30
     refuse: Annotated[tuple[_Entry, ...], Items(0, 3)] = ()
+    network: NetworkConfig = NetworkConfig()
 
 
 @registry.block("the document", place="the top of the document")

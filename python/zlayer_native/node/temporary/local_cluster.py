@@ -196,8 +196,12 @@ class LocalCluster:
     def start_worker(self, name: str, token: Path, settings: Mapping[str, object] = {}) -> None:
         """Start a worker with the token in a file, and with configuration by dotted key."""
         # They share a machine, and all of them end together.
-        ports = self._ports.block() or shared_block()
-        chosen = {"services.ports": ports, "services.stop_timeout": 0, **settings}
+        chosen = {
+            "services.ports": self._ports.block() or shared_block(),
+            "services.network.port": self._ports.udp_port(),
+            "services.stop_timeout": 0,
+            **settings,
+        }
         worker = LocalWorker(self.folder, name, self.worker_ports(), token, _as_flags(chosen))
         worker.runs_services = str(chosen.get("services.enabled", True)).lower() == "true"
         self.run(worker)

@@ -35,6 +35,12 @@ class ReservedPorts:
             raise CoreError(f"no TCP port from {_PORTS[0]} to {_PORTS[-1]} is free")
         return port
 
+    def udp_port(self) -> int:
+        """Reserve a UDP port that nobody has bound; raises as `port`."""
+        if (port := self._take(_PORTS, 1, socket.SOCK_DGRAM)) is None:
+            raise CoreError(f"no UDP port from {_PORTS[0]} to {_PORTS[-1]} is free")
+        return port
+
     def block(self) -> str | None:
         """Reserve 100 ports, written as `services.ports` is; None if all 80 blocks are taken."""
         first = self._take(_BLOCKS, _BLOCK)
@@ -45,7 +51,7 @@ class ReservedPorts:
         while self._held:
             self._held.pop().close()
 
-    def _take(self, firsts: range, count: int) -> int | None:
+    def _take(self, firsts: range, count: int, kind: int = socket.SOCK_STREAM) -> int | None:
         # Not the seed of a test: two runs must not go through the ports in step.
         start = random.SystemRandom().randrange(len(firsts))
         for offset in range(len(firsts)):
@@ -54,7 +60,7 @@ class ReservedPorts:
             try:
                 lock.bind(f"\0zlayer-port-{first}")
                 for port in range(first, first + count):
-                    with socket.socket() as probe:
+                    with socket.socket(type=kind) as probe:
                         probe.bind(("", port))
             except OSError:
                 lock.close()

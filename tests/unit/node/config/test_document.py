@@ -21,6 +21,7 @@ from zlayer_native.node.config import (
 )
 from zlayer_native.node.config.artifacts import ArtifactsConfig
 from zlayer_native.node.config.document import host_name
+from zlayer_native.node.config.network import NetworkConfig
 from zlayer_native.system.files import data_dir
 
 
@@ -60,6 +61,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
         "image_cache_size": 50 << 30,
         "kept_files_size": 50 << 30,
         "refuse": (),
+        "network": NetworkConfig(range="10.199.0.0/16", port=3672, mtu=1420),
     }
     assert config == Config()
 
