@@ -14,7 +14,7 @@ tree=$folder/tree
 lock=$root/requirements/run.lock
 
 packages=systemd-sysv,udev,dbus,kmod,procps,iproute2,openssh-server,linux-image-cloud-amd64,tiny-initramfs,busybox-static
-packages+=,python3,python3-venv,podman,crun,postgresql,nftables,iputils-ping
+packages+=,python3,python3-venv,podman,crun,postgresql,nftables,iputils-ping,iptables,ufw,wireguard-tools,wireguard-go
 case $release in
 bookworm) ;;
 trixie) packages+=,nodejs ;;

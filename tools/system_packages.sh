@@ -59,6 +59,7 @@ tests)
   command_needs git git
   command_needs strace strace
   command_needs ip iproute2
+  command_needs iptables iptables
   command_needs nft nftables
   command_needs mkfs.ext4 e2fsprogs
   need locales test -e /usr/share/i18n/charmaps/ISO-8859-1.gz
@@ -68,6 +69,8 @@ tests)
   command_needs openssl openssl
   command_needs systemd-analyze systemd
   command_needs unzip unzip
+  command_needs wg wireguard-tools
+  command_needs wireguard-go wireguard-go
   command_needs xz xz-utils
   command_needs zip zip
   command_needs zstd zstd
