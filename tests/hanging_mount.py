@@ -54,6 +54,10 @@ class HangingMount:
             self.__exit__()
             assert answer, "the server of the mount has failed"
             pytest.skip(f"needs root and /dev/fuse: {answer}")
+        # No kill ends the wait for a flush. The kernel asks for one at each close, until it has
+        # learnt that this server has none.
+        (self.path / "first").touch()
+        (self.path / "first").unlink()  # This also waits for the file's release.
         return self
 
     def __exit__(self, *_: object) -> None:

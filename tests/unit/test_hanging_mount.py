@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -30,3 +31,14 @@ def test_it_serves_hangs_resumes_and_releases_its_callers(
         waiting = subprocess.Popen(["test", "-e", mount.path / "cat"])
     assert waiting.wait(PATIENCE) == 1
     assert str(mount.path) not in Path("/proc/self/mountinfo").read_text()
+
+
+def test_a_process_that_has_one_of_its_files_open_can_be_killed(tmp_path: Path) -> None:
+    with HangingMount(tmp_path) as mount:
+        script = f"exec 3>{mount.path}/open; echo; exec sleep 1000"
+        holder = subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE)
+        assert holder.stdout.readline()
+        mount.hang()
+        holder.kill()
+        holder.communicate(timeout=PATIENCE)
+        assert holder.returncode == -signal.SIGKILL

@@ -145,7 +145,6 @@ async def test_a_cancelled_task_that_no_kill_ends_says_so(
     node: Node, mount: HangingMount, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(status, "_HELD_MS", 0)
-    mount.path.stat()
     mount.hang(is_killable=False)
     fence = node.add(f"exec cat {mount.path}/data", job={"stop": {"timeout": "100ms"}})
     await node.so(mount.held)
@@ -159,7 +158,6 @@ async def test_a_cancelled_task_that_no_kill_ends_says_so(
 async def test_programs_that_outlive_their_guard_hold_up_only_their_own_replicas(
     node: Node, mount: HangingMount, tmp_path: Path
 ) -> None:
-    mount.path.stat()  # Until its handshake is done, every wait for it can be killed.
     mount.hang(is_killable=False)
     script = f"echo $$ >>{tmp_path}/pids; test -e {mount.path}/$$; exec sleep 1000"
     (pids := tmp_path / "pids").touch()
