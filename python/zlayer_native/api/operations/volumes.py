@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 #: Workers that are asked at a time, volumes in one question, and seconds for all answers.
 _ASKED_MAX, _NAMES_MAX, _MEASURE_SECS = 32, 200, 15.0
 _UNMEASURED = "not measured"
+#: Below this feature level, the leader may be one of 0.2.0, which knows no disks.
+_DISKS_LEVEL = 6
 
 
 class _Located(TypedDict):
@@ -155,9 +157,12 @@ class VolumeOperations:
         await self.core.read_barrier()
         missing: set[str] = set()
         found: list[FoundVolume] = []
-        with contextlib.suppress(ZLayerError):  # A leader of 0.2.0 knows no disks.
+        try:
             disks = await self.core.admin_request({"volumes": {}})
             missing, found = {*disks["missing"]}, [*map(_found, disks["found"])]
+        except ZLayerError:
+            if parse(self.core.status())["feature_level"]["level"] >= _DISKS_LEVEL:
+                raise
         recorded = parse(self.core.within(self.scope).volumes())
         items: list[VolumeSummary] = [
             {
