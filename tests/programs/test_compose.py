@@ -7,6 +7,7 @@ import stat
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.requirements import require
 from tests.unit.cli.running import Zlayerd
@@ -50,6 +51,28 @@ def test_the_output_goes_to_standard_output_and_the_notes_do_not(zlayerd: Zlayer
     assert "a.override.yaml: not read" in done.err
     assert "variables (WHO, one inside a value): not set" in done.err
     assert done.err.startswith("warning: containers use their node's network")
+
+
+def test_private_networks_publish_what_compose_does(zlayerd: Zlayerd):
+    Path("a.yaml").write_text("""
+        name: shop
+        networks: {back: {internal: true}}
+        services:
+          db: {image: a, networks: [back], ports: [5432:5432]}
+          web:
+            image: a
+            networks: [default, back]
+            links: [db:store]
+            extra_hosts: [host.docker.internal:host-gateway]
+            ports: [22:22, 127.0.0.1:81-82:91-92/udp, 3000, "[::1]:83:83"]
+    """)
+    done = zlayerd("import", "--network", "--offline", "a.yaml")
+    db, web = yaml.safe_load_all(done.out)
+    assert (db["network"], db["aliases"], "publish" in db) == ("shop_back", ["store"], False)
+    assert web["network"] == ["shop", "shop_back"]
+    assert web["publish"] == ["22:22", "127.0.0.1:81-82:91-92/udp"]
+    assert "networks.internal (back)" in done.err
+    assert "extra_hosts" not in done.err
 
 
 def test_a_variable_in_a_key_with_fixed_values_changes_nothing_else(zlayerd: Zlayerd):

@@ -25,6 +25,17 @@ def command(
         list[Path],
         typer.Argument(metavar="FILE...", help="Compose files; later ones override earlier ones."),
     ],
+    network: Annotated[
+        bool,
+        typer.Option(
+            "--network",
+            help="Use private networks, as Compose does. Without it, containers use their node's"
+            " network, where all their ports are open.",
+        ),
+    ] = False,
+    offline: Annotated[
+        bool, typer.Option("--offline", help="Ask no registry for the HEALTHCHECK of an image.")
+    ] = False,
     out: Annotated[
         Path | None,
         options.file(
@@ -46,14 +57,16 @@ def command(
 
     Compose itself reads the file, so `docker compose` or `docker-compose` must be installed. No
     Docker engine has to run. Standard error names each key that has no equivalent, with what to do.
-    Passwords are replaced by secrets, and are never printed.
+    Passwords are replaced by secrets, and are never printed. With --network, a service without a
+    health check gets that of its image, which is read from the registry.
 
     Examples:
-        zlayerd import compose.yaml > shop/app.yaml
-        zlayerd import compose.yaml compose.prod.yaml --out app.yaml --secrets passwords
+        zlayerd import --network compose.yaml > shop/app.yaml
+        zlayerd import --network compose.yaml compose.prod.yaml --out app.yaml --secrets passwords
     """
     from zlayer_native.client.compose.importing import import_project
     from zlayer_native.client.compose.reading import read_project
+    from zlayer_native.client.compose.registry import read_config
 
     for option, path in (("--out", out), ("--secrets", secrets)):
         if path is not None and (path.exists() or path.is_symlink()):
@@ -61,7 +74,12 @@ def command(
         if path is not None and not path.absolute().parent.is_dir():
             raise ConfigError(f"{option}: there is no folder {path.parent}")
     project = read_project(files, env_file or [], profile or [])
-    imported = import_project(project, out and out.absolute().parent)
+    imported = import_project(
+        project,
+        out and out.absolute().parent,
+        is_private=network,
+        read_config=None if offline else read_config,
+    )
     if secrets is not None:
         _write_secrets(secrets, imported.secrets)
     if out is None:

@@ -47,6 +47,12 @@ class Draft:
         """Whether it runs once."""
         return self.document.get("kind") == "job"
 
+    @property
+    def networks(self) -> set[str]:
+        """The names of its private networks."""
+        names = self.document.get("network", ())
+        return {names} if isinstance(names, str) else {*names}
+
     def peek(self, path: str) -> Any:
         """Return the value of a key such as `deploy.replicas`; None if it is not set."""
         found: Any = self.left
@@ -59,6 +65,13 @@ class Draft:
         above, _, key = path.rpartition(".")
         block = self.peek(above) if above else self.left
         return block.pop(key, None) if isinstance(block, dict) else None
+
+    def take_links(self) -> list[tuple[str, str]]:
+        """Take `links`: each service with its alias, which may be empty."""
+        links = [link.partition(":")[::2] for link in self.take("links") or []]
+        for name, _ in links:  # Compose adds this to the dependency that a link implies.
+            (self.peek("depends_on") or {}).get(name, {}).pop("restart", None)
+        return links
 
     def block(self, key: str) -> dict[str, Any]:
         """Return a block of the document, which is left out in the end if it stays empty."""

@@ -9,7 +9,7 @@ from zlayer_native.client.compose.ports import Ports, store_port
 
 _WARNING = (
     "warning: containers use their node's network, so whoever reaches a node reaches every port"
-    " that they listen on, whether or not it is published"
+    " that they listen on, whether or not it is published; `import --network` keeps ports private"
 )
 _ADVICE = "close it in the nodes' firewall to all but the other nodes"
 

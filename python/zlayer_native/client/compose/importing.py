@@ -15,8 +15,11 @@ import yaml
 from zlayer_native.client.compose import deploy, keys, needs, program, routes
 from zlayer_native.client.compose.draft import Draft, Notes
 from zlayer_native.client.compose.exposure import exposure
+from zlayer_native.client.compose.image_checks import ReadConfig, add_image_checks
 from zlayer_native.client.compose.mounts import Mounts
+from zlayer_native.client.compose.networks import Networks
 from zlayer_native.client.compose.ports import Ports, store_port
+from zlayer_native.client.compose.publishing import set_published
 from zlayer_native.client.compose.reading import STAND_IN, Project
 from zlayer_native.client.compose.secrets import Secret, Secrets
 from zlayer_native.errors import ConfigError
@@ -28,11 +31,14 @@ from zlayer_native.model.services import Service
 _ORDER = (
     *("name", "kind", "image", "pull", "init", "exec", "args", "user", "workdir", "needs"),
     *("replicas", "count", "retries", "backoff", "select", "arch", "place", "resources"),
-    *("env", "env_from_secret", "files", "volumes", "ports", "health", "route"),
-    *("restart", "update", "disconnect", "stop", "logs"),
+    *("env", "env_from_secret", "files", "volumes", "network", "aliases", "ports", "publish"),
+    *("health", "route", "restart", "update", "disconnect", "stop", "logs"),
 )
 #: Those of PostgreSQL, MySQL and MongoDB, which keep passwords in their data.
 _DATABASE_PORTS = (5432, 3306, 27017)
+_ONE_TIME_NAME = re.compile(
+    r"(?i)(^|[-_.])(init|setup|bootstrap|seed|seeder|migrate|migrator|migrations?)([-_]?db)?$"
+)
 #: Keys of the project that take effect through its services.
 _OF_SERVICES = frozenset({"name", "services", "networks", "volumes", "secrets", "configs"})
 
@@ -60,8 +66,20 @@ class Imported:
         return yaml.dump_all(self.documents, Dumper=_Dumper, sort_keys=False, width=1000)
 
 
-def import_project(project: Project, beside: Path | None = None) -> Imported:
-    """Map a project. Paths of mounted files are relative to `beside`, or else absolute.
+def import_project(
+    project: Project,
+    beside: Path | None = None,
+    *,
+    is_private: bool = False,
+    read_config: ReadConfig | None = None,
+) -> Imported:
+    """Map a project.
+
+    Args:
+        project: what Compose has read.
+        beside: paths of mounted files are relative to this folder, or else absolute.
+        is_private: use private networks, and not the host's.
+        read_config: with `is_private`, finds the images' health checks.
 
     Raises:
         ConfigError: it has no services, or one that can't be declared here.
@@ -75,7 +93,12 @@ def import_project(project: Project, beside: Path | None = None) -> Imported:
     routed: set[tuple[str, str]] = set()
     for draft in drafts:
         draft.take("profiles")
-        _set_kind(draft, services)
+        _set_kind(draft, services, by_name=is_private)
+    if is_private:
+        Networks(project.model).carry_over(drafts)
+        set_published(drafts, project.model)
+        add_image_checks(drafts, read_config)
+    for draft in drafts:
         program.set_image(draft, project.model["name"])
         program.set_command(draft, secrets)
         program.set_health(draft, secrets)
@@ -87,22 +110,23 @@ def import_project(project: Project, beside: Path | None = None) -> Imported:
         deploy.set_logs(draft)
         ports.carry_over(draft)
         routes.carry_over(draft, ports, routed)
-    mounts = Mounts(project, secrets, beside)
+    mounts = Mounts(project, secrets, beside, prefixes_all=is_private)
     mounts.carry_over(drafts)
     for draft in drafts:
         deploy.prevent_overlap(draft)
         if store_port(draft) in _DATABASE_PORTS and not draft.is_job:
             secrets.set_apart(draft, [one for one in drafts if one is not draft])
-    needs.carry_over(drafts, ports)
-    exposed = exposure(drafts, ports)
-    ports.check(drafts)
+    (needs.carry_over_in_networks if is_private else needs.carry_over)(drafts, ports)
+    exposed = [] if is_private else exposure(drafts, ports)
+    ports.check([draft for draft in drafts if not draft.networks])
+    advice = keys.ADVICE if is_private else keys.ADVICE_ON_HOST
     for draft in drafts:
         _note_if_one_time(draft, services[draft.name])
         if draft.peek("network_mode") == "host":
             draft.take("network_mode")
-        for key, text in keys.left_out(draft.left):
+        for key, text in keys.left_out(draft.left, advice):
             draft.note(key, text)
-    _note_project(project, notes)
+    _note_project(project, notes, is_private=is_private)
     documents = [_document(draft) for draft in drafts]
     if problems := [problem for one in documents for problem in _problems(one, project)]:
         raise ConfigError("\n".join(problems), problems=problems)
@@ -122,14 +146,18 @@ def _check_names(project: Project) -> None:
         )
 
 
-def _set_kind(draft: Draft, services: Mapping[str, Any]) -> None:
-    """Make a job of a service that others wait for to end, or that evidently runs once."""
+def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> None:
+    """Make a job of a service that others wait for to end, or that evidently runs once.
+
+    With `by_name`, a name such as `db-init` is evidence.
+    """
     waits = {
         one["depends_on"][draft.name].get("condition")
         for one in services.values()
         if draft.name in one.get("depends_on", ())
     }
     policy = draft.peek("deploy.restart_policy.condition") or draft.peek("restart")
+    may_end = policy not in ("always", "unless-stopped", "any") and "service_healthy" not in waits
     serves = any(map(draft.peek, ("ports", "expose", "healthcheck.test", "labels")))
     is_store = store_port(draft) and not (draft.peek("command") or draft.peek("entrypoint"))
     if "service_completed_successfully" in waits or draft.peek("deploy.mode") == "replicated-job":
@@ -138,6 +166,10 @@ def _set_kind(draft: Draft, services: Mapping[str, Any]) -> None:
         draft.document["kind"] = "job"
         advice = "if it keeps running, delete its `kind`"
         draft.note("restart", f"it is never restarted and has no port, so it is a job; {advice}")
+    elif by_name and may_end and _ONE_TIME_NAME.search(draft.name) and not (serves or is_store):
+        draft.document["kind"] = "job"
+        advice = "if it keeps running, give it `restart: always` and import again"
+        draft.note("restart", f"by its name it runs once, so it is a job; {advice}")
 
 
 def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
@@ -150,13 +182,14 @@ def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
         draft.note("restart", program.ALWAYS_RESTARTS)
 
 
-def _note_project(project: Project, notes: Notes) -> None:
+def _note_project(project: Project, notes: Notes, *, is_private: bool) -> None:
     model = project.model
     for key in model.keys() - _OF_SERVICES:
         if not key.startswith("x-"):  # Those hold anchors.
             notes.add(key, "", f"left out; {keys.UNKNOWN}")
-    if (model.get("networks", {}).get("default") or {}).keys() - {"name", "ipam"}:
-        notes.add("networks", "default", dict(keys.left_out({"networks": True}))["networks"])
+    default_network = model.get("networks", {}).get("default") or {}
+    if not is_private and default_network.keys() - {"name", "ipam"}:
+        notes.add("networks", "default", f"left out; {keys.ADVICE_ON_HOST['networks']}")
     for name in sorted(project.written.get("services", {}).keys() - model["services"].keys()):
         notes.add("profiles", name, "left out; to import it, name its profile with --profile")
     written = json.dumps(project.written)

@@ -13,11 +13,13 @@ CARRIED = {
     "environment env_file": "`env`, and `env_from_secret` for [passwords](#passwords)",
     "user working_dir platform": "`user`, `workdir` and `arch`",
     "init": "`init`, which is `false` unless you set it",
-    "depends_on links": "`needs`, which always waits until the other service is healthy",
-    "healthcheck": "`health`. A replica that fails it is restarted, unlike in Docker",
+    "depends_on": "`needs`, which always waits until the other service is healthy",
+    "healthcheck": "[`health`](#health-checks), also from the image's `HEALTHCHECK`",
     "restart deploy.restart_policy": "`restart`, or `retries` of a job. A service always restarts",
     "stop_signal stop_grace_period": "`stop`, with Docker's 10 s by default",
-    "ports expose": "fixed `ports`, with the container's numbers",
+    "networks network_mode": "[`network`](#the-network)",
+    "container_name hostname links": "`aliases`",
+    "ports expose": "`ports`, with the container's numbers, and `publish` for the published ones",
     "volumes volumes_from": "[`volumes` and `files`](#volumes-and-files)",
     "secrets configs": "`files`, each with its path in `at`",
     "labels": "`route`, from Traefik's rules with `Host` and `PathPrefix`",
@@ -32,10 +34,8 @@ CARRIED = {
 
 #: Keys that have no equivalent, and what to do.
 LEFT_OUT = {
-    "container_name hostname domainname": "a service is known by its own name only",
-    "networks network_mode mac_address external_links": (
-        "all containers use their node's network, and nothing keeps them apart"
-    ),
+    "domainname external_links": "a service is known in its networks by its name and its `aliases`",
+    "mac_address": "the cluster gives out the addresses",
     "dns dns_opt dns_search extra_hosts": "set it on the nodes, whose name resolution is used",
     "privileged cap_add cap_drop security_opt userns_mode credential_spec group_add": (
         "privileges can't be changed; run a program that needs more without `image`"
@@ -46,7 +46,7 @@ LEFT_OUT = {
     "pid ipc uts cgroup cgroup_parent isolation": (
         "namespaces can't be shared; run the program without `image`"
     ),
-    "sysctls": "set them on the nodes",
+    "sysctls": "set them on the nodes; those of a private network can't be set",
     "ulimits": "replicas inherit the limits of the worker's unit, such as `LimitNOFILE=`",
     "shm_size": "`/dev/shm` has the size of `resources.memory`, or half of the node's memory",
     "tmpfs read_only storage_opt": "the container's files are writable, and new at each start",
@@ -64,17 +64,31 @@ LEFT_OUT = {
     "provider models use_api_socket": "these need Docker's engine",
 }
 
-_ADVICE = {key: text for keys, text in LEFT_OUT.items() for key in keys.split()}
+#: The same without `--network`, where it differs.
+LEFT_OUT_ON_HOST = {
+    "container_name hostname domainname": "a service is known by its own name only",
+    "networks network_mode mac_address external_links": (
+        "all containers use their node's network, and nothing keeps them apart"
+    ),
+    "sysctls": "set them on the nodes",
+}
+
+ADVICE = {key: text for keys, text in LEFT_OUT.items() for key in keys.split()}
+ADVICE_ON_HOST = ADVICE | {
+    key: text for keys, text in LEFT_OUT_ON_HOST.items() for key in keys.split()
+}
 #: Blocks whose keys are named one by one. The keys of others may be a user's values.
 _BLOCKS = ("deploy", "healthcheck", "logging")
 UNKNOWN = "there is no such setting here"
 
 
-def left_out(keys: Mapping[str, Any], above: str = "") -> Iterator[tuple[str, str]]:
+def left_out(
+    keys: Mapping[str, Any], advice: Mapping[str, str], above: str = ""
+) -> Iterator[tuple[str, str]]:
     """Yield each key that has a value other than its default, with what to do about it."""
     for key, value in keys.items():
         path = above + key
-        if path not in _ADVICE and isinstance(value, dict) and path.split(".")[0] in _BLOCKS:
-            yield from left_out(value, f"{path}.")
+        if path not in advice and isinstance(value, dict) and path.split(".")[0] in _BLOCKS:
+            yield from left_out(value, advice, f"{path}.")
         elif value:
-            yield path, f"left out; {_ADVICE.get(path, UNKNOWN)}"
+            yield path, f"left out; {advice.get(path, UNKNOWN)}"

@@ -36,13 +36,17 @@ class Mounts:
         project: what Compose has read.
         secrets: takes the files that have passwords.
         beside: the folder of the output, if that is known. Paths of files are relative to it.
+        prefixes_all: also the names of volumes that are not shared begin with the project's.
 
     Attributes:
         has_data: whether a volume stands for one that has data under Docker.
     """
 
-    def __init__(self, project: Project, secrets: Secrets, beside: Path | None) -> None:
+    def __init__(
+        self, project: Project, secrets: Secrets, beside: Path | None, *, prefixes_all: bool
+    ) -> None:
         self.has_data = False
+        self._prefixes_all = prefixes_all
         self._project, self._secrets, self._beside = project, secrets, beside
         #: The names of shared volumes, by what Compose calls them.
         self._shared: dict[str, str] = {}
@@ -126,6 +130,8 @@ class Mounts:
         whole = free_name(f"{self._project.model['name']}_{wish}", self._shared.values())
         if is_shared:
             self._shared[source] = whole
+        elif self._prefixes_all:
+            wish = whole
         declared: set[str] = set()
         for draft, volume in users:
             if draft.name in declared:

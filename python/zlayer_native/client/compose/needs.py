@@ -1,7 +1,7 @@
-"""`needs`, which sets the order and also the names that a service can resolve.
+"""`needs`, which sets the order, and on the host's network also the names that resolve.
 
 In Compose every service can resolve all others. So besides `depends_on`, a service needs those that
-its variables, commands and mounted files name as hosts.
+its variables, commands and mounted files name as hosts: in a private network only the data stores.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ def carry_over(drafts: Sequence[Draft], ports: Ports) -> None:
     by_name = {draft.name: draft for draft in drafts}
     hosts = {alias: draft for draft in drafts for alias in _take_aliases(draft)} | by_name
     for draft in drafts:
-        for link in draft.take("links") or []:
-            name, _, alias = link.partition(":")
-            (draft.peek("depends_on") or {}).get(name, {}).pop("restart", None)
+        for name, alias in draft.take_links():
             if alias and name in by_name:
                 hosts.setdefault(alias, by_name[name])
                 draft.note("links", "a service is known by its own name only, not by an alias")
-        _take_dependencies(draft, by_name)
+        for awaited in _take_dependencies(draft, by_name):
+            advice = "put it into `health.exec`, or others start too early"
+            awaited.note("healthcheck", f"the image's HEALTHCHECK is not run: {advice}")
     for draft in drafts:
         # A file of variables that all services share does not make a database need the others.
         if store_port(draft) is None or draft.is_job:
@@ -47,6 +47,20 @@ def carry_over(drafts: Sequence[Draft], ports: Ports) -> None:
             draft.note("depends_on", f"no service needs it, so none knows its name: {advice}")
 
 
+def carry_over_in_networks(drafts: Sequence[Draft], ports: Ports) -> None:
+    """Do as `carry_over` for services whose private networks and aliases are set."""
+    by_name = {draft.name: draft for draft in drafts}
+    for draft in drafts:
+        for awaited in _take_dependencies(draft, by_name):
+            advice = "give it `health`, or they start too early"
+            awaited.note("healthcheck", f"others wait until it is healthy: {advice}")
+    for draft in drafts:
+        peers = (other for other in drafts if other.networks & draft.networks)
+        hosts = {alias: peer for peer in peers for alias in peer.document.get("aliases", ())}
+        if draft.networks and (store_port(draft) is None or draft.is_job):
+            _Mentions(draft, hosts | by_name, ports).follow()
+
+
 def _take_aliases(draft: Draft) -> list[str]:
     """Return the other names that Docker's networks know a service by."""
     networks = draft.peek("networks") or {}
@@ -58,7 +72,9 @@ def _take_aliases(draft: Draft) -> list[str]:
     return [*aliases, *filter(None, map(draft.peek, ("container_name", "hostname")))]
 
 
-def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> None:
+def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> list[Draft]:
+    """Set `needs`; return those that have to be healthy, but have no check."""
+    unchecked = []
     needs = draft.document["needs"] = []
     for name, how in (draft.take("depends_on") or {}).items():
         if (needed := by_name.get(name)) is None:
@@ -69,8 +85,8 @@ def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> None:
         if how.get("required") is False:
             draft.note("depends_on.required", "it does not start while one of its needs fails")
         if how.get("condition") == "service_healthy" and not needed.document.get("health"):
-            advice = "put it into `health.exec`, or others start too early"
-            needed.note("healthcheck", f"the image's HEALTHCHECK is not run: {advice}")
+            unchecked.append(needed)
+    return unchecked
 
 
 class _Mentions:
@@ -84,7 +100,7 @@ class _Mentions:
         )
 
     def follow(self) -> None:
-        """Need each of them, and write its own name in place of an alias."""
+        """Need them. On the host's network, write a service's own name in place of an alias."""
         document = self._draft.document
         for key, value in self._draft.block("env").items():
             is_host = bool(_HOST_VARIABLE.fullmatch(key))
@@ -111,10 +127,17 @@ class _Mentions:
             target = self._hosts[found[0]]
             if target.is_job or not (port or is_listed or _BEFORE_HOST.search(before)):
                 return found[0]
+            if self._draft.networks and not self._draft.networks & target.networks:
+                return found[0]
             if port and int(port[1]) < 1 << 16:
                 self._ports.add(target, int(port[1]))
-            self._need(target, place)
-            return target.name
+            if not self._draft.networks:
+                self._need(target, place)
+                return target.name
+            is_other_store = store_port(target) and target is not self._draft
+            if is_other_store and not self._needs(target, self._draft):
+                self._need(target, place)
+            return found[0]
 
         return self._name.sub(replaced, text)
 

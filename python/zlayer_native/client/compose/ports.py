@@ -1,4 +1,4 @@
-"""Ports. Containers use the host's network, so each port that a program listens on is fixed."""
+"""The fixed ports that programs listen on, and what they mean on the host's network."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Ports:
                 self._public.add((draft.name, target))
             for key in sorted(port.keys() - {"target", "published", "protocol", "host_ip", "mode"}):
                 draft.note(f"ports.{key}", "left out; a port is named after its number")
-            if outer not in ("", str(target)):
+            if outer not in ("", str(target)) and not draft.networks:
                 advice = "connect to that, give the program the other port, or add a `route`"
                 text = f"ports are not mapped, so the container's port is the node's: {advice}"
                 draft.notes.add("ports", f"{draft.name} {outer}:{target}", text)
@@ -80,6 +80,8 @@ class Ports:
         name = next((name for name, one in ports.items() if one == number), "")
         if not name:
             effect = "the others work, but the cluster does not keep them free"
+            if draft.networks:
+                effect = "the others work, but not with `port-forward`"
             draft.note("ports", f"only the first {_PORTS_MAX} are declared; {effect}")
         return name
 

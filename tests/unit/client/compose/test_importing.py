@@ -9,7 +9,7 @@ import pytest
 
 from tests.unit.client.compose.projects import SAMPLE, by_name, imported, named, recorded
 from zlayer_native.client.compose.importing import Imported, import_project
-from zlayer_native.client.compose.keys import LEFT_OUT
+from zlayer_native.client.compose.keys import ADVICE_ON_HOST
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.sources import Sources
 
@@ -79,7 +79,7 @@ def test_texts_are_read_back_as_they_were(tmp_path: Path):
 
 
 def test_every_key_without_an_equivalent_is_named():
-    keys = {key for row in LEFT_OUT for key in row.split()} | {"new_key", "deploy.new_key"}
+    keys = {*ADVICE_ON_HOST, "new_key", "deploy.new_key"}
     keys -= {"networks", "healthcheck.start_interval", "logging.options"}
     web: dict[str, Any] = {"networks": {"back": None}}
     for key in keys:

@@ -1,0 +1,74 @@
+"""Completes a service's `healthcheck` with the `HEALTHCHECK` of its image, as Docker does."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeAlias
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.client.compose.reading import STAND_IN
+from zlayer_native.errors import ConfigError
+
+#: Returns the configuration of an image for an architecture, or raises `ConfigError`.
+ReadConfig: TypeAlias = Callable[[str, str], Mapping[str, Any]]
+
+_LOOKUPS_AT_ONCE = 8
+_DURATIONS = {"Interval": "interval", "Timeout": "timeout", "StartPeriod": "start_period"}
+
+
+def add_image_checks(drafts: Sequence[Draft], read_config: ReadConfig | None) -> None:
+    """Give its image's check to each service that neither has a test nor disables it."""
+
+    def look_up(image: str, arch: str) -> dict[str, Any]:
+        if not image or STAND_IN.search(image):
+            raise ConfigError("it has no name in a registry")
+        if read_config is None:
+            raise ConfigError("--offline")
+        return _check_of(read_config(image, arch))
+
+    unchecked = [
+        draft
+        for draft in drafts
+        if not (draft.is_job or draft.peek("healthcheck.test") or draft.peek("healthcheck.disable"))
+    ]
+    with ThreadPoolExecutor(_LOOKUPS_AT_ONCE) as pool:
+        lookups = {image: pool.submit(look_up, *image) for image in {*map(_image_of, unchecked)}}
+    for draft in unchecked:
+        own = draft.take("healthcheck") or {}
+        try:
+            check = lookups[_image_of(draft)].result()
+        except ConfigError as error:
+            advice = "if it has a HEALTHCHECK, put that into `health.exec`"
+            draft.note("healthcheck", f"the image was not read ({error}): {advice}")
+            continue
+        if check:
+            draft.left["healthcheck"] = check | {key: value for key, value in own.items() if value}
+            draft.note("healthcheck", "`health` is a copy of the image's present HEALTHCHECK")
+        elif any(own.values()):
+            draft.note("healthcheck", "left out; neither it nor the image has a test")
+
+
+def _image_of(draft: Draft) -> tuple[str, str]:
+    arch = (draft.peek("platform") or "").partition("/")[2].partition("/")[0]
+    return draft.peek("image") or "", arch or "amd64"
+
+
+def _check_of(config: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an image's check in Compose's form; it is empty if there is none."""
+    check = config.get("Healthcheck")
+    if not isinstance(check, dict) or check.get("Test") in (None, [], ["NONE"]):
+        return {}
+    match check["Test"], config.get("Shell") or ["/bin/sh", "-c"]:
+        case ["CMD-SHELL", script], [*shell]:
+            words = [*shell, script]
+        case ["CMD", *words], _:
+            pass
+        case _:
+            words = []
+    numbers = {key: check[key] for key in (*_DURATIONS, "Retries") if check.get(key)}
+    has_numbers = all(isinstance(number, int) and 0 < number < 2**63 for number in numbers.values())
+    if not (words and all(isinstance(word, str) for word in words) and has_numbers):
+        raise ConfigError("its check is malformed")
+    durations = {ours: f"{numbers[key]}ns" for key, ours in _DURATIONS.items() if key in numbers}
+    return {"test": ["CMD", *words], "retries": numbers.get("Retries"), **durations}
