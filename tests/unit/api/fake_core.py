@@ -80,6 +80,10 @@ class FakeCore(FakeValues):
     def project_count(self) -> int:
         return 1
 
+    def service_spec(self, name: str, version: int) -> bytes | None:
+        spec = self.services.specs.get(name, {}).get(version)
+        return spec and json.dumps(spec).encode()
+
     def member_access(self, name: str, fence: int | None, token: str, user: str | None) -> bytes:
         return b'{"exists": true, "refusal": null, "lanes": []}'
 

@@ -41,6 +41,15 @@ async def test_a_list_that_can_not_be_meant_is_refused(api: Api, query: str) -> 
     assert api.core.asked == []
 
 
+async def test_published_ports_are_listed(api: Api) -> None:
+    api.core.services.add("mail")
+    assert "published" not in await api.get(SERVICES)
+    service = parse_service(DECLARED | {"sandbox": True, "network": "shop", "publish": "8080:80"})
+    api.core.services.add("web", dict(to_spec(service)))
+    assert (await api.get(SERVICES))["published"] == {"web": ["8080:80"]}
+    assert (await api.get("/api/v1/dashboard/services/web"))["publish"] == ["8080:80"]
+
+
 async def test_what_is_shown_can_be_declared_again(api: Api) -> None:
     service = parse_service(DECLARED)
     api.core.services.add("web", dict(to_spec(service)), wanted=3)

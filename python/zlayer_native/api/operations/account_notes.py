@@ -18,7 +18,9 @@ _PORT_MIN = 1024
 
 def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterator[str]:
     """Yield the warnings. `core` is the project's view, and `of_token` the caller's own account."""
-    ports = [port for port in workload.ports.values() if port != "auto" and int(port) < _PORT_MIN]
+    # In a private network, any user may bind any port.
+    on_node = () if workload.network else workload.ports.values()
+    ports = [port for port in on_node if port != "auto" and int(port) < _PORT_MIN]
     # `zlayerd run` would say it each time.
     has_image_user = workload.image and not (workload.user or getattr(workload, "temporary", False))
     if not (ports or has_image_user):

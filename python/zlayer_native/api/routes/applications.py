@@ -14,6 +14,7 @@ from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.messages.workloads import Forcing, read_workload
 from zlayer_native.api.operations.applications import ApplicationOperations
+from zlayer_native.api.published_ports import WithPublished, published_ports
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.limits import PARTS_MAX
@@ -57,6 +58,10 @@ class EarlierRelease(parsing.Body):
     force: fields.Switch = False
 
 
+class ApplicationShown(ApplicationView, WithPublished):
+    """An application with its kept releases, and its services and jobs."""
+
+
 class Applications:
     """Handlers of applications and their releases."""
 
@@ -75,11 +80,13 @@ class Applications:
                     item["verdict"] = found["verdict"]
         return Json(page)
 
-    async def show(self, request: Request) -> Json[ApplicationView]:
+    async def show(self, request: Request) -> Json[ApplicationShown]:
         """Get an application with its kept releases, and its services and jobs."""
         found = await _as_caller(request).show(_name(request))
-        mark_dead_routes(found, _project_of(request, found["name"]), _dead_routes(request))
-        return Json(found)
+        project = _project_of(request, found["name"])
+        mark_dead_routes(found, project, _dead_routes(request))
+        published = published_ports(access.core(request).within(project), found["members"])
+        return Json({**found, **published})
 
     async def release(self, request: Request, body: NewRelease) -> Json[ApplicationChanged]:
         """Make a release, and the application if it is new. All of it is applied, or nothing.

@@ -19,6 +19,7 @@ from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.model.generated import services
 from zlayer_native.model.views.verdicts import verdict_of
+from zlayer_native.model.workload.network import published_from_spec
 
 #: Former replicas, and waits, that an answer names.
 _LISTED_MAX = 50
@@ -76,6 +77,8 @@ class ServiceWithReplicas(ServiceRow, paging.Position):
     by_version: list[VersionCount]
     #: Number of endpoints.
     endpoints: int
+    #: Its published ports, as in the service file.
+    publish: list[str]
 
 
 class ReasonSearch(paging.Window):
@@ -115,6 +118,7 @@ async def show(request: Request, query: ReplicaSearch) -> Json[ServiceWithReplic
         "replicas": page["items"],
         "former": service["former"][-_LISTED_MAX:],
         "waits": service["waits"][:_LISTED_MAX],
+        "publish": published_from_spec(service["spec"]),
     }
     return Json(narrowed(ServiceWithReplicas, {**_row_of(service), **counts, **page, **lists}))
 

@@ -41,7 +41,7 @@ class EndpointShown(TypedDict):
 
     #: `host:port`, with an IPv6 address in brackets.
     endpoint: str
-    #: IP address of its node.
+    #: IP address of its node; with `network`, its private one, which only that network reaches.
     address: str
     port: int
     #: Service and slot, such as `web.3`.

@@ -24,6 +24,7 @@ from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.services import ServiceOperations
 from zlayer_native.api.proxy_middlewares import ProxyMiddlewares
+from zlayer_native.api.published_ports import WithPublished, published_ports
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.api.security.auth import Scope
@@ -53,7 +54,7 @@ class ServicesParameters(parsing.Page, ServiceSearch):
     after: fields.QualifiedOrEmpty = ""
 
 
-class ServicesListed(ServicesPage, SearchedCopy):
+class ServicesListed(ServicesPage, SearchedCopy, WithPublished):
     """A page of services, sorted by name unless `sort` says otherwise."""
 
 
@@ -161,13 +162,15 @@ class Services:
             if accepts_stream(request):
                 raise parsing.invalid_field("Accept", "a stream can't be searched or sorted")
             found = await query.find(request)
-            return Json(found, next_link(request, found))
+            published = published_ports(access.core(request), found["items"])
+            return Json(cast("ServicesListed", {**found, **published}), next_link(request, found))
         core, is_all = access.core(request), access.lists_all(request, query)
         if accepts_stream(request):
             return self._events.new_stream(lambda send: self._watch(request, (), send, is_all))
         if is_all:
             await core.read_barrier()  # A project may have been created through another server.
         page = await page_of(core, "services", query.after, query.limit, all_projects=is_all)
+        page |= published_ports(core, page["items"])
         names = [service["name"] for service in page["items"]]
         return Json(cast("ServicesListed", page), next_page(request, query.limit, names))
 

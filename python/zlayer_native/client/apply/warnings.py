@@ -31,7 +31,7 @@ async def _address_warnings(
         found = other.current if other else await find(backend, "services", need)
         needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
         if other:  # Without `replicas`, a service keeps its number.
-            needed |= other.workload.model_dump(include={"kind", "ports"})
+            needed |= other.workload.model_dump(include={"kind", "ports", "network"})
             needed |= other.workload.model_dump(include={"replicas"}, exclude_none=True)
         if warning := address_warning(own, need, needed):
             warnings.append(warning)

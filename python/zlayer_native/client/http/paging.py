@@ -37,14 +37,18 @@ def read_list(
         ApiError: the pages do not advance.
     """
     items: list[Any] = []
+    published: dict[str, Any] = {}
     after = first
     while True:
         size = PAGE_MAX if limit is None else min(PAGE_MAX, limit - len(items))
         page = api.get(path, {"after": after, "limit": size, **query})
         items += page["items"]
+        published |= page.get("published", {})  # Of services, by name.
         is_cut = page["items"] and page.get("more")  # It has reached its limit in bytes.
         if (len(page["items"]) < size and not is_cut) or len(items) == limit:
-            return {**page, "items": items[:limit]}
+            return {**page, "items": items[:limit]} | (
+                {"published": published} if published else {}
+            )
         last = id_of(page["items"][-1])
         if last <= after:  # Pages that do not advance would go on for ever.
             raise ApiError(

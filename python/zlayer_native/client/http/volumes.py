@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 #: The keys that decide where a service or job can run, and as which account.
 _PLACING = {"name", "replicas", "volumes", "select", "os", "arch", "place", "resources", "ports"}
-_PLACING |= {"user", "image", "image_digests", "sandbox"}
+_PLACING |= {"user", "image", "image_digests", "sandbox", "network"}
 
 
 class HttpVolumes:

@@ -22,7 +22,7 @@ class Endpoint:
     """One port of a replica that can receive requests. `str()` gives `host:port`.
 
     Attributes:
-        address: IP address of its node.
+        address: IP address of its node; with `network`, its private one.
         port: number of the port.
         replica: service and slot, such as `web.3`.
         version: version of the service that it runs.

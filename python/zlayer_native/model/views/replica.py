@@ -27,7 +27,7 @@ class Replica:
         restarts: number of restarts on its node.
         detail: human-readable status from its node.
         ports: number of each port, by name.
-        address: IP address of its node; empty below feature level 4.
+        address: IP address of its node, or its private one; empty below feature level 4.
         is_endpoint: whether requests may be sent to it.
         stop_cause: why the cluster is stopping it, such as `drain`; None if it is not, below
             feature level 7, and on workers and clients.

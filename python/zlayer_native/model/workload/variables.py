@@ -24,7 +24,7 @@ _CODE_OPTION = re.compile(r"-[A-Za-z]*[ceE][a-z]*|--eval")
 
 #: Beginnings of the variables that the cluster gives a replica.
 GIVEN_PREFIXES = ("PORT_", "ZLAYER_")
-#: The IP address of the replica's node.
+#: The IP address of the replica's node, or its own in a private network.
 ADDRESS = "REPLICA_ADDRESS"
 #: The replica's GPUs by number, for programs that can't read UUIDs.
 GPU_INDICES = "ZLAYER_DEVICES_GPU_INDICES"
@@ -121,9 +121,13 @@ def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> 
     """Warn of addresses in its texts that a need, declared as `needed`, does not give."""
     used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
     given = [f"{_upper(need)}_{one}" for one in ("HOST", *map(port_variable, needed["ports"]))]
+    networks = needed.get("network", ())
+    is_near = {*service.network} & ({networks} if isinstance(networks, str) else {*networks})
     if needed["kind"] == "job":
         why = "is a job, and has no address"
-    elif (count := needed.get("replicas") or 1) > 1:
+    elif networks and not is_near:
+        why = f"is in a private network that this {service.noun} is not in: add it to `network`"
+    elif (count := needed.get("replicas") or 1) > 1 and not is_near:
         why = f"has {count} replicas, and gives new dependants no address; use a route or discovery"
     else:
         used, why = used - {*given}, f"gives only {_listed(given)}"

@@ -9,7 +9,7 @@ import pytest
 import typer
 
 from zlayer_native.cli.verbs.job import local_files, removing
-from zlayer_native.cli.verbs.job.run_keys import keeping, requirements_of
+from zlayer_native.cli.verbs.job.run_keys import keeping, look_up, requirements_of
 from zlayer_native.cli.verbs.job.submitting import submit
 from zlayer_native.errors import ApiError
 
@@ -99,3 +99,14 @@ def test_a_removal_names_the_owners_if_there_are_several():
     jobs = [{"name": owner[0], "owner": owner, "active_runs": 0} for owner in ("lee", "kim")]
     assert removing._question(jobs) == "Remove 2 jobs (l, k) of 2 owners (kim, lee)?"
     assert removing._question(jobs[:1]) == "Remove job l?"
+
+
+@pytest.mark.parametrize(("given", "network"), [({}, "shop"), ({"network": ["back"]}, ["back"])])
+def test_like_takes_the_network_but_no_names_or_published_ports(
+    given: dict[str, object], network: object
+) -> None:
+    service = {"image": "web", "ports": {}, "network": "shop", "aliases": ["a"], "publish": ["80"]}
+    job = {"env": {}, "env_from_secret": {}, **given}
+    look_up(Mock(get=lambda _: {"spec": service}), job, None, "web")
+    assert job["network"] == network
+    assert not job.keys() & {"aliases", "publish"}

@@ -72,7 +72,7 @@ async def test_an_identity_is_renewed_until_its_replica_ends(tmp_path, monkeypat
     monkeypatch.setattr(identities, "_CHECK_SECS", 0.01)
     monkeypatch.setattr(identities, "_RETRY_SECS", 0.01)
     provider = identities.IdentityProvider(Session(), tmp_path, tmp_path)
-    variables = await provider.provide({"fence": 7, "service": "web"}, None)
+    variables = await provider.provide({"fence": 7, "service": "web", "spec": {}}, None)
     file = Path(variables["REPLICA_IDENTITY"]) / "identity.json"
     try:
         await asyncio.to_thread(

@@ -133,7 +133,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"ports": {"http": "auto"}, "route": {"host": "shop.example.com"}}
     later |= {"certificates": {"a": "a"}}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
-    placed = {"sandbox": True, "files": {"a": {"text": "", "at": "/etc/a"}}}
+    placed = {"sandbox": True, "network": "shop", "files": {"a": {"text": "", "at": "/etc/a"}}}
     for contained in ({"image": "docker.io/library/nginx:1", "init": False}, placed):
         spec = to_spec(parse_service({"name": "web", "exec": ["web"], **contained})) | spec
     of_job = job_to_spec(Job(name="batch", exec=["batch"]))

@@ -89,7 +89,10 @@ def status(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> N
 
     def draw(wide: bool) -> None:
         facts = [("name", Cell(name)), ("health", verdict_cell(found))]
-        output.facts([*facts, ("current release", Cell(found["current"]))])
+        facts.append(("current release", Cell(found["current"])))
+        for service, ports in found.get("published", {}).items():
+            facts.append((f"{service} publishes", Cell(", ".join(ports))))
+        output.facts(facts)
         output.plain_line()
         headers = ("NAME", "KIND", "VERSION", "HEALTH", "REASON")
         output.table(headers, [*map(_member_row, found["members"])])

@@ -167,6 +167,10 @@ def run(
     sandbox: Annotated[
         bool, typer.Option("--sandbox", help="Hide all of the node but its system folders.")
     ] = False,
+    network: Annotated[
+        list[str] | None,
+        _option("NAME", "Private network to run in, with --image or --sandbox; repeatable."),
+    ] = None,
     user: Annotated[str | None, _option("NAME", "Account to run as.")] = None,
     workdir: Annotated[str | None, _option("PATH", "Working directory on the node.")] = None,
     name: Annotated[
@@ -234,8 +238,8 @@ def run(
     reader of the output has gone, as under `| head`.
 
     --like takes a service's artifact, image, requirements, variables, secrets, files, shared
-    volumes, account, workdir, umask, os and arch. Its ports get free numbers, and other options
-    override it.
+    volumes, networks, account, workdir, umask, os and arch. Its ports get free numbers, and other
+    options override it.
 
     Examples:
         zlayerd run -- hostname
@@ -287,6 +291,8 @@ def run(
         job["preemptible"] = True
     contained = {"image": image, "image_secret": image_secret, "sandbox": sandbox or None}
     job |= {key: value for key, value in contained.items() if value is not None}
+    if network:
+        job["network"] = network
     if hard_limits:
         job["resources"]["limit"] = "hard"
     if requirements and artifact is None and isinstance(job["requirements"], str):

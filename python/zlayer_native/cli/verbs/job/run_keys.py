@@ -51,6 +51,8 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
             job |= {
                 key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
             }
+        if "network" in service:
+            job.setdefault("network", service["network"])
         # Its variables may name them.
         job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
         declared = service.get("volumes", {})

@@ -59,6 +59,7 @@ def _row(service: Mapping[str, Any], wide: bool) -> list[Cell]:
         Cell(f"{ready_of(service)}/{service['wanted']}"),
         Cell(service["pending"]),
         Cell(service["version"]),
+        Cell(",".join(service.get("publish", ())) or None),
         health_cell(service),
         reason_cell(service, service["message"]),
     ]
@@ -67,12 +68,23 @@ def _row(service: Mapping[str, Any], wide: bool) -> list[Cell]:
 
 
 SERVICES = Listing(
-    headers=("NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "HEALTH", "REASON"),
+    headers=(
+        "NAME",
+        "KIND",
+        "STATE",
+        "READY",
+        "PENDING",
+        "VERSION",
+        "PUBLISHED",
+        "HEALTH",
+        "REASON",
+    ),
     wide_headers=("RUNNING", "PHASE", "REVISION", "WAITS FOR"),
     row=_row,
     name="name",
     empty="no services; declare one with `zlayerd service apply -f FILE`",
-    gives_way=("KIND", "VERSION", "PENDING", "STATE"),
+    gives_way=("KIND", "VERSION", "PENDING", "STATE", "PUBLISHED"),
+    optional=("PUBLISHED",),
 )
 
 
@@ -148,6 +160,7 @@ def replicas(form: Format, service: Mapping[str, Any]) -> None:
 
 def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
     _REPLICAS.draw(service["replicas"], wide)
+    _note_network(service.get("spec", {}))
     note_ends(service.get("former", ()), lambda replica: replica["name"], wide)
     if "verdict" in service and service["verdict"]["health"] != "ok":
         output.note(f"{service['name']}: {verdict_cell(service).text}")
@@ -161,6 +174,13 @@ def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
         draw_reasons(service["reasons"])
     else:
         draw_node_reasons(service["nodes"])
+
+
+def _note_network(declared: Mapping[str, Any]) -> None:
+    if network := declared.get("network"):
+        names = network if isinstance(network, str) else ", ".join(network)
+        published = ", ".join(declared.get("publish", ())) or "nothing"
+        output.note(f"addresses and ports are private to {names}; its nodes publish {published}")
 
 
 def draw_node_reasons(nodes: Sequence[Mapping[str, Any]]) -> None:

@@ -41,9 +41,13 @@ def path_of(name: str) -> str:
 def list_services(api: Api, limit: int | None = None, all_projects: bool = False) -> dict[str, Any]:
     """List services in order of name, as the API's list: all pages, or the first `limit` ones."""
     query = projects.query(all_projects)
-    return read_list(
+    page = read_list(
         api, SERVICES, query, first="", id_of=lambda one: str(one["name"]), limit=limit
     )
+    for service in page["items"]:
+        if ports := page.get("published", {}).get(service["name"]):
+            service["publish"] = ports
+    return page
 
 
 def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str) -> None:

@@ -57,7 +57,7 @@ const rollBack = (name, to) => ({
 
 const logsOf = (name, { kind, run }, text, previous) => html`<a href=${link([`${kind}s`, name], { tab: "logs", run, previous })}>${text}</a>`;
 
-/** What became of a release. A failed one leads to the output of the service that failed, and of the jobs that ran for it. */
+/** A failed release links to the logs of the service that failed, and of its jobs. */
 function Outcome({ state, reason, failed, parts, rollback_of, returned_to }) {
   const suspects = state === "failed" ? parts.filter(({ name, run, changed }) => name === failed || (run && changed)) : [];
   const words = [rollback_of && `Rollback to release ${rollback_of}`, reason, returned_to && `returned to release ${returned_to}`];
@@ -81,7 +81,6 @@ function Releases({ name, current, rollback_to, releases }) {
 
 const STANDINGS = { changed: "changed since the release", left_over: "no longer in the files", missing: "removed" };
 
-/** Endpoints that a row lists; it links to the others. */
 const ENDPOINTS_SHOWN = 3;
 
 /** Its `key` has to change with the version. */
@@ -93,9 +92,9 @@ function MemberImage({ name, kind, version }) {
 
 function MemberAddresses({ name }) {
   const query = { endpoints: true, limit: ENDPOINTS_SHOWN };
-  const { replicas = [], total = 0 } = useResource(path`dashboard/services/${name}`, { query, changed: serviceChanged(name) }).data ?? {};
+  const { replicas = [], total = 0, publish } = useResource(path`dashboard/services/${name}`, { query, changed: serviceChanged(name) }).data ?? {};
   const more = total - replicas.length;
-  return html`${replicas.map(addressesOf)}${more > 0 && html`<a href=${link(["services", name], { tab: "endpoints" })}>${counted(more, "more endpoint")}</a>`}`;
+  return html`${publish?.map((port) => html`<div><code>${port}</code> published</div>`)}${replicas.map(addressesOf)}${more > 0 && html`<a href=${link(["services", name], { tab: "endpoints" })}>${counted(more, "more endpoint")}</a>`}`;
 }
 
 const MEMBER_COLUMNS = [

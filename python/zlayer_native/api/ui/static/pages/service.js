@@ -1,4 +1,4 @@
-// One service: its figures, what it waits for, and a tab for each view of it.
+// One service: its figures and tabs.
 
 import { path } from "../lib/api.js";
 import { command, duration, number } from "../lib/format.js";
@@ -105,7 +105,7 @@ const TABS = new Map([
 ]);
 
 function Figures({ service }) {
-  const { wanted, version, phase, paused, pending, endpoints, counts } = service;
+  const { wanted, version, phase, paused, pending, endpoints, counts, publish } = service;
   const ready = readyOf(service);
   const parts = rolloutParts(service);
   const states = Object.entries(counts).filter(([state, count]) => count && state !== "healthy");
@@ -114,7 +114,7 @@ function Figures({ service }) {
   return html`<div class="tiles">
     <${Tile} title="Replicas ready" value=${ready} of=${wanted} note=${others.join(", ")}><${Bar} parts=${[["ok", ready]]} total=${wanted} /><//>
     <${Tile} title="Version" value=${String(version)} note=${rollout}><${Bar} parts=${parts} total=${wanted} /><//>
-    <div class="wide tiles"><${Tile} title="Endpoints" value=${endpoints} note="Replicas that take requests" /></div>
+    <div class="wide tiles"><${Tile} title="Endpoints" value=${endpoints} note=${publish?.length ? `Published: ${publish.join(", ")}` : "Replicas that take requests"} /></div>
   </div>`;
 }
 

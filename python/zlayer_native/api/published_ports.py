@@ -1,0 +1,30 @@
+"""The published ports of the services in a list, from this server's copy of their versions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NotRequired, TypedDict
+
+from zlayer_native._bridge.documents import parse
+from zlayer_native._bridge.server import Server
+from zlayer_native.model.workload.network import published_from_spec
+
+
+class WithPublished(TypedDict):
+    """An answer that lists services."""
+
+    #: By name, the `publish` of each listed service that has one; left out if none has.
+    published: NotRequired[dict[str, list[str]]]
+
+
+def published_ports(core: Server, services: Iterable[Mapping[str, Any]]) -> WithPublished:
+    """Return the field for these services, of which each has `name` and `version`."""
+    published = {}
+    for service in services:
+        document = service["version"] and core.service_spec(service["name"], service["version"])
+        if not document or document.find(b'"publish"') < 0:
+            continue  # Most have none, and are not parsed.
+        spec = parse(document)
+        if ports := published_from_spec(spec):
+            published[service["name"]] = ports
+    return {"published": published} if published else {}
