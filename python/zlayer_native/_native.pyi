@@ -45,6 +45,7 @@ __all__ = [
     "resume_backup",
     "run_load",
     "schedule_instants",
+    "setns",
     "setxattr",
     "spec_keys",
     "start_logs",
@@ -57,6 +58,9 @@ def bridge_schemas() -> str:
 
 def memfd_create(name: str) -> int:
     """Return the descriptor of a new file in memory. Child processes do not inherit it."""
+
+def setns(descriptor: int) -> None:
+    """Move this thread into the namespace with this descriptor."""
 
 def pidfd_open(pid: int) -> int:
     """Return a descriptor that refers to a process."""

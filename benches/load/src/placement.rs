@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use zlayer_core::container_support::ContainerSupport;
+use zlayer_core::network_support::NetworkSupport;
 use zlayer_core::placement::{
     Allocation, Availability, Demand, Fleet, Node, PortDemand, PortRange, ServiceId,
 };
@@ -126,6 +127,7 @@ fn new_fleet(nodes: u32) -> Fleet {
             ports: PortRange { first: 20_000, last: 20_999 },
             attached: Vec::new(),
             containers: ContainerSupport::NoCrun,
+            network: NetworkSupport::NotRoot,
             feature_level: 3,
         });
     }

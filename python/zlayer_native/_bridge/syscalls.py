@@ -1,7 +1,7 @@
 """Functions of `os` that some builds of Python lack. Twin of `rust/zlayer-py/src/syscalls.rs`.
 
 conda-forge's builds have no `memfd_create` or `pidfd_open`, and CPython 3.11 on musl has no
-extended attributes.
+extended attributes. `setns` came with Python 3.12.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from zlayer_native import _native
 
 memfd_create = _native.memfd_create
 pidfd_open = _native.pidfd_open
+setns = _native.setns
 
 
 def getxattr(file: int | Path, name: str) -> bytes:

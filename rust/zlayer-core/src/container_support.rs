@@ -59,4 +59,6 @@ pub struct ContainerDemand {
     pub support: ContainerSupport,
     /// The architectures that the image is built for; empty for any.
     pub arches: Vec<String>,
+    /// It is in a private network.
+    pub network: bool,
 }

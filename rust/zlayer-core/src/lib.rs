@@ -23,6 +23,8 @@ mod level_range;
 pub mod liveness;
 pub mod machine;
 pub mod needs;
+pub mod network_map;
+pub mod network_support;
 pub mod node_address;
 pub mod node_names;
 pub mod pacing;

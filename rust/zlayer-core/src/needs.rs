@@ -102,7 +102,7 @@ impl std::fmt::Display for WaitingVersion {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Address {
-    /// IP address of its node.
+    /// IP address of its node; its name, in a private network that both are in.
     pub host: String,
     /// Its ports, by name.
     pub ports: BTreeMap<String, u16>,

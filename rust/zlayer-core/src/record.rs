@@ -12,6 +12,7 @@ use crate::container_support::ContainerSupport;
 use crate::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
 use crate::machine::{Machine, OtherMachine, Standing};
+use crate::network_support::NodeNetwork;
 use crate::time::UnixMs;
 
 /// Labels of a node, or the bounds of a token. Sorted, so that equal sets are equal bytes.
@@ -120,6 +121,9 @@ pub struct Inventory {
     /// Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if unknown. From feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gpu_model: String,
+    /// What it has for private networks; omitted if it can have none. From feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Box<NodeNetwork>>,
 }
 
 /// A device of a machine, such as a GPU.

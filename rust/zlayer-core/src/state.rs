@@ -9,6 +9,7 @@
 //! [`crate::command::Command::CorrectClock`], even if the leader's clock does. A refused command changes only the
 //! position in the log and the time.
 
+mod address_book;
 mod apply;
 mod assignment_index;
 mod commands;

@@ -53,6 +53,7 @@ pub fn guard_spec(
         disconnect,
         job,
         init,
+        network,
         route,
         reachable_route,
         // The cluster's.
@@ -83,14 +84,16 @@ pub fn guard_spec(
     if spec.is_contained() && version < 3 {
         return Err("containers");
     }
+    if network.is_some() && version < 5 {
+        return Err("private networks");
+    }
     if !init && version < 4 {
         return Err("init: false");
     }
     if *reachable_route && version < 4 {
         return Err("the check of a route's port");
     }
-    let named =
-        place.ports.iter().zip(ports).map(|(port, number)| (port.name.clone(), json!(number)));
+    let named = spec.ports_by_name(ports).into_iter().map(|(name, number)| (name, json!(number)));
     let ports: Map<String, Value> = named.collect();
     let mut fields = json!({
         "umask": umask,
@@ -107,7 +110,7 @@ pub fn guard_spec(
         _ if version < 3 => return Err("headers in a health check"),
         headers => fields["health"]["headers"] = json!(headers),
     }
-    if version >= 4 && !spec.is_job() && !place.ports.is_empty() {
+    if version >= 4 && !spec.is_job() && !ports.is_empty() {
         let required =
             route.as_ref().filter(|_| *reachable_route).map(|route| port_name(&route.port));
         fields["listening"] = json!({"required": required});

@@ -51,6 +51,8 @@ impl Schemas {
             .gives::<session::SessionEvent>()
             .gives::<session::StateView>()
             .gives::<session::PlanView>();
+        all.module("network_map", "The private networks as one node sees them.")
+            .gives::<zlayer_core::network_map::NetworkMap>();
         all.module("coordination", "Locks and values.")
             .takes::<LockRequest>()
             .takes::<zlayer_core::command::HeldLock>()

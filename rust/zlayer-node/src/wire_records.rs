@@ -6,6 +6,7 @@ use zlayer_core::assignment::Assignment;
 use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::incident::GuardDeath;
 use zlayer_core::labels::is_label_value;
+use zlayer_core::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
 use zlayer_core::placement::{Allocation, DeviceGrant};
 use zlayer_core::record::{Device, Inventory, PortRange};
 use zlayer_core::rollout::Preparation;
@@ -82,6 +83,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
         ports: PortRange { first: port(wire.first_port), last: port(wire.last_port) },
         attached: wire.attached.clone(),
         containers: ContainerSupport::of_number(wire.containers),
+        network: wire.network.as_ref().and_then(network_of).map(Box::new),
         gpu_model: Some(&wire.gpu_model)
             .filter(|model| is_label_value(model))
             .cloned()
@@ -94,6 +96,13 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
             .unwrap_or_default(),
         address_in_doubt: false,
     }
+}
+
+fn network_of(wire: &v1::NodeNetwork) -> Option<NodeNetwork> {
+    let (support, range) =
+        (NetworkSupport::of_number(wire.support), Ipv4Text(wire.range.parse().ok()?));
+    Some(NodeNetwork { support, range, port: port(wire.port), key: wire.key.clone() })
+        .filter(NodeNetwork::has_valid_key)
 }
 
 pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
@@ -114,6 +123,12 @@ pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
         last_port: inventory.ports.last.into(),
         attached: inventory.attached.clone(),
         containers: inventory.containers as u32,
+        network: inventory.network.as_ref().map(|network| v1::NodeNetwork {
+            support: network.support as u32,
+            range: network.range.into(),
+            port: network.port.into(),
+            key: network.key.clone(),
+        }),
         gpu_model: inventory.gpu_model.clone(),
         feature_level: inventory.feature_level.unwrap_or(0),
         address: inventory.address.clone(),
@@ -146,6 +161,7 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
             v1::ReplicaCause::Unsupported => Some(ReplicaCause::Unsupported),
             v1::ReplicaCause::OutputsWait => Some(ReplicaCause::OutputsWait),
             v1::ReplicaCause::CheckpointGone => Some(ReplicaCause::CheckpointGone),
+            v1::ReplicaCause::Network => Some(ReplicaCause::Network),
             v1::ReplicaCause::NoProgram => Some(ReplicaCause::NoProgram),
             v1::ReplicaCause::NeedsGone => Some(ReplicaCause::NeedsGone),
             v1::ReplicaCause::PortTaken => Some(ReplicaCause::PortTaken(port(replica.taken_port))),
@@ -237,6 +253,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
             Some(ReplicaCause::Unsupported) => v1::ReplicaCause::Unsupported,
             Some(ReplicaCause::OutputsWait) => v1::ReplicaCause::OutputsWait,
             Some(ReplicaCause::CheckpointGone) => v1::ReplicaCause::CheckpointGone,
+            Some(ReplicaCause::Network) => v1::ReplicaCause::Network,
             Some(ReplicaCause::NoProgram) => v1::ReplicaCause::NoProgram,
             Some(ReplicaCause::NeedsGone) => v1::ReplicaCause::NeedsGone,
             Some(ReplicaCause::PortTaken(_)) => v1::ReplicaCause::PortTaken,
@@ -335,6 +352,12 @@ mod tests {
             attached: vec!["embedder".into()],
             containers: ContainerSupport::Images,
             gpu_model: "L40S".into(),
+            network: Some(Box::new(NodeNetwork {
+                support: NetworkSupport::Ready,
+                range: Ipv4Text([10, 199, 0, 0].into()),
+                port: 3672,
+                key: format!("{}=", "A".repeat(43)),
+            })),
             feature_level: Some(4),
             address: "fd00::5".into(),
             address_in_doubt: false,

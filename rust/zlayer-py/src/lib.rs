@@ -59,7 +59,7 @@ mod _native {
     #[pymodule_export]
     use crate::spec::{fencing_deadlines, guard_fields, spec_keys};
     #[pymodule_export]
-    use crate::syscalls::{getxattr, listxattr, memfd_create, pidfd_open, setxattr};
+    use crate::syscalls::{getxattr, listxattr, memfd_create, pidfd_open, setns, setxattr};
 
     /// Return the JSON schemas of what crosses the bridge, for `tools/gen_bridge.py`. Only in development builds.
     #[cfg(feature = "as-in-tests")]

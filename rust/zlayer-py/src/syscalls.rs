@@ -49,6 +49,16 @@ pub(crate) fn pidfd_open(pid: i32) -> PyResult<RawFd> {
     opened.map(IntoRawFd::into_raw_fd).map_err(os_error)
 }
 
+/// Move this thread into the namespace with this descriptor.
+#[pyfunction]
+pub(crate) fn setns(descriptor: RawFd) -> PyResult<()> {
+    // SAFETY: a plain system call, which only reads the descriptor.
+    if unsafe { libc::setns(descriptor, 0) } == 0 {
+        return Ok(());
+    }
+    Err(os_error(Errno::from_io_error(&std::io::Error::last_os_error()).unwrap_or(Errno::INVAL)))
+}
+
 /// Return the value of an extended attribute.
 #[pyfunction]
 pub(crate) fn getxattr(py: Python<'_>, file: FileArgument, name: &[u8]) -> PyResult<Vec<u8>> {

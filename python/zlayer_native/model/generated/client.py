@@ -143,6 +143,15 @@ class WantedMaterialCheckpoint(TypedDict):
     checkpoint: int
 
 
+class WantedMaterialNetworkMap(TypedDict):
+    """
+    A page of the node's network map, after so many bytes of the map with this digest. The
+    fence is ignored.
+    """
+
+    network_map: tuple[int, int]
+
+
 PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
@@ -213,6 +222,7 @@ WantedMaterial: TypeAlias = (
     | WantedMaterialNeeds
     | WantedMaterialAllowedPaths
     | WantedMaterialCheckpoint
+    | WantedMaterialNetworkMap
     | PlainWantedMaterial
 )
 """Private material of a replica."""

@@ -27,6 +27,23 @@ can.
 """
 
 
+NetworkSupport: TypeAlias = Literal["not_root", "no_tools", "range_overlaps", "ready"]
+"""Whether a node can run replicas in private networks."""
+
+
+class NodeNetwork(TypedDict):
+    """A node's settings for private networks."""
+
+    support: NetworkSupport
+    """Whether it can run replicas in them."""
+    range: str
+    """First address of the /16 that private addresses are from."""
+    port: int
+    """UDP port of its tunnel."""
+    key: str
+    """Public key of its tunnel, in base64; empty if it has none."""
+
+
 class Inventory(TypedDict):
     """The resources that a worker offers to replicas."""
 
@@ -57,3 +74,5 @@ class Inventory(TypedDict):
     Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if
     unknown. From feature level 6.
     """
+    network: NotRequired[NodeNetwork | None]
+    """What it has for private networks; omitted if it can have none. From feature level 7."""

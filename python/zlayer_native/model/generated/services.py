@@ -326,7 +326,7 @@ class ReplicaItem(TypedDict):
     ports: dict[str, int]
     """Number of each port, by name."""
     address: NotRequired[str]
-    """IP address of its node; empty if it is not known."""
+    """IP address of its node, or its own in a private network; empty if it is not known."""
     is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
     stop_cause: NotRequired[StopCause]
@@ -441,7 +441,7 @@ class ReplicaView(TypedDict):
     ports: dict[str, int]
     """Number of each port, by name."""
     address: NotRequired[str]
-    """IP address of its node; empty if it is not known."""
+    """IP address of its node, or its own in a private network; empty if it is not known."""
     is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
     since_ms_ago: int | None

@@ -290,7 +290,14 @@ class ReplicaCausePortTaken(TypedDict):
 
 
 PlainReplicaCause: TypeAlias = Literal[
-    "version", "node", "unsupported", "outputs_wait", "needs_gone", "checkpoint_gone", "no_program"
+    "version",
+    "node",
+    "unsupported",
+    "outputs_wait",
+    "needs_gone",
+    "checkpoint_gone",
+    "no_program",
+    "network",
 ]
 
 
@@ -616,3 +623,5 @@ class Plan(TypedDict):
     Versions to prepare, each with the fence and the slot of the running replica that it will
     replace.
     """
+    uses_networks: NotRequired[bool]
+    """Whether any assigned replica is in a private network, or is an ingress."""

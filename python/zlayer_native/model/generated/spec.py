@@ -206,6 +206,19 @@ NeededEnd: TypeAlias = Literal["any", "failure"]
 """How a needed run has to end, if not with success."""
 
 
+class PublishedPort(TypedDict):
+    """A port of a node that leads to a service's replicas there."""
+
+    port: int
+    """Port of the node."""
+    target: int
+    """Port of the replicas."""
+    address: NotRequired[str | None]
+    """The node's IPv4 address at which it is open; absent for all."""
+    udp: NotRequired[bool]
+    """It is for UDP instead of TCP."""
+
+
 class RequirementsFile(TypedDict):
     """Path of a requirements file or a `pyproject.toml`, relative to the root of the artifact."""
 
@@ -346,6 +359,19 @@ class UpdatePolicy(TypedDict):
 
 ReplicaFile: TypeAlias = ReplicaFileContent | ReplicaFileSecret
 """A file in a replica's folder `REPLICA_FILES`."""
+
+
+class Network(TypedDict):
+    """The private networks that a replica is in. It then has a network namespace of its own."""
+
+    names: list[str]
+    """Names of the networks, within the project."""
+    aliases: NotRequired[list[str]]
+    """Further names of the service in them."""
+    ports: NotRequired[list[PortDemand]]
+    """The named ports in its namespace. They replace `place.ports`, which are ports of the node."""
+    publish: NotRequired[list[PublishedPort]]
+    """Ports of its nodes that lead to it."""
 
 
 Requirements: TypeAlias = RequirementsFile | RequirementsList
@@ -583,6 +609,8 @@ class Spec(TypedDict):
     """
     needs: NotRequired[list[str]]
     """Services that have to be healthy, and jobs that have to have succeeded, before it starts."""
+    network: NotRequired[Network | None]
+    """The private networks of a replica; absent for its node's network."""
     note: NotRequired[VersionNote | None]
     """Only in a request: the note of the version, if the request makes one."""
     owner: NotRequired[str]

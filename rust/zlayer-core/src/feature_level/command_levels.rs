@@ -131,6 +131,9 @@ impl Command {
             Self::CancelCaRotation {} => ("cancel_ca_rotation", 3),
             Self::NoteServerCa { .. } => ("note_server_ca", 3),
             Self::ConfirmCertificates { .. } => ("confirm_certificates", 3),
+            Self::NoteInventory { inventory: Some(new), .. } if new.network.is_some() => {
+                ("note_inventory", crate::network_support::NETWORKS_LEVEL)
+            }
             Self::NoteInventory { inventory: Some(new), .. } if !new.gpu_model.is_empty() => {
                 ("note_inventory", super::worker_levels::GPU_MODEL_FROM)
             }

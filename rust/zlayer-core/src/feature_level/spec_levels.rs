@@ -24,14 +24,15 @@ use crate::desired::{DesiredItem, DesiredState};
 use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL, TASKS_LEVEL};
 use crate::level_range::FeatureLevel;
 use crate::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
+use crate::network_support::NETWORKS_LEVEL;
 use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::record::KEEP_SERVING_LEVEL;
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
-    Artifact, Disconnect, Health, Kind, Limit, Logs, MIDDLEWARES_LEVEL, Probe, ReplicaFile,
-    Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL,
-    Volume,
+    Artifact, Disconnect, Health, Kind, Limit, Logs, MIDDLEWARES_LEVEL, Network, Probe,
+    ReplicaFile, Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec,
+    VERSION_HISTORY_LEVEL, Volume,
 };
 use crate::stop_cause::STOP_CAUSES_LEVEL;
 
@@ -87,6 +88,7 @@ impl Spec {
             disconnect: Disconnect { lost_after_ms: _, stop_on_worker_after_ms: _, replace: _ },
             image,
             sandbox,
+            network,
             init,
             artifact,
             requirements,
@@ -121,6 +123,11 @@ impl Spec {
             },
             if pids.is_none() { FIRST } else { 7 },
             if image.is_some() || *sandbox { 5 } else { FIRST },
+            network
+                .as_deref()
+                .map_or(FIRST, |Network { names: _, aliases: _, ports: _, publish: _ }| {
+                    NETWORKS_LEVEL
+                }),
             if *init && files_at.is_empty() && !reachable_route { FIRST } else { 6 },
             if volumes.values().any(|volume| volume.seed) { 6 } else { FIRST },
             health.as_ref().map_or(FIRST, health_level),

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use crate::container_support::{ContainerDemand, ContainerSupport};
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel, UNANNOUNCED_WORKER};
+use crate::network_support::NETWORKS_LEVEL;
 use crate::placement::{Affinity, Demand};
 use crate::record::Inventory;
 use crate::service::{Probe, Run, Spec};
@@ -32,7 +33,8 @@ impl Inventory {
             if active >= CONTAINERS_FROM { self.containers } else { ContainerSupport::NoCrun };
         let gpu_model =
             if active >= GPU_MODEL_FROM { self.gpu_model.clone() } else { String::new() };
-        let known = Self { address_in_doubt, containers, gpu_model, ..self.clone() };
+        let network = self.network.clone().filter(|_| active >= NETWORKS_LEVEL);
+        let known = Self { address_in_doubt, containers, gpu_model, network, ..self.clone() };
         if active >= ANNOUNCED_FROM {
             return known;
         }
@@ -97,7 +99,7 @@ impl Spec {
             None => ContainerSupport::NoCrun,
         };
         let arches = self.image.iter().flat_map(|image| image.digests.keys().cloned()).collect();
-        ContainerDemand { support, arches }
+        ContainerDemand { support, arches, network: self.network.is_some() }
     }
 
     /// Whether the worker has to put the node's address into the command, the probe or the environment.

@@ -2,6 +2,7 @@
 //! devices or all have none.
 
 use crate::container_support::{ContainerDemand, ContainerSupport};
+use crate::network_support::NetworkSupport;
 use crate::record::{Labels, NodeId};
 
 use super::demand::Demand;
@@ -18,6 +19,7 @@ pub(super) struct ClassKey {
     pub(super) attached: Vec<String>,
     pub(super) feature_level: u32,
     containers: ContainerSupport,
+    network: NetworkSupport,
     pub(super) has_devices: bool,
 }
 
@@ -30,6 +32,7 @@ impl ClassKey {
             attached: node.attached.clone(),
             feature_level: node.feature_level,
             containers: node.containers,
+            network: node.network,
             has_devices: !node.devices.is_empty(),
         }
     }
@@ -61,9 +64,12 @@ impl ClassKey {
         if wants > has {
             return Some(PlacementReason::WorkerTooOld { wants, has });
         }
-        let ContainerDemand { support, arches } = &demand.container;
+        let ContainerDemand { support, arches, network } = &demand.container;
         if *support > self.containers {
             return Some(PlacementReason::Containers { wants: *support, has: self.containers });
+        }
+        if *network && self.network != NetworkSupport::Ready {
+            return Some(PlacementReason::Network { has: self.network });
         }
         (!arches.is_empty() && !arches.contains(&self.arch))
             .then(|| PlacementReason::Arch { wants: arches.join(" or "), has: self.arch.clone() })

@@ -2,6 +2,7 @@
 
 use crate::container_support::ContainerSupport;
 use crate::level_range::UNANNOUNCED_WORKER;
+use crate::network_support::NetworkSupport;
 use crate::record::{Device, Labels, Liveness, NodeId, NodeRecord, PortRange};
 
 /// A node that replicas may be placed on.
@@ -31,6 +32,8 @@ pub struct Node {
     pub feature_level: u32,
     /// Which containers it can run.
     pub containers: ContainerSupport,
+    /// Whether it can run replicas in private networks.
+    pub network: NetworkSupport,
 }
 
 /// Whether anything new is placed on a node.
@@ -72,6 +75,7 @@ impl Node {
             ports: inventory.ports,
             attached: inventory.attached,
             containers: inventory.containers,
+            network: inventory.network.map(|network| network.support).unwrap_or_default(),
             feature_level: inventory.feature_level.unwrap_or(UNANNOUNCED_WORKER),
         }
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::container_support::ContainerSupport;
+use crate::network_support::NetworkSupport;
 use crate::record::{Liveness, NodeId};
 
 /// The first reason, in the order of this list, that a node does not take one more replica of a service.
@@ -63,6 +64,11 @@ pub enum PlacementReason {
         wants: ContainerSupport,
         /// What the node has.
         has: ContainerSupport,
+    },
+    /// The node can't run replicas in private networks.
+    Network {
+        /// Why not.
+        has: NetworkSupport,
     },
     /// The slot belongs to another node.
     Pinned {
@@ -195,7 +201,7 @@ impl PlacementReason {
             Self::Arch { .. } => ReasonKind::Arch,
             Self::Label { .. } => ReasonKind::Label,
             Self::WorkerTooOld { .. } => ReasonKind::WorkerTooOld,
-            Self::Containers { .. } => ReasonKind::Containers,
+            Self::Containers { .. } | Self::Network { .. } => ReasonKind::Containers,
             Self::Pinned { .. } => ReasonKind::Pinned,
             Self::Excluded => ReasonKind::Excluded,
             Self::RecentlyFailed { .. } => ReasonKind::RecentlyFailed,
@@ -235,6 +241,7 @@ impl fmt::Display for PlacementReason {
                 write!(f, "worker too old: wants feature level {wants}, has {has}; upgrade it")
             }
             Self::Containers { wants, has } => write!(f, "containers: {}", has.remedy(*wants)),
+            Self::Network { has } => write!(f, "network: {}", has.remedy()),
             Self::Pinned { to } => write!(f, "pinned to node {to}"),
             Self::Excluded => f.write_str("excluded by place.exclude or place.nodes"),
             Self::RecentlyFailed { retry_in_ms: u64::MAX, .. } => {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::{Allocation, Availability, Demand, Device, Fleet, Node, PortRange};
 use crate::container_support::ContainerSupport;
+use crate::network_support::NetworkSupport;
 use crate::record::{Labels, NodeId};
 
 /// A Linux node of four cores and 8 GiB, with ports 20000-20009.
@@ -25,6 +26,7 @@ fn node(id: NodeId, labels: &[(&str, &str)]) -> Node {
         ports: PortRange { first: 20_000, last: 20_009 },
         attached: Vec::new(),
         containers: ContainerSupport::NoCrun,
+        network: NetworkSupport::NotRoot,
         feature_level: 3,
     }
 }

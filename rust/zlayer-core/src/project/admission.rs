@@ -68,6 +68,10 @@ impl ProjectRecord {
             let why = format!("project {name} requires an image or a sandbox: set sandbox: true");
             return refuse("sandbox", format!("{why}, or use `run --sandbox`"));
         }
+        if let Some(low) = spec.published().iter().find(|port| port.port < 1024 && user.is_some()) {
+            let why = format!("{low} is privileged, and project {name} runs under an account");
+            return refuse("publish", format!("{why}: use a port from 1024 up, or a route"));
+        }
         // That of an image is no path of the host.
         let workdir = spec.workdir.as_ref().filter(|_| spec.image.is_none());
         workdir.into_iter().try_for_each(|path| self.check_path("workdir", path))?;

@@ -53,11 +53,16 @@ impl<'a> Places<'a> {
             let (predecessor, home) =
                 (predecessors.get(&slot).copied(), self.home_of(slot, version));
             let seeker = Seeker { slot, predecessor, home };
-            match node_of(service, slot, spec, self.fleet, self.plan.view) {
-                Some(node) => {
-                    let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
-                    self.find_on(node, version, &demand, &avoid, &seeker, own);
-                }
+            let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
+            // Visitors know a published port by its node's address.
+            let published_on = home.filter(|home| {
+                !spec.published().is_empty()
+                    && !avoid.contains_key(home)
+                    && own.iter().all(|leaving| leaving.departure != Departure::Unknown)
+                    && self.fleet.fits_after(service.id, &demand, *home, &avoid, own)
+            });
+            match node_of(service, slot, spec, self.fleet, self.plan.view).or(published_on) {
+                Some(node) => self.find_on(node, version, &demand, &avoid, &seeker, own),
                 None if self.awaits_home(&seeker, &demand, &avoid, &gone) => {
                     self.change.pending.push(slot);
                     self.change.rollout.defer(slot, self.plan.now);

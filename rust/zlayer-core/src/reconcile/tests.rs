@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::{Change, Loss, Observed, View, rebalance, reconcile};
 use crate::container_support::ContainerSupport;
+use crate::network_support::NetworkSupport;
 use crate::node_names::NodeNames;
 use crate::placement::{Affinity, Availability, Demand, Fleet, Node, PortRange};
 use crate::record::{Labels, Liveness, NodeId};
@@ -161,6 +162,7 @@ fn node(id: NodeId, labels: Labels) -> Node {
         ports: PortRange::default(),
         attached: Vec::new(),
         containers: ContainerSupport::NoCrun,
+        network: NetworkSupport::NotRoot,
         feature_level: 3,
     }
 }

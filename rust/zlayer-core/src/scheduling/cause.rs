@@ -8,7 +8,7 @@ use crate::rollout::Cause;
 /// Decide what is to blame. `demand` is that of the replica's version.
 pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     match reported(status) {
-        ReplicaCause::Version | ReplicaCause::NoProgram => Cause::Version,
+        ReplicaCause::Version | ReplicaCause::NoProgram | ReplicaCause::Network => Cause::Version,
         ReplicaCause::PortTaken(port) if !names_port(demand, port) => Cause::Passing,
         ReplicaCause::Node
         | ReplicaCause::Unsupported
@@ -27,6 +27,7 @@ pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -
         ReplicaCause::PortTaken(port) => !former.is_some_and(|former| names_port(former, port)),
         ReplicaCause::Version
         | ReplicaCause::NoProgram
+        | ReplicaCause::Network
         | ReplicaCause::Node
         | ReplicaCause::OutputsWait
         | ReplicaCause::NeedsGone

@@ -1,8 +1,9 @@
 //! The endpoints of a service: the replicas that requests may be sent to. Every view of them shows what is decided here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
+use crate::network_support::private_address;
 use crate::reconcile::View;
 use crate::record::{Liveness, NodeId, NodeRecord};
 use crate::released_texts;
@@ -28,6 +29,8 @@ pub struct Reachability {
 #[allow(clippy::struct_excessive_bools)] // They do not depend on each other.
 struct Reach {
     address: String,
+    /// Its range of private addresses.
+    range: Option<Ipv4Addr>,
     is_loopback: bool,
     /// [`crate::record::Inventory::address_in_doubt`].
     is_in_doubt: bool,
@@ -43,6 +46,7 @@ impl Reach {
         Self {
             address: address.to_owned(),
             is_loopback: address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()),
+            range: None,
             is_in_doubt: false,
             liveness,
             is_silent: liveness == Liveness::Suspect && !closed_by_peer,
@@ -55,10 +59,16 @@ impl Reachability {
     /// Take a node over from the control state; none if it was removed.
     pub(super) fn follow(&mut self, id: NodeId, record: Option<&NodeRecord>, now: MonoMs) {
         let reach = record.and_then(|record| {
-            let is_in_doubt = record.inventory.as_ref()?.address_in_doubt;
+            let inventory = record.inventory.as_ref()?;
+            let is_in_doubt = inventory.address_in_doubt;
+            let range = inventory.network.as_ref().map(|network| network.range.0);
             let is_closed =
                 record.closed_by_peer || released_texts::is_closed_by_peer(&record.detail);
-            Some(Reach { is_in_doubt, ..Reach::new(record.address()?, record.liveness, is_closed) })
+            Some(Reach {
+                range,
+                is_in_doubt,
+                ..Reach::new(record.address()?, record.liveness, is_closed)
+            })
         });
         self.set(id, reach, now);
     }
@@ -112,6 +122,14 @@ impl Reachability {
     /// Return the IP address of a node; empty if it is not known.
     pub fn address(&self, id: NodeId) -> &str {
         self.nodes.get(&id).map_or("", |node| &node.address)
+    }
+
+    /// Return the IP address of a replica: its private one, or else its node's.
+    pub fn address_of(&self, replica: &ReplicaRecord) -> String {
+        let node = replica.grant.node;
+        let Some(number) = replica.host_number else { return self.address(node).to_owned() };
+        let range = self.nodes.get(&node).and_then(|node| node.range);
+        range.map(|range| private_address(range, number).to_string()).unwrap_or_default()
     }
 
     /// Whether a node has another address than a loopback address.

@@ -259,11 +259,21 @@ impl NeedsLook<'_> {
         }
         let first = self.serving(needed).into_iter().filter(|(slot, _)| *slot == 0);
         let addresses = first.filter_map(|(_, replica)| {
-            let names = needed.spec(replica.version).ok()?.place.ports.iter();
-            let ports =
-                names.map(|port| port.name.clone()).zip(replica.grant.ports.iter().copied());
+            let spec = needed.spec(replica.version).ok()?;
+            let mut ports = spec.ports_by_name(&replica.grant.ports);
+            if let Some(network) = &spec.network {
+                let own = &service.spec(service.declared()).ok()?.network;
+                if own.as_ref().is_some_and(|own| own.common_with(network).is_some()) {
+                    return Some(Address { host: name.to_owned(), ports });
+                }
+                // From outside, only the published ones can be reached.
+                let published = |(name, inner)| {
+                    Some((name, network.publish.iter().find(|port| port.target == inner)?.port))
+                };
+                ports = ports.into_iter().filter_map(published).collect();
+            }
             let host = self.fleet.reachability.address(replica.grant.node).to_owned();
-            Some(Address { host, ports: ports.collect() })
+            Some(Address { host, ports })
         });
         let mut addresses: Vec<Address> = addresses.collect();
         let still_serves = known.is_some_and(|known| addresses.contains(known));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::{JobRecord, Lane};
 use crate::needs::{Address, WaitingVersion};
+use crate::network_support::HostNumber;
 use crate::placement::{Allocation, ServiceId};
 use crate::record::NodeId;
 use crate::rollout::{Phase, Rollout};
@@ -77,6 +78,9 @@ pub struct ServiceRecord {
     /// The file that it was last applied from, as in [`VersionNote::source`]; empty if that is unknown. Of feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
+    /// Its lasting address in private networks. Of feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_number: Option<HostNumber>,
 }
 
 /// Whether a service is to run.
@@ -137,6 +141,9 @@ pub struct ReplicaRecord {
     /// It is replaced by one on another node, and stopped then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
+    /// Its address in private networks. Of feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_number: Option<HostNumber>,
     /// Its tasks, if it is a job's. Boxed: it is larger than all the rest, and most replicas have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Box<Lane>>,
@@ -218,6 +225,11 @@ impl ServiceRecord {
     pub fn shared_keys(&self) -> BTreeSet<String> {
         let names = self.versions.values().flat_map(|version| version.spec.shared_volumes());
         names.map(|name| shared_key(&self.name, name)).collect()
+    }
+
+    /// Whether any kept version uses private networks.
+    pub fn uses_networks(&self) -> bool {
+        self.versions.values().any(|version| version.spec.uses_networks())
     }
 
     /// All replicas, by slot.

@@ -102,6 +102,7 @@ impl ServiceRecord {
             stopping: false,
             stop_cause: None,
             leaving: false,
+            host_number: None,
             lane: None,
         };
         let replicas = &mut self.slots.entry(slot).or_default().replicas;

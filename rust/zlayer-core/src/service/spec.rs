@@ -1,6 +1,7 @@
 //! What a person declares.
 
 mod checks;
+mod networking;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ use crate::rollout::{Order, UpdatePolicy};
 use super::artifact::Artifact;
 use super::files::{self, ReplicaFile, SecretUse};
 use super::image::Image;
+use super::network::Network;
 use super::note::VersionNote;
 use super::process::{Health, Limit, Logs, Restart};
 use super::requirements::Requirements;
@@ -87,6 +89,9 @@ pub struct Spec {
     /// A replica sees only the host's system folders and its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sandbox: bool,
+    /// The private networks of a replica; absent for its node's network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Box<Network>>,
     /// Process 1 of an image's container is the worker's own. If false, it is the program.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub init: bool,
@@ -218,6 +223,7 @@ impl Spec {
             disconnect: Disconnect::default(),
             image: None,
             sandbox: false,
+            network: None,
             init: true,
             artifact: None,
             requirements: None,

@@ -63,6 +63,7 @@ impl ServiceRecord {
             former: Vec::new(),
             job: None,
             source: String::new(),
+            host_number: None,
         };
         service.wait_for_needs(1);
         service.scale(wanted)?;

@@ -92,6 +92,7 @@ impl ServiceRecord {
         let names = spec.into_iter().flat_map(|spec| &spec.needs);
         names
             .filter_map(|name| Some((name.clone(), self.addresses.get(name)?.host.clone())))
+            .filter(|(name, host)| name != host) // In a common network, the map has the name.
             .collect()
     }
 

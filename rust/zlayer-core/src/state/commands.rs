@@ -13,6 +13,7 @@ mod job_secrets;
 pub(super) mod locks;
 mod machines;
 mod needs;
+mod networks;
 pub(super) mod nodes;
 pub(super) mod projects;
 mod routes;

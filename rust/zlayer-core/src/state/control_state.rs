@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
+use super::address_book::AddressBook;
 use super::assignment_index::AssignmentIndex;
 use super::digest::Digest;
 use super::events::{ClassCount, EventLog, EventsPage, EventsQuery};
@@ -86,6 +87,9 @@ pub struct State {
     pub(super) disks: Arc<DiskRecords>,
     /// Names of the services and jobs that keep a version with a shared volume, by its key. Derived from the services.
     pub(super) sharers: BTreeMap<String, BTreeSet<String>>,
+    pub(super) address_book: Arc<AddressBook>,
+    /// The services and jobs that keep a version which uses private networks. Derived from the services.
+    pub(super) network_users: BTreeSet<ServiceId>,
     pub(super) ledger: Ledger,
     /// Changes of desired state, in a cluster without a vote.
     pub(super) lineages: BTreeMap<ItemKey, Lineage>,
@@ -134,6 +138,8 @@ impl State {
             volumes: Volumes::default(),
             disks: Arc::default(),
             sharers: BTreeMap::new(),
+            address_book: Arc::default(),
+            network_users: BTreeSet::new(),
             ledger: Ledger::default(),
             lineages: BTreeMap::new(),
             superseded: BTreeMap::new(),

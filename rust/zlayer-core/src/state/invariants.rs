@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::address_book::network_users;
 use super::commands::api_tokens::API_TOKENS_MAX;
 use super::commands::locks::LOCKS_MAX;
 use super::commands::shared_volumes::sharers_of;
@@ -32,6 +33,7 @@ impl State {
         self.check_values();
         self.check_events();
         self.check_services();
+        self.check_addresses();
         assert_eq!(self.secret_references, SecretReferences::of(self.services.values()));
         assert_eq!(self.secret_totals, SecretTotals::of(self.secrets(), &self.secret_references));
         assert_eq!(self.sharers, sharers_of(self.services.values()), "users of shared volumes");
@@ -41,6 +43,15 @@ impl State {
             "the ledger has other amounts than the services"
         );
         self.check_feature_level();
+    }
+
+    fn check_addresses(&self) {
+        assert_eq!(self.network_users, network_users(self.services.values()), "users of networks");
+        let of_nodes = self.address_book.nodes.values().flatten().copied();
+        let mut seen = BTreeSet::new();
+        for number in self.network_users().flat_map(|user| user.host_numbers()).chain(of_nodes) {
+            assert!(seen.insert(number), "private address {number} is given twice");
+        }
     }
 
     fn check_feature_level(&self) {

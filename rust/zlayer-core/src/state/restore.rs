@@ -101,6 +101,7 @@ impl State {
             }
         }
         self.secret_references = SecretReferences::of(self.services.values());
+        self.network_users = super::address_book::network_users(self.services.values());
         self.count_secrets();
         self.ledger = self.ledger.resumed(self.services.values(), self.now, now);
         // Of every node: one may have been assigned its first replica since.

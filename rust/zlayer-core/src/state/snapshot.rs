@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use super::address_book::{AddressBook, network_users};
 use super::assignment_index::AssignmentIndex;
 use super::commands::secrets::by_name;
 use super::compat;
@@ -88,6 +89,8 @@ struct StateSnapshot {
     #[serde(default)]
     disks: Arc<DiskRecords>,
     #[serde(default)]
+    address_book: Arc<AddressBook>,
+    #[serde(default)]
     api_tokens: Vec<ApiTokenRecord>,
     #[serde(default)]
     ca_rotation: Option<CaRotation>,
@@ -159,6 +162,8 @@ struct StateSnapshotRef<'a> {
     volumes: Volumes,
     #[serde(skip_serializing_if = "DiskRecords::is_empty")]
     disks: &'a DiskRecords,
+    #[serde(skip_serializing_if = "AddressBook::is_empty")]
+    address_book: &'a AddressBook,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     projects: Vec<&'a StoredProject>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -270,6 +275,7 @@ impl Serialize for State {
             projects: self.projects.values().map(AsRef::as_ref).collect(),
             volumes: self.volumes.clone(),
             disks: &self.disks,
+            address_book: &self.address_book,
             api_tokens: self.api_tokens().collect(),
             ca_rotation: self.ca_rotation(),
             ca_certificate: &self.ca_certificate,
@@ -373,6 +379,8 @@ impl TryFrom<StateSnapshot> for State {
             secret_references: super::secret_references::SecretReferences::of(services.values()),
             secret_totals: super::secret_totals::SecretTotals::default(),
             sharers: super::commands::shared_volumes::sharers_of(services.values()),
+            network_users: network_users(services.values()),
+            address_book: snapshot.address_book,
             services,
             service_ids,
             next_service_id: snapshot.next_service_id,

@@ -32,7 +32,7 @@ impl HoldUp {
             let status = planner.fleet().statuses.get(&replica.fence)?;
             let is_ending = matches!(status.state, ReplicaState::Stopping | ReplicaState::Ended);
             let found = match status.cause? {
-                ReplicaCause::Node if !is_ending => Self::NodeFault,
+                ReplicaCause::Node | ReplicaCause::Network if !is_ending => Self::NodeFault,
                 ReplicaCause::OutputsWait => Self::OutputsWait,
                 ReplicaCause::NeedsGone => Self::NeedsGone,
                 ReplicaCause::CheckpointGone => Self::CheckpointGone,

@@ -5,7 +5,7 @@ use super::health::{HealthState, Verdict};
 use crate::needs::WaitingVersion;
 use crate::record::NodeId;
 use crate::rollout::{Phase, Stage};
-use crate::scheduling::{FleetState, Planner};
+use crate::scheduling::{FleetState, Planner, ReplicaCause};
 use crate::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
 use crate::state::State;
 use crate::time::MonoMs;
@@ -65,6 +65,8 @@ pub struct ServiceFacts {
     pub running: usize,
     /// A replica that has failed, or keeps crashing.
     pub failing: Option<ReplicaRef>,
+    /// A healthy replica whose tunnel or published port does not work.
+    pub cut_off: Option<ReplicaRef>,
     /// The replica of an unsure slot.
     pub unheard: Option<ReplicaRef>,
     /// Time until its rollout is done if nothing happens meanwhile, milliseconds; none if it waits for more than time.
@@ -110,6 +112,7 @@ impl ServiceFacts {
             other_data_on: fleet.found_beside(service).map(|(node, _)| node),
             running: service.replicas().filter(|(_, one)| !has_ended(fleet, one)).count(),
             failing: None,
+            cut_off: cut_off(fleet, service),
             unheard: None,
             done_in_ms: None,
         };
@@ -288,7 +291,11 @@ impl ServiceFacts {
             (if self.surplus > 0 { Degraded } else { Down }, true)
         } else if is_held {
             (Failed, true)
-        } else if lacks_room || self.other_data_on.is_some() || !is_starting && !is_in_turn {
+        } else if lacks_room
+            || self.other_data_on.is_some()
+            || self.cut_off.is_some()
+            || !is_starting && !is_in_turn
+        {
             (Degraded, true)
         } else if self.unsure > 0 {
             (Unknown, true)
@@ -326,11 +333,23 @@ impl ServiceFacts {
             Degraded if self.serving >= self.wanted && self.other_data_on.is_some() => {
                 "runs beside found data of its volume".to_owned()
             }
+            Degraded if self.serving >= self.wanted && self.cut_off.is_some() => {
+                "has a fault in its network".to_owned()
+            }
             Degraded if self.serving >= self.wanted => "has replicas without a node".to_owned(),
             Degraded => format!("has {} of {} replicas ready", self.serving, self.wanted),
             _ => "has replicas whose state is unknown".to_owned(),
         }
     }
+}
+
+fn cut_off(fleet: &FleetState, service: &ServiceRecord) -> Option<ReplicaRef> {
+    let mut replicas = service.uses_networks().then(|| service.replicas())?;
+    let (slot, replica) = replicas.find(|(_, replica)| {
+        let cause = fleet.statuses.get(&replica.fence).and_then(|status| status.cause);
+        cause == Some(ReplicaCause::Network) && !replica.stopping && !is_lost(fleet, replica)
+    })?;
+    Some(ReplicaRef { slot, fence: replica.fence, node: replica.grant.node })
 }
 
 fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: u64) -> Standing {

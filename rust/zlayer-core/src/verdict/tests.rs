@@ -34,6 +34,7 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         other_data_on: None,
         running: 3,
         failing: None,
+        cut_off: None,
         unheard: None,
         done_in_ms: None,
     }

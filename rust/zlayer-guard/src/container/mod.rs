@@ -110,6 +110,7 @@ fn run(launch: &Launch, reporter: &mut Option<Reporter>) -> Result<WaitStatus, F
     terminal::make_raw();
     kernel::set_name(LAUNCHER_NAME);
     set_child_subreaper(Some(getpid())).map_err(io::Error::from)?;
+    container.network.as_deref().map_or(Ok(()), crate::sys::network::enter)?;
     if launch.role == Role::Beside {
         kernel::join(main_launcher(container)?, is_rootless)?;
         std::env::set_current_dir(root::bundle(container))?;

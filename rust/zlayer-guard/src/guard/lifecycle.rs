@@ -352,7 +352,7 @@ impl Guard {
 
 /// The first port of the replica's that another process listens on.
 fn taken_port(spec: &Spec) -> Option<Reason> {
-    spec.ports.iter().find_map(|(name, &port)| {
+    spec.ports.iter().filter(|_| spec.network().is_none()).find_map(|(name, &port)| {
         // The standard library sets SO_REUSEADDR: connections that are closing are not in the way.
         let taken = ["0.0.0.0", "::"].into_iter().any(|address| {
             let bound = TcpListener::bind((address, port));

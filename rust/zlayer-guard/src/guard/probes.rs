@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
@@ -17,7 +18,10 @@ use crate::policy::Now;
 use crate::policy::container::CANCEL_SIGNAL;
 use crate::policy::exit::WaitStatus;
 use crate::policy::health::{HealthSpec, Probe, Verdict};
+use crate::policy::listening::Scope;
 use crate::policy::phase::ReplicaEvent;
+use crate::sys::listeners::LOOPBACK;
+use crate::sys::network::within;
 use crate::sys::poller::READ;
 use crate::sys::process::{Start, signal};
 use crate::sys::process_table::{self, Process};
@@ -62,8 +66,12 @@ impl Guard {
         name: &str,
         since: u64,
     ) -> Option<ReplicaEvent> {
-        let ports = self.replicas.get(name)?.replica.spec.ports.values();
-        let scopes = ports.map(|&port| (port, self.listeners.scope(now.boot, since, port)));
+        let spec = &self.replicas.get(name)?.replica.spec;
+        let scopes = spec.ports.values().map(|&port| {
+            let scope =
+                self.listeners.within(spec.network(), |all| all.scope(now.boot, since, port));
+            (port, scope.unwrap_or(Scope::Nowhere))
+        });
         Some(ReplicaEvent::Listening(scopes.collect()))
     }
 
@@ -79,11 +87,16 @@ impl Guard {
         let health = entry.replica.health.as_ref()?;
         let answered = entry.probed_at.filter(|_| health.verdict == Verdict::Healthy);
         let address = declared.or(answered).unwrap_or_else(|| {
-            let addresses = self.listeners.addresses(now.boot, port);
-            addresses[health.failures as usize % addresses.len()]
+            let namespace = entry.replica.spec.network();
+            let found = self.listeners.within(namespace, |all| all.addresses(now.boot, port));
+            found.map_or(LOOPBACK, |all| all[health.failures as usize % all.len()])
         });
         entry.probed_at = Some(address);
         Some(SocketAddr::new(address, port))
+    }
+
+    fn namespace_of(&self, name: &str) -> Option<&Path> {
+        self.replicas.get(name)?.replica.spec.network()
     }
 
     fn connect_probe(
@@ -95,8 +108,11 @@ impl Guard {
         let text = |error: Errno| format!("{target}: {}", std::io::Error::from(error));
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let family = if target.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-        let fd = socket_with(family, SocketType::STREAM, flags, None)
-            .map_err(|error| ReplicaEvent::NotProbed(text(error)))?;
+        let fd = within(self.namespace_of(name), || {
+            socket_with(family, SocketType::STREAM, flags, None)
+        })
+        .map_err(|error| ReplicaEvent::NotProbed(error.to_string()))?
+        .map_err(|error| ReplicaEvent::NotProbed(text(error)))?;
         match connect(&fd, &target) {
             Ok(()) | Err(Errno::INPROGRESS) => {}
             Err(error) => return Err(ReplicaEvent::Probed(Err(text(error)))),
@@ -129,7 +145,9 @@ impl Guard {
         let mut start = Start::helper(argv, self.files);
         start.stdout = Some(stdout);
         self.abandoned.admit(name, StartKind::Probe).map_err(|error| error.detail)?;
-        let (pid, report) = start.spawn().map_err(|error| error.detail)?;
+        let (pid, report) = within(self.namespace_of(name), || start.spawn())
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.detail)?;
         self.children.insert(pid, Child::Probe { replica: name.to_owned() });
         Ok(ProbeRun::Exec { pid, report, output: Some(output) })
     }

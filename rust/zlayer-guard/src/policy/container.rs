@@ -32,6 +32,9 @@ pub(crate) struct Container {
     /// IP addresses by name. With any, the bundle gets the file `hosts`, which has these and the machine's own.
     #[serde(default)]
     pub(crate) hosts: BTreeMap<String, String>,
+    /// The path of its network namespace; none for the machine's network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) network: Option<PathBuf>,
 }
 
 const fn yes() -> bool {

@@ -128,7 +128,8 @@ pub(crate) struct Spec {
 
 /// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
 /// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`; 5 brought `address`, `anchors`, `env_bytes`, `start_timeout_ms`, and `pids` of `limits`.
+/// and `hosts` of `container`; 5 brought `address`, `anchors`, `env_bytes`, `start_timeout_ms`, `pids` of `limits`, and
+/// `network` of `container`.
 pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;
@@ -136,6 +137,11 @@ const MAX_STRINGS: usize = 65_536;
 const MAX_BYTES: usize = 512 << 10;
 
 impl Spec {
+    /// Return the path of its own network namespace, if it has one.
+    pub(crate) fn network(&self) -> Option<&std::path::Path> {
+        self.container.as_ref()?.network.as_deref()
+    }
+
     /// Names the first thing that is wrong.
     pub(crate) fn check(&self) -> Result<(), String> {
         check_name(&self.replica)?;

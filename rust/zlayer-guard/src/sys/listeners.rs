@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 
 use crate::policy::listening::Scope;
 
@@ -12,7 +13,7 @@ const FRESH_MS: u64 = 1_000;
 /// The state `LISTEN`.
 const LISTEN: &str = "0A";
 
-const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+pub(crate) const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// The listening sockets of this machine.
 #[derive(Default)]
@@ -22,6 +23,16 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
+    /// Look at these, or at those of a replica's own namespace. If that is gone, nothing is found out.
+    pub(crate) fn within<T>(
+        &mut self,
+        namespace: Option<&Path>,
+        look: impl FnOnce(&mut Self) -> T,
+    ) -> Option<T> {
+        let listeners = if namespace.is_some() { &mut Self::default() } else { self };
+        super::network::within(namespace, || look(listeners)).ok()
+    }
+
     /// The addresses at which the port may answer, the likeliest first; 127.0.0.1 if nothing listens on it.
     pub(crate) fn addresses(&mut self, now: u64, port: u16) -> Vec<IpAddr> {
         self.refresh(now, 0);

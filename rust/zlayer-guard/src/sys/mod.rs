@@ -6,6 +6,7 @@ pub(crate) mod fds;
 mod fork;
 pub(crate) mod listeners;
 pub(crate) mod marks;
+pub(crate) mod network;
 mod oom;
 pub(crate) mod paths;
 pub(crate) mod poller;

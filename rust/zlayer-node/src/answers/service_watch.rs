@@ -42,7 +42,7 @@ pub(crate) struct ReplicaSummary {
     pub(crate) detail: String,
     /// Number of each port, by name.
     pub(crate) ports: BTreeMap<String, u16>,
-    /// IP address of its node; empty if it is not known.
+    /// IP address of its node, or its own in a private network; empty if it is not known.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) address: String,

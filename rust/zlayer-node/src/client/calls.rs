@@ -37,6 +37,8 @@ pub(super) type Failed = Result<AdminResponse, AdminError>;
 pub(super) enum Repeat {
     /// Its effect and answer are those of one call.
     Idempotent,
+    /// As `Idempotent`, but the server holds its answer back until there is news. So its silence says nothing.
+    LongPoll,
     /// It could be done twice.
     Never,
 }
@@ -111,7 +113,7 @@ impl Calls {
             if is_of_server(&status) {
                 let why = match call_refusal::read(&status) {
                     Ok(Err(AdminError::Log(ProposeError::Unknown { why })))
-                        if repeat == Repeat::Idempotent =>
+                        if repeat != Repeat::Never =>
                     {
                         why
                     }
@@ -140,6 +142,9 @@ impl Calls {
         repeat: Repeat,
         call: impl Future<Output = T>,
     ) -> Option<T> {
+        if repeat == Repeat::LongPoll {
+            return Some(call.await);
+        }
         let mut call = pin!(call);
         let mut wait = PROBE_AFTER;
         loop {
@@ -155,7 +160,7 @@ impl Calls {
             if is_silent {
                 self.channel.report_useless(number);
                 return match repeat {
-                    Repeat::Idempotent => None,
+                    Repeat::Idempotent | Repeat::LongPoll => None,
                     // Its answer may still come: the old connection stays for a while.
                     Repeat::Never => Some(call.await),
                 };

@@ -74,6 +74,8 @@ pub enum WantedMaterial {
     AllowedPaths(String),
     /// The checkpoint of the lane's task with this sequence number.
     Checkpoint(u64),
+    /// A page of the node's network map, after so many bytes of the map with this digest. The fence is ignored.
+    NetworkMap(u64, u32),
 }
 
 impl Calls {
@@ -103,7 +105,12 @@ impl Calls {
                 documents::values(read.await?.values)
             }
             ClientRequest::ReplicaMaterial { fence, wanted } => {
+                let is_poll = matches!(wanted, WantedMaterial::NetworkMap(..));
+                let repeat = if is_poll { Repeat::LongPoll } else { Repeat::Idempotent };
                 let wanted = Some(match wanted {
+                    WantedMaterial::NetworkMap(digest, offset) => {
+                        Wanted::NetworkMap(v1::NetworkMapRequest { digest, offset })
+                    }
                     WantedMaterial::Secret(name) => Wanted::Secret(name),
                     WantedMaterial::SuccessorSecret(name) => Wanted::SuccessorSecret(name),
                     WantedMaterial::Needs(skipped) => Wanted::Needs(skipped),
@@ -111,7 +118,7 @@ impl Calls {
                     WantedMaterial::Checkpoint(seq) => Wanted::Checkpoint(seq),
                     WantedMaterial::Identity => Wanted::Identity(true),
                 });
-                let read = self.call(Repeat::Idempotent, |mut client| {
+                let read = self.call(repeat, |mut client| {
                     let request = v1::GetReplicaMaterialRequest { fence, wanted: wanted.clone() };
                     async move { client.get_replica_material(request).await }
                 });

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zlayer_core::assignment::{Assignment, Desired, Update, UpdateError};
 use zlayer_core::job::Lane;
 use zlayer_core::placement::DeviceGrant;
-use zlayer_core::service::StopCause;
+use zlayer_core::service::{Network, Spec, StopCause};
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{ServiceVersion, WatchAssignmentsResponse};
 
@@ -24,6 +24,8 @@ pub struct Assignments {
     partial: Option<Parts>,
     /// `stop.unready_first` of those versions that have it, milliseconds.
     unready_first_ms: BTreeMap<(u64, u64), u64>,
+    /// The versions that use private networks.
+    networked: BTreeSet<(u64, u64)>,
     /// Identities of the named volumes of those replicas that have any, by fence and name.
     volumes: BTreeMap<u64, BTreeMap<String, AssignedVolume>>,
     /// IP address that this worker advertises; empty for none.
@@ -66,6 +68,9 @@ pub struct PlanView<'a> {
     /// The present IP address of this node, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     address: Option<&'a str>,
+    /// Whether any assigned replica is in a private network, or is an ingress.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    uses_networks: bool,
 }
 
 /// Which data a replica may start on.
@@ -178,6 +183,9 @@ impl Assignments {
                 Some(delay_ms) => self.unready_first_ms.insert(key, delay_ms),
                 None => self.unready_first_ms.remove(&key),
             };
+            if Spec::deserialize(&spec).is_ok_and(|spec| spec.uses_networks()) {
+                self.networked.insert(key);
+            }
             self.versions.insert(key, version);
         }
         for item in &set {
@@ -217,6 +225,7 @@ impl Assignments {
         let used: BTreeSet<_> = desired.items().flat_map(named).collect();
         self.versions.retain(|version, _| used.contains(version));
         self.unready_first_ms.retain(|version, _| used.contains(version));
+        self.networked.retain(|version| used.contains(version));
         if !self.volumes.is_empty() {
             let fences: BTreeSet<u64> = desired.items().map(|item| item.fence).collect();
             self.volumes.retain(|fence, _| fences.contains(fence));
@@ -249,7 +258,8 @@ impl Assignments {
         });
         let view = |assignment: Assignment| {
             let version = self.versions.get(&(assignment.service, assignment.version))?;
-            let spec = serde_json::from_str(&version.spec).unwrap_or_default();
+            let spec: Value = serde_json::from_str(&version.spec).unwrap_or_default();
+            let network = spec.get("network").and_then(|block| Network::deserialize(block).ok());
             let gang_devices = desired.gang_devices(&assignment);
             let Assignment { fence, version: number, slot, grant, lane, .. } = assignment;
             Some(StartView {
@@ -257,7 +267,7 @@ impl Assignments {
                 service: &version.service,
                 version: number,
                 slot,
-                ports: grant.ports,
+                ports: network.map_or(grant.ports, |network| network.port_numbers()),
                 devices: grant.devices,
                 address,
                 spec,
@@ -284,6 +294,7 @@ impl Assignments {
             assigned: desired.items().map(|item| item.fence).collect(),
             stop_delays: stop_delays.collect(),
             lanes: lanes.collect(),
+            uses_networks: !self.networked.is_empty(),
             address,
         })
     }

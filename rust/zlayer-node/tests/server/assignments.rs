@@ -45,6 +45,7 @@ impl<'a> Service<'a> {
         for &node_id in BTreeSet::from_iter(nodes) {
             let inventory = Some(Inventory {
                 gpu_model: String::new(),
+                network: None,
                 os: "linux".into(),
                 arch: "x86_64".into(),
                 cpu_millicores: 4_000,

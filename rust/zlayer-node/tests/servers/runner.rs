@@ -35,6 +35,7 @@ pub(crate) fn inventory() -> Inventory {
         attached: Vec::new(),
         containers: ContainerSupport::NoCrun,
         gpu_model: String::new(),
+        network: None,
         feature_level: None,
         address: String::new(),
         address_in_doubt: false,

@@ -292,6 +292,9 @@ pub struct Inventory {
     /// it is a valid value of a label.
     #[prost(string, tag = "11")]
     pub gpu_model: ::prost::alloc::string::String,
+    /// What it has for private networks; absent if it can have none.
+    #[prost(message, optional, tag = "12")]
+    pub network: ::core::option::Option<NodeNetwork>,
     /// IP address at which the worker's replicas are reached, without brackets. If empty or not an IP address, the server
     /// chooses one from the two ends of the connection.
     #[prost(string, tag = "30")]
@@ -677,6 +680,22 @@ pub struct ServerList {
     #[prost(string, repeated, tag = "1")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// A worker's settings for private networks. Servers ignore all of it if `range` or `key` is not valid.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeNetwork {
+    /// Whether it can run replicas in them. 0: it is not root. 1: it lacks programs. 2: it has a route into the range. 3: it can.
+    #[prost(uint32, tag = "1")]
+    pub support: u32,
+    /// First IPv4 address of the /16 that private addresses are from.
+    #[prost(string, tag = "2")]
+    pub range: ::prost::alloc::string::String,
+    /// UDP port of its tunnel.
+    #[prost(uint32, tag = "3")]
+    pub port: u32,
+    /// Its public WireGuard key, in base64; empty if it has none.
+    #[prost(string, tag = "4")]
+    pub key: ::prost::alloc::string::String,
+}
 /// How an attempt at a task has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -760,6 +779,8 @@ pub enum ReplicaCause {
     CheckpointGone = 7,
     /// The program is missing or not executable. It counts against the version, after another node was tried.
     NoProgram = 8,
+    /// Of a healthy replica: a tunnel or a published port that it needs does not work.
+    Network = 9,
 }
 impl ReplicaCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -777,6 +798,7 @@ impl ReplicaCause {
             Self::NeedsGone => "REPLICA_CAUSE_NEEDS_GONE",
             Self::CheckpointGone => "REPLICA_CAUSE_CHECKPOINT_GONE",
             Self::NoProgram => "REPLICA_CAUSE_NO_PROGRAM",
+            Self::Network => "REPLICA_CAUSE_NETWORK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -791,6 +813,7 @@ impl ReplicaCause {
             "REPLICA_CAUSE_NEEDS_GONE" => Some(Self::NeedsGone),
             "REPLICA_CAUSE_CHECKPOINT_GONE" => Some(Self::CheckpointGone),
             "REPLICA_CAUSE_NO_PROGRAM" => Some(Self::NoProgram),
+            "REPLICA_CAUSE_NETWORK" => Some(Self::Network),
             _ => None,
         }
     }
@@ -1934,7 +1957,10 @@ pub struct GetReplicaMaterialRequest {
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// The requested item.
-    #[prost(oneof = "get_replica_material_request::Wanted", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(
+        oneof = "get_replica_material_request::Wanted",
+        tags = "2, 3, 4, 5, 6, 7, 8"
+    )]
     pub wanted: ::core::option::Option<get_replica_material_request::Wanted>,
 }
 /// Nested message and enum types in `GetReplicaMaterialRequest`.
@@ -1965,7 +1991,22 @@ pub mod get_replica_material_request {
         /// null if the task has none.
         #[prost(uint64, tag = "7")]
         Checkpoint(u64),
+        /// A page of the map of the node's private networks; `fence` is ignored.
+        #[prost(message, tag = "8")]
+        NetworkMap(super::NetworkMapRequest),
     }
+}
+/// Asks for what a worker lacks of its network map, which is JSON. The content is a line with the map's digest and length in
+/// decimal, and then its next bytes: from `offset` if the digest is the same, else from the start. If the worker has it all,
+/// the server waits up to 5 s for a change, and then answers with no content.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NetworkMapRequest {
+    /// Digest of the map that the worker has, whole or in part; 0 for none.
+    #[prost(uint64, tag = "1")]
+    pub digest: u64,
+    /// Bytes of it that the worker has.
+    #[prost(uint32, tag = "2")]
+    pub offset: u32,
 }
 /// A replica's secret or identity. The worker must not log it or write it to disk.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -17,6 +17,7 @@ use super::super::{Allocation, Availability, Avoid, Demand, Device, Fleet, Node,
 use super::properties::{a_demand, a_node, avoided};
 use super::reference::Reference;
 use crate::container_support::ContainerSupport;
+use crate::network_support::NetworkSupport;
 use crate::record::{Labels, NodeId};
 
 const FILE: &str = "../../tests/contract/golden/placement.json";
@@ -97,6 +98,7 @@ impl From<KeptNode> for Node {
             ports: kept.ports,
             attached: kept.attached,
             containers: ContainerSupport::NoCrun,
+            network: NetworkSupport::NotRoot,
             feature_level: 3,
         }
     }

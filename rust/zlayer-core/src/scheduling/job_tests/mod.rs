@@ -13,6 +13,7 @@ mod gpus;
 mod histories;
 mod interruptions;
 mod needs;
+mod networks;
 mod owners;
 mod policy;
 mod projects;

@@ -94,6 +94,7 @@ impl Planner {
             Some(_) => state.check_routes_of_part(&service, verb)?,
             None => state.check_routes_of(&service, verb)?,
         }
+        state.check_network_of(&service, verb)?;
         let wanted_before = known.map_or(0, |known| known.wanted);
         if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
             return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));

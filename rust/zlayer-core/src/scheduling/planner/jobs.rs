@@ -63,7 +63,14 @@ impl Planner {
         let healthy = report.replicas.iter().filter(|one| one.state == ReplicaState::Healthy);
         // These pass, and are the run's message meanwhile.
         let lasting = healthy.filter(|one| {
-            !matches!(one.cause, Some(ReplicaCause::OutputsWait | ReplicaCause::CheckpointGone))
+            !matches!(
+                one.cause,
+                Some(
+                    ReplicaCause::OutputsWait
+                        | ReplicaCause::CheckpointGone
+                        | ReplicaCause::Network
+                )
+            )
         });
         for status in lasting.filter(|one| !one.detail.is_empty()) {
             let item = state.assignments(node).and_then(|all| all.get(status.fence));

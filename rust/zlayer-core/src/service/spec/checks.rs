@@ -62,6 +62,7 @@ impl Spec {
             }
         }
         self.check_image()?;
+        self.check_network()?;
         self.check_process()?;
         self.check_container()?;
         self.check_job()?;
@@ -190,7 +191,8 @@ impl Spec {
         if self.user.as_ref().is_some_and(|user| !user.splitn(names, ':').all(is_name)) {
             return invalid("user", NAME_RULE);
         }
-        let ports: Vec<&str> = self.place.ports.iter().map(|port| port.name.as_str()).collect();
+        let ports: Vec<&str> =
+            self.declared_ports().iter().map(|port| port.name.as_str()).collect();
         self.health.as_ref().map_or(Ok(()), |health| health.check(&ports))?;
         self.artifact.as_ref().map_or(Ok(()), Artifact::check)?;
         if let Some(requirements) = &self.requirements {

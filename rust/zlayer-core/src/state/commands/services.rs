@@ -154,6 +154,7 @@ impl State {
         }
         if let Some(verb) = verb {
             self.check_routes_of(&service, verb)?;
+            self.check_network_of(&service, verb)?;
         }
         if step.start.iter().any(|new| {
             self.misses_volumes(&service, new) || self.misses_shared(&service, step, new)
@@ -174,6 +175,7 @@ impl State {
             service.forget_causes();
         }
         self.last_fence = fence;
+        self.give_addresses(&mut service);
         self.note_volumes(&service, step);
         self.note_shared(&service, step);
         self.next_service_id = self.next_service_id.max(service.id + 1);
@@ -275,9 +277,10 @@ impl State {
         let holds_causes = self.all_hold(STOP_CAUSES_LEVEL);
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
-            // Its last replica may take a version along, and with that a shared volume or a secret.
-            let has_references =
-                !service.shared_keys().is_empty() || named_by(service).next().is_some();
+            // Its last replica may take a version along, and with that a shared volume, a secret or a network.
+            let has_references = !service.shared_keys().is_empty()
+                || named_by(service).next().is_some()
+                || service.uses_networks();
             let before = has_references.then(|| Arc::clone(service));
             let service = Arc::make_mut(service);
             self.ledger.replace(Some(service), None, self.now);
@@ -323,6 +326,9 @@ pub(in crate::state) fn check_inventory(inventory: &Inventory) -> Result<(), Ref
     }
     if !crate::labels::is_label_value(&inventory.gpu_model) {
         return Err(rules::invalid("gpu_model", crate::labels::VALUE_RULE));
+    }
+    if inventory.network.as_ref().is_some_and(|network| !network.has_valid_key()) {
+        return Err(rules::invalid("network.key", "32 bytes in base64"));
     }
     if inventory.devices.len() > DEVICES_MAX {
         return Err(rules::invalid("devices", format!("at most {DEVICES_MAX}")));

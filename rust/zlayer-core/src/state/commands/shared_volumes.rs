@@ -20,12 +20,17 @@ impl State {
         self.service(key).into_iter().chain(sharers.filter_map(|name| self.service(name)))
     }
 
-    /// Keep the indexes of the shared volumes and the secrets that services name in step with a change of one.
+    /// Keep the indexes of the shared volumes, secrets and networks that services name in step with a change of one.
     pub(super) fn note_references(
         &mut self,
         before: Option<&ServiceRecord>,
         after: Option<&ServiceRecord>,
     ) {
+        if let Some(before) = before {
+            self.network_users.remove(&before.id);
+        }
+        self.network_users
+            .extend(after.filter(|after| after.uses_networks()).map(|after| after.id));
         self.secret_references.replace(before, after);
         for name in before.into_iter().chain(after).flat_map(named_by) {
             if let Some(secret) = self.secrets.get(&name) {

@@ -15,6 +15,7 @@ use zlayer_wire::v1::get_replica_material_request::Wanted;
 use super::caller::Caller;
 use crate::answers::material::MaterialOrder;
 use crate::call_refusal::{of_error, of_refusal};
+use crate::server::services::state::Services;
 
 /// Outputs in one answer. Derived: with the longest names, it stays below 100 KiB.
 const OUTPUTS_PER_PAGE: usize = 500;
@@ -28,6 +29,7 @@ const PATHS_PER_PAGE: usize = 64;
 /// The caller is not entitled to it, or it can't be produced now.
 pub(super) async fn answer(
     caller: &Caller,
+    services: &Services,
     GetReplicaMaterialRequest { fence, wanted }: GetReplicaMaterialRequest,
 ) -> Result<Vec<u8>, Status> {
     let (sessions, node_id) = (&caller.sessions, caller.node_id());
@@ -36,6 +38,9 @@ pub(super) async fn answer(
     }
     let unavailable = |why| of_refusal(&Refusal::Invalid { field: "request".into(), why });
     let wanted = wanted.ok_or_else(|| unavailable("names nothing that this server has".into()))?;
+    if let Wanted::NetworkMap(request) = wanted {
+        return Box::pin(super::network_map::answer(caller, services, request)).await;
+    }
     if let Wanted::Needs(skipped) = wanted {
         let refused = || Refusal::NotAssigned { node_id, fence };
         return read(caller, |state| needs(state, node_id, fence, skipped).ok_or_else(refused))
@@ -129,6 +134,7 @@ fn order(
         Wanted::Identity(_) if !version.spec.allow.is_empty() => Ok(MaterialOrder::Identity),
         Wanted::Identity(_)
         | Wanted::Needs(_)
+        | Wanted::NetworkMap(_)
         | Wanted::AllowedPaths(_)
         | Wanted::Checkpoint(_) => Err(refused()),
         Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {

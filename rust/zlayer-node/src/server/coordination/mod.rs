@@ -11,6 +11,7 @@ mod event_watch;
 pub(super) mod lock_calls;
 mod material;
 mod message_budget;
+mod network_map;
 mod nodes;
 pub(super) mod service;
 mod service_watch;

@@ -391,7 +391,7 @@ impl CoordinationService for Coordination {
         request: Request<v1::GetReplicaMaterialRequest>,
     ) -> Result<Response<v1::GetReplicaMaterialResponse>, Status> {
         let (caller, request) = self.begin(request)?;
-        let content = material::answer(&caller, request).await?;
+        let content = material::answer(&caller, &self.services, request).await?;
         Ok(Response::new(v1::GetReplicaMaterialResponse { content }))
     }
 

@@ -344,7 +344,7 @@ pub(super) fn replica(
         restarts: status.map_or(0, |status| status.restarts),
         detail: detail(fleet, record),
         ports: ports(service, record),
-        address: fleet.reachability.address(record.grant.node).to_owned(),
+        address: fleet.reachability.address_of(record),
         is_endpoint,
         stop_cause: record.stop_cause,
     }
@@ -360,8 +360,8 @@ fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
 
 /// Number of each port of a replica, by name.
 fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> BTreeMap<String, u16> {
-    let names = service.spec(replica.version).map(|spec| &spec.place.ports).into_iter().flatten();
-    names.map(|port| port.name.clone()).zip(replica.grant.ports.iter().copied()).collect()
+    let spec = service.spec(replica.version);
+    spec.map(|spec| spec.ports_by_name(&replica.grant.ports)).unwrap_or_default()
 }
 
 /// The state of a replica as users see it: `unknown` on a node without a lease.

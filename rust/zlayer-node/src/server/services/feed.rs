@@ -143,6 +143,15 @@ impl ServiceFeed {
         page
     }
 
+    /// Have the services with these names in the table, and return the fences of their endpoints; nothing until it has them all.
+    pub(crate) fn endpoints(&self, selection: &ServiceSelection) -> Option<BTreeSet<u64>> {
+        let mut inner = self.inner();
+        self.renew(&mut inner, selection);
+        let (table, names) = (&inner.table, &selection.names);
+        (inner.is_current && names.iter().all(|name| table.has(name)))
+            .then(|| names.iter().flat_map(|name| table.endpoints(name)).collect())
+    }
+
     /// Subscribe for a request, whose sender will ask again.
     pub(crate) fn subscribe_request(&self) -> watch::Receiver<u64> {
         self.inner().asked = Some(Instant::now());

@@ -79,7 +79,7 @@ pub(crate) async fn service_watch(
 
 /// Whether any kept version has a port of this name.
 fn has_port(service: &ServiceRecord, name: &str) -> bool {
-    let mut ports = service.versions.values().flat_map(|version| &version.spec.place.ports);
+    let mut ports = service.versions.values().flat_map(|version| version.spec.declared_ports());
     ports.any(|port| port.name == name)
 }
 

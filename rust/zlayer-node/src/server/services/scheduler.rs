@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
 use zlayer_core::scheduling::{Decision, NodeReport, Planner, Undecided};
+use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::{EVENTS_KEPT_MIN, State, events_kept};
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, ProposeError};
@@ -219,6 +220,13 @@ pub(crate) async fn change_service(
     services: &Arc<Services>,
     request: ServiceRequest,
 ) -> Result<AdminResponse, AdminError> {
+    if matches!(&request.verb, ServiceVerb::Apply { spec, .. } if spec.network.is_some())
+        && !services.sessions.mode.has_common_log()
+    {
+        let why = "mode static has no private networks, because its nodes can't agree on addresses: remove the key, or use mode raft";
+        let refusal = Refusal::Invalid { field: "network".into(), why: why.into() };
+        return Ok(Outcome::Refused { refusal }.into());
+    }
     let change = tokio::spawn(decide_and_commit(Arc::clone(services), Arc::new(request)));
     change.await.map_err(|error| ProposeError::stopped(&error))?
 }

@@ -104,6 +104,15 @@ impl ServiceTable {
         summary.is_some_and(|(_, item)| item.is_some()) && !self.partial.contains(name)
     }
 
+    /// Return the fences of a service's endpoints.
+    pub(crate) fn endpoints(&self, name: &Arc<str>) -> impl Iterator<Item = u64> {
+        let items = self.items.range((Arc::clone(name), 0)..(Arc::clone(name), NOTICE));
+        items.filter_map(|((_, fence), (_, item))| {
+            matches!(item.as_deref()?, Item::Replica(replica) if replica.is_endpoint)
+                .then_some(*fence)
+        })
+    }
+
     /// Return the names of all services.
     pub(crate) fn services(&self) -> BTreeSet<Arc<str>> {
         let there = self.items.iter().filter(|(_, (_, item))| item.is_some());

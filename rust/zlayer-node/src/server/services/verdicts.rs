@@ -86,7 +86,7 @@ impl<'a> Judge<'a> {
         if let Some(trouble) = fleet.volume_trouble(service) {
             return Some(trouble);
         }
-        if let Some(replica) = facts.failing {
+        if let Some(replica) = facts.failing.or(facts.cut_off) {
             let status = fleet.statuses.get(&replica.fence);
             let said = status.filter(|status| !status.detail.is_empty());
             let text = match (said, status.map_or(0, |status| status.restarts)) {

@@ -95,6 +95,8 @@ class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaC
     """Of a lane: no server has the checkpoint of its next task."""
     REPLICA_CAUSE_NO_PROGRAM: _ReplicaCause.ValueType  # 8
     """The program is missing or not executable. It counts against the version, after another node was tried."""
+    REPLICA_CAUSE_NETWORK: _ReplicaCause.ValueType  # 9
+    """Of a healthy replica: a tunnel or a published port that it needs does not work."""
 
 class ReplicaCause(_ReplicaCause, metaclass=_ReplicaCauseEnumTypeWrapper):
     """Why a replica is not running, according to its worker."""
@@ -117,6 +119,8 @@ REPLICA_CAUSE_CHECKPOINT_GONE: ReplicaCause.ValueType  # 7
 """Of a lane: no server has the checkpoint of its next task."""
 REPLICA_CAUSE_NO_PROGRAM: ReplicaCause.ValueType  # 8
 """The program is missing or not executable. It counts against the version, after another node was tried."""
+REPLICA_CAUSE_NETWORK: ReplicaCause.ValueType  # 9
+"""Of a healthy replica: a tunnel or a published port that it needs does not work."""
 Global___ReplicaCause: _TypeAlias = ReplicaCause  # noqa: Y015
 
 class _Preparation:
@@ -710,6 +714,7 @@ class Inventory(_message.Message):
     FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
     GPU_MODEL_FIELD_NUMBER: _builtins.int
+    NETWORK_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     os: _builtins.str
     """Operating system, such as `linux`."""
@@ -750,6 +755,10 @@ class Inventory(_message.Message):
         attached.
         """
 
+    @_builtins.property
+    def network(self) -> Global___NodeNetwork:
+        """What it has for private networks; absent if it can have none."""
+
     def __init__(
         self,
         *,
@@ -764,11 +773,12 @@ class Inventory(_message.Message):
         feature_level: _builtins.int = ...,
         containers: _builtins.int = ...,
         gpu_model: _builtins.str = ...,
+        network: Global___NodeNetwork | None = ...,
         address: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "arch", b"arch", "attached", b"attached", "containers", b"containers", "cpu_millicores", b"cpu_millicores", "devices", b"devices", "feature_level", b"feature_level", "first_port", b"first_port", "gpu_model", b"gpu_model", "last_port", b"last_port", "memory_bytes", b"memory_bytes", "os", b"os"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "arch", b"arch", "attached", b"attached", "containers", b"containers", "cpu_millicores", b"cpu_millicores", "devices", b"devices", "feature_level", b"feature_level", "first_port", b"first_port", "gpu_model", b"gpu_model", "last_port", b"last_port", "memory_bytes", b"memory_bytes", "network", b"network", "os", b"os"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1587,3 +1597,37 @@ class ServerList(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ServerList: _TypeAlias = ServerList  # noqa: Y015
+
+@_typing.final
+class NodeNetwork(_message.Message):
+    """A worker's settings for private networks. Servers ignore all of it if `range` or `key` is not valid."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUPPORT_FIELD_NUMBER: _builtins.int
+    RANGE_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    support: _builtins.int
+    """Whether it can run replicas in them. 0: it is not root. 1: it lacks programs. 2: it has a route into the range. 3: it can."""
+    range: _builtins.str
+    """First IPv4 address of the /16 that private addresses are from."""
+    port: _builtins.int
+    """UDP port of its tunnel."""
+    key: _builtins.str
+    """Its public WireGuard key, in base64; empty if it has none."""
+    def __init__(
+        self,
+        *,
+        support: _builtins.int = ...,
+        range: _builtins.str = ...,
+        port: _builtins.int = ...,
+        key: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "port", b"port", "range", b"range", "support", b"support"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015

@@ -110,6 +110,7 @@ impl State {
             service.rollout.withdraw();
         }
         self.check_secrets_of(&service, &verb)?;
+        self.check_network_of(&service, &verb)?;
         self.check_routes_of_part(&service, &verb)?;
         Ok(service)
     }
@@ -144,6 +145,7 @@ impl State {
             }
             self.check_secrets_of(&service, &ServiceVerb::Restart)?;
             self.check_volumes_of(&service, &verb)?;
+            self.check_network_of(&service, &verb)?;
             self.check_routes_of_part(&service, &verb)?;
         }
         // A version that has kept replicas through the release also has the values that they started with.
@@ -196,6 +198,7 @@ impl State {
             return;
         }
         let released = self.pin_secrets(&mut service);
+        self.give_addresses(&mut service);
         service.revision = self.applied_index;
         self.next_service_id = self.next_service_id.max(service.id + 1);
         self.note_assignments(before.as_deref(), &service, &ServiceStep::default(), &[]);

@@ -1,0 +1,109 @@
+"""The private networks as one node sees them.
+
+Generated from the Rust types by `make bridge`; never edited.
+"""
+
+from typing import TypedDict
+
+from zlayer_native.model.generated.spec import PublishedPort
+
+
+class NodeAddresses(TypedDict):
+    """The two ends of the link between a node's own network and its hub."""
+
+    host: str
+    """The source of what the node's own processes send."""
+    hub: str
+    """The gateway of its replicas."""
+
+
+class LocalReplica(TypedDict):
+    """A replica of the node."""
+
+    fence: int
+    """Fence of the replica."""
+    address: str
+    """Its address."""
+
+
+class NetworkMembers(TypedDict):
+    """Who is in one network."""
+
+    members: list[str]
+    """The replicas, on all nodes. Each may reach all others."""
+    names: dict[str, str]
+    """The address of each service, by its names."""
+
+
+class ServiceAddress(TypedDict):
+    """The lasting address of a service."""
+
+    address: str
+    """The address."""
+    targets: list[str]
+    """The replicas that new connections go to."""
+
+
+class ReplicaPort(TypedDict):
+    """A port of one replica."""
+
+    address: str
+    """Address of the replica."""
+    port: int
+    """The port."""
+
+
+class OpenPort(TypedDict):
+    """A published port on the node."""
+
+    declared: PublishedPort
+    """As its newest replica there declares it."""
+    targets: list[ReplicaPort]
+    """Where new connections go."""
+    fences: list[int]
+    """Fences of the replicas that need it."""
+    is_inherited: bool
+    """A replica of the same service from before its `network` still listens on it."""
+
+
+class TunnelPeer(TypedDict):
+    """A node at the other end of the tunnel."""
+
+    name: str
+    """Its name, for people."""
+    key: str
+    """Its public key."""
+    endpoint: str
+    """Where its tunnel listens."""
+    node: NodeAddresses
+    """Its own private addresses."""
+    replicas: list[str]
+    """Its replicas that this node may exchange packets with."""
+    fences: list[int]
+    """
+    Fences of this node's replicas that rely on the tunnel; none while the peer is not
+    `Ready`.
+    """
+
+
+class NetworkMap(TypedDict):
+    """The private networks as one node sees them."""
+
+    node: NodeAddresses | None
+    """Its own addresses; none if it needs no hub, or can't have one."""
+    replicas: list[LocalReplica]
+    """Its replicas that are in a network."""
+    networks: dict[str, NetworkMembers]
+    """Their networks, by qualified name."""
+    services: list[ServiceAddress]
+    """The services in those."""
+    routed: list[ReplicaPort]
+    """The ports of routes, which nodes may reach."""
+    published: list[OpenPort]
+    """Its published ports."""
+    peers: list[TunnelPeer]
+    """The other ends of its tunnel."""
+    ingresses: list[int]
+    """Fences of its replicas that are an ingress for those routes."""
+    faults: list[tuple[int, str]]
+    """Why a replica is cut off from others, by its fence."""

@@ -1,0 +1,114 @@
+//! The map of a node, as its worker gets it.
+
+use core::net::{Ipv4Addr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::service::PublishedPort;
+
+/// The private networks as one node sees them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NetworkMap {
+    /// Its own addresses; none if it needs no hub, or can't have one.
+    pub node: Option<NodeAddresses>,
+    /// Its replicas that are in a network.
+    pub replicas: Vec<LocalReplica>,
+    /// Their networks, by qualified name.
+    pub networks: BTreeMap<String, NetworkMembers>,
+    /// The services in those.
+    pub services: Vec<ServiceAddress>,
+    /// The ports of routes, which nodes may reach.
+    pub routed: Vec<ReplicaPort>,
+    /// Its published ports.
+    pub published: Vec<OpenPort>,
+    /// The other ends of its tunnel.
+    pub peers: Vec<TunnelPeer>,
+    /// Fences of its replicas that are an ingress for those routes.
+    pub ingresses: Vec<u64>,
+    /// Why a replica is cut off from others, by its fence.
+    pub faults: Vec<(u64, String)>,
+}
+
+/// The two ends of the link between a node's own network and its hub.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NodeAddresses {
+    /// The source of what the node's own processes send.
+    pub host: Ipv4Addr,
+    /// The gateway of its replicas.
+    pub hub: Ipv4Addr,
+}
+
+/// A replica of the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct LocalReplica {
+    /// Fence of the replica.
+    pub fence: u64,
+    /// Its address.
+    pub address: Ipv4Addr,
+}
+
+/// Who is in one network.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NetworkMembers {
+    /// The replicas, on all nodes. Each may reach all others.
+    pub members: BTreeSet<Ipv4Addr>,
+    /// The address of each service, by its names.
+    pub names: BTreeMap<String, Ipv4Addr>,
+}
+
+/// The lasting address of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ServiceAddress {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The replicas that new connections go to.
+    pub targets: Vec<Ipv4Addr>,
+}
+
+/// A port of one replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ReplicaPort {
+    /// Address of the replica.
+    pub address: Ipv4Addr,
+    /// The port.
+    pub port: u16,
+}
+
+/// A published port on the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct OpenPort {
+    /// As its newest replica there declares it.
+    pub declared: PublishedPort,
+    /// Where new connections go.
+    pub targets: Vec<ReplicaPort>,
+    /// Fences of the replicas that need it.
+    pub fences: Vec<u64>,
+    /// A replica of the same service from before its `network` still listens on it.
+    pub is_inherited: bool,
+}
+
+/// A node at the other end of the tunnel.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct TunnelPeer {
+    /// Its name, for people.
+    pub name: String,
+    /// Its public key.
+    pub key: String,
+    /// Where its tunnel listens.
+    pub endpoint: SocketAddr,
+    /// Its own private addresses.
+    pub node: NodeAddresses,
+    /// Its replicas that this node may exchange packets with.
+    pub replicas: BTreeSet<Ipv4Addr>,
+    /// Fences of this node's replicas that rely on the tunnel; none while the peer is not `Ready`.
+    pub fences: BTreeSet<u64>,
+}

@@ -1,0 +1,271 @@
+//! The replicas that concern one node, and the way from those to its map.
+
+use core::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::document::{
+    LocalReplica, NetworkMap, NodeAddresses, OpenPort, ReplicaPort, ServiceAddress, TunnelPeer,
+};
+use crate::network_support::{NetworkSupport, NodeNetwork};
+use crate::project::sibling;
+use crate::record::{Liveness, NodeId};
+use crate::service::{ReplicaRecord, ServiceRecord, Spec};
+use crate::state::State;
+
+const RANGE_FULL: &str = "the range of private addresses is full: run fewer replicas in networks";
+
+/// A replica with what it runs.
+#[derive(Clone, Copy)]
+struct Placed<'a> {
+    service: &'a ServiceRecord,
+    slot: u32,
+    replica: &'a ReplicaRecord,
+    spec: &'a Spec,
+}
+
+fn placed(service: &ServiceRecord) -> impl Iterator<Item = Placed<'_>> {
+    service.replicas().filter_map(move |(slot, replica)| {
+        Some(Placed { service, slot, replica, spec: service.spec(replica.version).ok()? })
+    })
+}
+
+/// Return the qualified names of a declaration's networks.
+fn networks_of(service: &ServiceRecord, spec: &Spec) -> Vec<String> {
+    let names = spec.network.iter().flat_map(|network| &network.names);
+    names.map(|name| sibling(&service.name, name)).collect()
+}
+
+/// Return the port of a declaration's route, if that leads into a network.
+fn private_route(spec: &Spec) -> Option<u16> {
+    let route = spec.route.as_ref().filter(|_| spec.network.is_some())?;
+    spec.ports_by_name(&[]).get(&route.port).copied()
+}
+
+/// The private networks around one node.
+#[derive(Debug)]
+pub struct Neighbourhood<'a> {
+    state: &'a State,
+    node: NodeId,
+    /// Fences of the node's replicas, by the qualified names of their networks.
+    networks: BTreeMap<String, Vec<u64>>,
+    /// Fences of those that have a route, and of its ingresses.
+    routed: Vec<u64>,
+    ingresses: Vec<u64>,
+}
+
+impl<'a> Neighbourhood<'a> {
+    /// Look at a node's assignments.
+    pub fn of(state: &'a State, node: NodeId) -> Self {
+        let (mut networks, mut routed, mut ingresses) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
+            let Some(service) = state.service_by_id(item.service) else { continue };
+            let Ok(spec) = service.spec(item.version) else { continue };
+            for name in networks_of(service, spec) {
+                networks.entry(name).or_insert_with(Vec::new).push(item.fence);
+            }
+            routed.extend(private_route(spec).map(|_| item.fence));
+            ingresses.extend(spec.is_ingress().then_some(item.fence));
+        }
+        Self { state, node, networks, routed, ingresses }
+    }
+
+    /// Return the services in the node's networks. Its map depends on their endpoints.
+    pub fn services(&self) -> impl Iterator<Item = &'a ServiceRecord> {
+        self.state.network_users().map(AsRef::as_ref).filter(|service| {
+            service.job.is_none()
+                && service.live_specs().any(|spec| !self.shared(service, spec).is_empty())
+        })
+    }
+
+    /// Make the map, given the fences of the endpoints of those services.
+    pub fn map(&self, endpoints: &BTreeSet<u64>) -> NetworkMap {
+        let mut map = NetworkMap::default();
+        let all = self.state.network_users().flat_map(|service| placed(service));
+        let near = all.map(|other| (other, self.relying_on(other)));
+        let near: Vec<_> = near.filter(|(_, fences)| !fences.is_empty()).collect();
+        if near.is_empty() {
+            return map;
+        }
+        let (own, addresses) = match self.settings_of(self.node) {
+            Ok(found) => found,
+            Err(why) => {
+                let fences: BTreeSet<u64> = near.into_iter().flat_map(|(_, all)| all).collect();
+                map.faults = fences.into_iter().map(|fence| (fence, why.to_owned())).collect();
+                return map;
+            }
+        };
+        map.node = Some(addresses);
+        map.ingresses.clone_from(&self.ingresses);
+        let (mut peers, mut faults) = (BTreeMap::new(), BTreeMap::new());
+        for (other, mut fences) in near {
+            let (node, fence) = (other.replica.grant.node, other.replica.fence);
+            let address = other.replica.host_number.map(|number| own.address(number));
+            for name in self.shared(other.service, other.spec) {
+                map.networks.entry(name).or_default().members.extend(address);
+            }
+            let route = address.zip(private_route(other.spec));
+            map.routed.extend(route.map(|(address, port)| ReplicaPort { address, port }));
+            if node == self.node {
+                map.replicas.extend(address.map(|address| LocalReplica { fence, address }));
+                if address.is_none() && other.spec.network.is_some() {
+                    faults.insert(fence, RANGE_FULL.to_owned());
+                }
+                continue;
+            }
+            // The loss of a node is told by the verdicts of its own services.
+            if self.liveness(node) != Some(Liveness::Ready) {
+                fences.clear();
+            }
+            match peers.entry(node).or_insert_with(|| self.peer(own, node)) {
+                Ok(peer) => {
+                    peer.replicas.extend(address);
+                    peer.fences.extend(fences);
+                }
+                Err(why) => faults.extend(fences.into_iter().map(|fence| (fence, why.clone()))),
+            }
+        }
+        map.peers = peers.into_values().flatten().collect();
+        map.faults = faults.into_iter().collect();
+        for service in self.services() {
+            self.add_service(&mut map, own, service, endpoints);
+            self.add_published(&mut map, own, service, endpoints);
+        }
+        map
+    }
+
+    /// Return those of a declaration's networks that the node is in.
+    fn shared(&self, service: &ServiceRecord, spec: &Spec) -> Vec<String> {
+        let mut names = networks_of(service, spec);
+        names.retain(|name| self.networks.contains_key(name));
+        names
+    }
+
+    /// Return the fences of the node's replicas that exchange packets with this one.
+    fn relying_on(&self, other: Placed<'_>) -> Vec<u64> {
+        let shared = self.shared(other.service, other.spec);
+        let neighbours = shared.iter().flat_map(|name| &self.networks[name]);
+        let proxies = self.ingresses.iter().filter(|_| private_route(other.spec).is_some());
+        let proxied = self.routed.iter().filter(|_| other.spec.is_ingress());
+        neighbours.chain(proxies).chain(proxied).copied().collect()
+    }
+
+    fn liveness(&self, node: NodeId) -> Option<Liveness> {
+        self.state.node(node).map(|record| record.liveness)
+    }
+
+    /// Return a node's settings and addresses, or why it can't have a hub.
+    fn settings_of(&self, node: NodeId) -> Result<(&'a NodeNetwork, NodeAddresses), &'static str> {
+        let inventory = self.state.node(node).and_then(|record| record.inventory.as_ref());
+        let settings = inventory.and_then(|inventory| inventory.network.as_deref());
+        let support = settings.map(|settings| settings.support).unwrap_or_default();
+        let settings = settings.filter(|_| support == NetworkSupport::Ready);
+        let settings = settings.ok_or_else(|| support.remedy())?;
+        let numbers = self.state.host_numbers_of(node).ok_or(RANGE_FULL)?;
+        let [host, hub] = numbers.map(|number| settings.address(number));
+        Ok((settings, NodeAddresses { host, hub }))
+    }
+
+    /// Return another node as a peer, or why there can be no tunnel to it.
+    fn peer(&self, own: &NodeNetwork, id: NodeId) -> Result<TunnelPeer, String> {
+        let record = self.state.node(id);
+        let name = record.map(|record| record.name.clone()).filter(|name| !name.is_empty());
+        let name = name.unwrap_or_else(|| format!("node {id}"));
+        let fault = |why: &str| format!("no tunnel to {name}: {why}");
+        let (theirs, node) = self.settings_of(id).map_err(|why| fault(&format!("there, {why}")))?;
+        if own.key.is_empty() || theirs.key.is_empty() {
+            return Err(fault("install wireguard-tools on both nodes, and restart their daemons"));
+        }
+        if own.range != theirs.range {
+            return Err(fault("set services.network.range to the same value on both nodes"));
+        }
+        let address = record.and_then(|record| record.address()?.parse().ok());
+        let address = address.ok_or_else(|| fault("it has no address: set --advertise on it"))?;
+        Ok(TunnelPeer {
+            name,
+            key: theirs.key.clone(),
+            endpoint: SocketAddr::new(address, theirs.port),
+            node,
+            replicas: BTreeSet::new(),
+            fences: BTreeSet::new(),
+        })
+    }
+
+    fn add_service(
+        &self,
+        map: &mut NetworkMap,
+        own: &NodeNetwork,
+        service: &ServiceRecord,
+        endpoints: &BTreeSet<u64>,
+    ) {
+        let Some(address) = service.host_number.map(|number| own.address(number)) else { return };
+        for spec in service.live_specs() {
+            for network in self.shared(service, spec) {
+                let names = &mut map.networks.entry(network).or_default().names;
+                for name in spec.network.iter().flat_map(|declared| service.names_in(declared)) {
+                    // A service that is being removed leaves its names to newer ones.
+                    names.entry(name.to_owned()).or_insert(address);
+                }
+            }
+        }
+        let reached = placed(service).filter(|other| !self.shared(service, other.spec).is_empty());
+        let targets = self.targets(reached.collect(), endpoints).into_iter();
+        let targets = targets.filter_map(|target| Some(own.address(target.replica.host_number?)));
+        map.services.push(ServiceAddress { address, targets: targets.collect() });
+    }
+
+    fn add_published(
+        &self,
+        map: &mut NetworkMap,
+        own: &NodeNetwork,
+        service: &ServiceRecord,
+        endpoints: &BTreeSet<u64>,
+    ) {
+        let mut local: Vec<_> =
+            placed(service).filter(|other| other.replica.grant.node == self.node).collect();
+        local.sort_by_key(|other| other.replica.fence);
+        for &declared in local.iter().rev().flat_map(|other| other.spec.published()) {
+            if map.published.iter().any(|open| open.declared.claim() == declared.claim()) {
+                continue;
+            }
+            let port_of = |other: &Placed<'_>| {
+                let mut all = other.spec.published().iter();
+                let port = all.find(|port| port.claim() == declared.claim())?.target;
+                Some(ReplicaPort { address: own.address(other.replica.host_number?), port })
+            };
+            let holds_port = |other: &Placed<'_>| other.spec.has_fixed_port(declared.port);
+            let serving =
+                local.iter().filter(|other| port_of(other).is_some() || holds_port(other));
+            let targets = self.targets(serving.copied().collect(), endpoints);
+            let publishing = local.iter().filter(|other| port_of(other).is_some());
+            map.published.push(OpenPort {
+                declared,
+                targets: targets.iter().filter_map(port_of).collect(),
+                fences: publishing.map(|other| other.replica.fence).collect(),
+                is_inherited: local.iter().any(holds_port),
+            });
+        }
+    }
+
+    /// Choose where new connections go: to endpoints; without any, to replicas that may become one; at last to those that stop.
+    fn targets<'s>(&self, mut all: Vec<Placed<'s>>, endpoints: &BTreeSet<u64>) -> Vec<Placed<'s>> {
+        let serves =
+            |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;
+        // Without a probe, a replica is healthy before it listens. So it gets connections only once it has replaced the other.
+        let is_unproven = |other: &Placed<'_>| {
+            let mut slot = other.service.slots[&other.slot].replicas.iter();
+            other.spec.health.is_none()
+                && slot.any(|earlier| earlier.fence < other.replica.fence && serves(earlier))
+        };
+        let rank = |other: &Placed<'_>| {
+            (other.replica.stopping, !serves(other.replica), is_unproven(other))
+        };
+        all.retain(|other| {
+            let node = other.replica.grant.node;
+            node == self.node
+                || matches!(self.liveness(node), Some(Liveness::Ready | Liveness::Suspect))
+        });
+        let best = all.iter().map(rank).min();
+        all.retain(|other| Some(rank(other)) == best);
+        all
+    }
+}

@@ -1,0 +1,285 @@
+//! Private networks: addresses, the maps of nodes, and what is refused.
+
+use core::net::Ipv4Addr;
+use std::collections::BTreeSet;
+
+use super::releases::{SHOP, ask, of, release};
+use super::rig::{Rig, array, gang, job, quick_service};
+use crate::command::{Command, Outcome};
+use crate::container_support::ContainerSupport;
+use crate::network_map::{Neighbourhood, NetworkMap};
+use crate::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
+use crate::placement::PortDemand;
+use crate::project::ProjectRecord;
+use crate::record::NodeId;
+use crate::scheduling::ReplicaCause;
+use crate::service::{Network, PublishedPort, Route, ServiceVerb, Spec};
+use crate::verdict::{HealthState, ServiceFacts};
+
+const A: NodeId = 1_000;
+const B: NodeId = 1_001;
+const C: NodeId = 1_002;
+
+fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwork)) {
+    let (support, range) = (NetworkSupport::Ready, Ipv4Text([10, 199, 0, 0].into()));
+    let mut network = NodeNetwork { support, range, port: 3672, key: format!("{node_id:042}A=") };
+    change(&mut network);
+    let mut inventory = rig.state.node(node_id).unwrap().inventory.clone().unwrap();
+    (inventory.containers, inventory.network) = (ContainerSupport::Images, Some(Box::new(network)));
+    let inventory = Some(inventory);
+    assert_eq!(rig.commit(Command::NoteInventory { node_id, inventory }), Outcome::Done);
+}
+
+fn cluster() -> Rig {
+    let mut rig = Rig::at_level(7, &[], 10_000);
+    for _ in [A, B, C] {
+        let node = rig.add_node(4, Some(7));
+        announce(&mut rig, node, |_| {});
+    }
+    let project = Box::new(ProjectRecord { user: Some("red".into()), ..ProjectRecord::new("red") });
+    rig.commit(Command::PutProject { project, if_revision: None });
+    rig.tick();
+    rig
+}
+
+/// Declare a service that listens on port 80 in a network.
+fn member(network: &str, node: Option<NodeId>) -> Spec {
+    let ports = vec![PortDemand { name: "http".into(), port: 80 }];
+    let network = Network { names: vec![network.into()], ports, ..Network::default() };
+    let mut spec = Spec { sandbox: true, network: Some(Box::new(network)), ..quick_service(0) };
+    spec.place.node = node;
+    spec
+}
+
+fn publishing(port: u16, node: Option<NodeId>) -> Spec {
+    let mut spec = member("shop", node);
+    let published = PublishedPort { address: None, port, target: 80, udp: false };
+    spec.network.as_mut().unwrap().publish.push(published);
+    spec
+}
+
+fn aliased(network: &str, alias: &str) -> Spec {
+    let mut spec = member(network, None);
+    spec.network.as_mut().unwrap().aliases.push(alias.into());
+    spec
+}
+
+fn on_host(port: u16) -> Spec {
+    let mut spec = quick_service(0);
+    spec.place.ports.push(PortDemand { name: "http".into(), port });
+    spec
+}
+
+fn map(rig: &Rig, node: NodeId) -> NetworkMap {
+    let (around, fleet) = (Neighbourhood::of(&rig.state, node), rig.planner.fleet());
+    let endpoints = |service| fleet.reachability.endpoints(service, &fleet.view);
+    around.map(&around.services().flat_map(endpoints).collect())
+}
+
+/// Return the addresses of a service's replicas, as users are shown them.
+fn addresses(rig: &Rig, name: &str) -> Vec<Ipv4Addr> {
+    let reachability = &rig.planner.fleet().reachability;
+    let replicas = rig.state.service(name).unwrap().replicas();
+    replicas.map(|(_, replica)| reachability.address_of(replica).parse().unwrap()).collect()
+}
+
+/// Return the address that a name has on a node, and where that leads.
+fn resolve(rig: &Rig, node: NodeId, name: &str) -> (Ipv4Addr, Vec<Ipv4Addr>) {
+    let NetworkMap { networks, services, .. } = map(rig, node);
+    let address = networks["shop"].names[name];
+    (address, services.into_iter().find(|service| service.address == address).unwrap().targets)
+}
+
+fn peers(rig: &Rig, node: NodeId) -> Vec<NodeId> {
+    map(rig, node).peers.iter().map(|peer| peer.key[..42].parse().unwrap()).collect()
+}
+
+#[test]
+fn a_node_learns_only_of_its_own_networks_which_end_at_their_project() {
+    let mut rig = cluster();
+    for (name, network, node) in
+        [("web", "shop", A), ("db", "shop", B), ("red..db", "shop", C), ("wiki", "wiki", B)]
+    {
+        rig.roll_out(name, 1, member(network, Some(node)));
+    }
+    let own = map(&rig, A);
+    let members: BTreeSet<_> =
+        ["web", "db"].iter().flat_map(|name| addresses(&rig, name)).collect();
+    assert_eq!((own.networks.len(), &own.networks["shop"].members), (1, &members));
+    assert_eq!(Vec::from_iter(own.peers[0].replicas.clone()), addresses(&rig, "db"));
+    assert_eq!([A, B, C].map(|node| peers(&rig, node)), [vec![B], vec![A], vec![]]);
+    rig.fail_over(true);
+    rig.pass(400);
+    assert_eq!(map(&rig, A), own);
+    rig.ask("web", ServiceVerb::Remove).unwrap();
+    rig.pass(400);
+    assert_eq!((map(&rig, A), peers(&rig, B)), (NetworkMap::default(), vec![]));
+}
+
+#[test]
+fn a_name_lasts_through_a_move_and_leaves_a_lost_node_without_restarting_anybody() {
+    let mut rig = cluster();
+    let web = Spec { needs: vec!["db".into()], ..member("shop", Some(A)) };
+    release(&mut rig, &[("db", member("shop", Some(B))), ("web", web)]);
+    let (address, before) = resolve(&rig, A, "db");
+    rig.roll_out("db", 1, member("shop", Some(C)));
+    assert_eq!(resolve(&rig, A, "db"), (address, addresses(&rig, "db")));
+    assert_ne!(addresses(&rig, "db"), before);
+    let web = rig.state.service("web").unwrap();
+    assert_eq!((web.newest(), web.address_hosts(1).len()), (1, 0));
+    assert_eq!(Vec::from_iter(web.address_variables(1).into_values()), ["db", "80"]);
+    rig.lose(C);
+    assert_eq!(resolve(&rig, A, "db"), (address, vec![]));
+    assert!(map(&rig, A).peers[0].fences.is_empty());
+}
+
+#[test]
+fn a_name_leads_to_starting_replicas_only_while_there_is_no_endpoint() {
+    let mut rig = cluster();
+    rig.apply("db", member("shop", Some(A)));
+    let first = addresses(&rig, "db");
+    assert_eq!(resolve(&rig, A, "db").1, first);
+    rig.pass(400);
+    rig.ask("db", ServiceVerb::Scale { replicas: 2 }).unwrap();
+    assert_eq!((addresses(&rig, "db").len(), resolve(&rig, A, "db").1), (2, first));
+    rig.pass(400);
+    assert_eq!(resolve(&rig, A, "db").1, addresses(&rig, "db"));
+}
+
+#[test]
+fn a_published_port_goes_from_one_version_to_the_next_once_that_has_proved_itself() {
+    let (mut rig, mut spec) = (cluster(), publishing(8080, None));
+    spec.update.healthy_for_ms = 200;
+    rig.roll_out("web", 1, spec);
+    let old = addresses(&rig, "web")[0];
+    rig.ask("web", ServiceVerb::Restart).unwrap();
+    let new = addresses(&rig, "web")[1];
+    let mut seen = Vec::new();
+    for _ in 0..50 {
+        rig.tick();
+        let [target] = &map(&rig, A).published[0].targets[..] else { panic!("not one target") };
+        seen.push(target.address);
+    }
+    assert_eq!(seen[9], old);
+    seen.dedup();
+    assert_eq!(seen, [old, new]);
+}
+
+#[test]
+fn a_published_port_stays_on_a_node_that_has_no_room_for_two() {
+    let (mut rig, mut spec) = (cluster(), publishing(8080, None));
+    spec.place.cpu_millicores = 3_000;
+    rig.roll_out("web", 1, spec);
+    rig.ask("web", ServiceVerb::Restart).unwrap();
+    rig.pass(1_000);
+    let replicas = rig.state.service("web").unwrap().replicas();
+    let placed: Vec<_> =
+        replicas.map(|(_, replica)| (replica.version, replica.grant.node)).collect();
+    assert_eq!(placed, [(2, A)]);
+}
+
+#[test]
+fn a_service_publishes_the_port_that_it_had_on_the_host() {
+    let mut rig = cluster();
+    rig.roll_out("web", 1, on_host(8080));
+    rig.apply("web", publishing(8080, None));
+    let state =
+        |rig: &Rig| map(rig, A).published.pop().map(|port| (port.is_inherited, port.targets.len()));
+    assert_eq!(state(&rig), Some((true, 0)));
+    rig.pass(400);
+    assert_eq!(state(&rig), Some((false, 1)));
+}
+
+#[test]
+fn an_ingress_reaches_the_ports_of_routes_and_says_if_it_cannot() {
+    let (mut rig, mut ingress) = (cluster(), quick_service(0));
+    let poll = "http://127.0.0.1:1/api/v1/discovery/traefik";
+    ingress.env.insert("TRAEFIK_PROVIDERS_HTTP_ENDPOINT".into(), poll.into());
+    ingress.place.node = Some(C);
+    rig.roll_out("ingress", 1, ingress);
+    assert!(!serde_json::to_string(&rig.state).unwrap().contains("address_book"));
+    rig.roll_out("db", 1, member("shop", Some(B)));
+    assert_eq!(map(&rig, C), NetworkMap::default());
+    let (hosts, port) = (vec!["shop.test".into()], "http".into());
+    let route = Some(Box::new(Route { hosts, path: "/".into(), port, middlewares: vec![] }));
+    rig.roll_out("web", 1, Spec { route, ..member("shop", Some(A)) });
+    assert_eq!([A, B, C].map(|node| peers(&rig, node)), [vec![B, C], vec![A], vec![A]]);
+    let NetworkMap { routed, networks, .. } = map(&rig, C);
+    assert_eq!((routed.len(), routed[0].port, networks.len()), (1, 80, 0));
+    announce(&mut rig, C, |network| network.support = NetworkSupport::NotRoot);
+    assert!([A, C].iter().all(|node| map(&rig, *node).faults[0].1.contains("root")));
+}
+
+#[test]
+fn a_node_without_support_gets_no_replica_and_one_that_differs_no_tunnel() {
+    let mut rig = cluster();
+    announce(&mut rig, C, |network| network.support = NetworkSupport::NoTools);
+    rig.roll_out("web", 3, member("shop", None));
+    assert_eq!((addresses(&rig, "web").len(), map(&rig, C)), (3, NetworkMap::default()));
+    announce(&mut rig, B, |network| network.key.clear());
+    assert!(peers(&rig, A).is_empty() && map(&rig, A).faults[0].1.contains("wireguard-tools"));
+    announce(&mut rig, B, |network| network.range = Ipv4Text([10, 7, 0, 0].into()));
+    assert!(peers(&rig, A).is_empty() && map(&rig, A).faults[0].1.contains("network.range"));
+}
+
+#[test]
+fn a_reported_fault_degrades_the_service_and_stops_nothing() {
+    let mut rig = cluster();
+    rig.roll_out("web", 1, member("shop", Some(A)));
+    for (cause, health) in
+        [(Some(ReplicaCause::Network), HealthState::Degraded), (None, HealthState::Ok)]
+    {
+        let (mut report, now) = (rig.report_of(A), rig.follow());
+        report.unpack();
+        report.replicas[0].cause = cause;
+        rig.planner.take_reports(&rig.state, now, &[(A, report)]);
+        let facts = ServiceFacts::of(&rig.planner, rig.state.service("web").unwrap(), now);
+        assert_eq!((facts.verdict().health, facts.serving), (health, 1));
+    }
+}
+
+#[test]
+fn a_task_is_a_member_without_a_name() {
+    let mut rig = cluster();
+    rig.roll_out("db", 1, member("shop", Some(A)));
+    rig.apply("migrate", Spec { job: job(0, array(1)).job, ..member("shop", Some(B)) });
+    rig.pass(100);
+    let network = &map(&rig, B).networks["shop"];
+    assert_eq!((network.members.len(), network.names.len(), peers(&rig, A)), (2, 1, vec![B]));
+}
+
+#[test]
+fn what_would_clash_is_refused_and_changes_nothing() {
+    let mut rig = cluster();
+    rig.apply("web", publishing(8080, Some(A)));
+    rig.apply("db", aliased("shop", "store"));
+    rig.apply("plain", on_host(9000));
+    let before = rig.state.hash();
+    for (name, replicas, spec, why) in [
+        ("new", None, publishing(8080, None), "publish: port 8080 is taken by web"),
+        ("red..new", None, publishing(8080, Some(A)), "taken by project default"),
+        ("new", None, publishing(9000, None), "taken by plain"),
+        ("new", None, on_host(8080), "ports: port 8080 is taken by web"),
+        ("red..new", None, publishing(443, None), "privileged"),
+        ("new", None, aliased("shop", "Store"), "aliases: Store is a name of service db"),
+        ("store", None, member("shop", None), "name: store is a name of service db"),
+        ("new", None, aliased("shop", "a\n1.2.3.4 b"), "aliases"),
+        ("new", None, member("a; flush ruleset", None), "network"),
+        ("new", None, Spec { sandbox: false, ..member("shop", None) }, "needs a container"),
+        ("new", None, Spec { job: job(0, gang(2)).job, ..member("shop", None) }, "gang"),
+        ("new", Some(30_000), member("shop", None), "is full"),
+    ] {
+        let said =
+            rig.ask(name, ServiceVerb::Apply { replicas, spec: Box::new(spec) }).unwrap_err();
+        assert!(said.contains(why), "{said}");
+    }
+    assert!(
+        rig.ask("db", ServiceVerb::Scale { replicas: 30_000 }).unwrap_err().contains("is full")
+    );
+    let twins = [("left", publishing(81, None)), ("right", publishing(81, None))];
+    assert!(ask(&mut rig, SHOP, of(&twins, false)).unwrap_err().contains("taken"));
+    assert_eq!(rig.state.hash(), before);
+    rig.apply("elsewhere", publishing(8080, Some(B)));
+    rig.apply("apart", aliased("wiki", "store"));
+    rig.apply("red..db", aliased("shop", "store"));
+}

@@ -1,0 +1,122 @@
+//! The private networks of a declaration, and its ports in and out of them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::error::{ServiceError, invalid};
+use crate::labels::{NAME_RULE, is_name};
+use crate::network_support::Ipv4Text;
+use crate::placement::{Demand, PortDemand};
+
+/// Most networks, aliases and published ports of a service. Chosen.
+const NETWORKS_MAX: usize = 8;
+const ALIASES_MAX: usize = 16;
+const PUBLISHED_MAX: usize = 64;
+
+/// The first port that `auto` stands for. It is below the kernel's ephemeral ports.
+const FIRST_AUTO_PORT: u16 = 20_000;
+
+/// The private networks that a replica is in. It then has a network namespace of its own.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Network {
+    /// Names of the networks, within the project.
+    pub names: Vec<String>,
+    /// Further names of the service in them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<String>,
+    /// The named ports in its namespace. They replace `place.ports`, which are ports of the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<PortDemand>,
+    /// Ports of its nodes that lead to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub publish: Vec<PublishedPort>,
+}
+
+/// A port of a node that leads to a service's replicas there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct PublishedPort {
+    /// The node's IPv4 address at which it is open; absent for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
+    pub address: Option<Ipv4Text>,
+    /// Port of the node.
+    pub port: u16,
+    /// Port of the replicas.
+    pub target: u16,
+    /// It is for UDP instead of TCP.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub udp: bool,
+}
+
+impl PublishedPort {
+    /// Return what no two services of a node can have in common.
+    pub(crate) fn claim(&self) -> (u16, bool) {
+        (self.port, self.udp)
+    }
+}
+
+impl fmt::Display for PublishedPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "port {}{}", self.port, if self.udp { "/udp" } else { "" })
+    }
+}
+
+impl Network {
+    /// Return the numbers of `ports`, in order.
+    pub fn port_numbers(&self) -> Vec<u16> {
+        let is_free = |number: &u16| self.ports.iter().all(|port| port.port != *number);
+        let mut free = (FIRST_AUTO_PORT..u16::MAX).filter(is_free);
+        let ports = self.ports.iter();
+        ports
+            .filter_map(|port| if port.port == 0 { free.next() } else { Some(port.port) })
+            .collect()
+    }
+
+    /// Return a network that both are in, if they are of one project.
+    pub(crate) fn common_with(&self, other: &Self) -> Option<&String> {
+        self.names.iter().find(|name| other.names.contains(name))
+    }
+
+    pub(super) fn check(&self) -> Result<(), ServiceError> {
+        if self.names.is_empty() {
+            return invalid("network", "at least one name");
+        }
+        check_names("network", &self.names, NETWORKS_MAX)?;
+        check_names("aliases", &self.aliases, ALIASES_MAX)?;
+        if self.aliases.iter().any(|alias| alias.eq_ignore_ascii_case("localhost")) {
+            return invalid("aliases", "localhost is each replica's own name: choose another");
+        }
+        if self.publish.len() > PUBLISHED_MAX {
+            return invalid("publish", format!("at most {PUBLISHED_MAX} ports"));
+        }
+        let mut claims = BTreeSet::new();
+        for published in &self.publish {
+            if published.port == 0 || published.target == 0 {
+                return invalid("publish", "ports from 1 to 65535");
+            }
+            if published.address.is_some_and(|address| address.0.is_unspecified()) {
+                return invalid("publish", "no address instead of 0.0.0.0");
+            }
+            if !claims.insert(published.claim()) {
+                return invalid("publish", format!("{published} is given twice: remove one"));
+            }
+        }
+        let ports = Demand { ports: self.ports.clone(), ..Demand::default() };
+        ports.check().or_else(|error| invalid(&error.field, error.why))
+    }
+}
+
+fn check_names(field: &str, names: &[String], most: usize) -> Result<(), ServiceError> {
+    if names.len() > most || !names.iter().all(|name| is_name(name)) {
+        return invalid(field, format!("at most {most} names: {NAME_RULE}"));
+    }
+    let mut seen = BTreeSet::new();
+    let twice = names.iter().find(|name| !seen.insert(name.to_ascii_lowercase()));
+    twice.map_or(Ok(()), |name| invalid(field, format!("{name} is given twice: remove one")))
+}

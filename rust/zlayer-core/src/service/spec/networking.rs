@@ -1,0 +1,63 @@
+//! What follows from a declaration's `network`, or from its having none.
+
+use std::collections::BTreeMap;
+
+use super::Spec;
+use crate::placement::PortDemand;
+use crate::service::error::{ServiceError, invalid};
+use crate::service::network::PublishedPort;
+
+/// The variable by which Traefik polls for routes, and the path of those. Ingresses of all releases have both.
+const INGRESS_POLL: (&str, &str) = ("TRAEFIK_PROVIDERS_HTTP_ENDPOINT", "/api/v1/discovery/traefik");
+
+impl Spec {
+    /// Return its named ports: those of its own namespace, or else those of its node.
+    pub fn declared_ports(&self) -> &[PortDemand] {
+        self.network.as_ref().map_or(&self.place.ports, |network| &network.ports)
+    }
+
+    /// Return the number of each named port of a replica that was granted these ports of its node.
+    pub fn ports_by_name(&self, granted: &[u16]) -> BTreeMap<String, u16> {
+        let own = self.network.as_ref().map(|network| network.port_numbers());
+        let names = self.declared_ports().iter().map(|port| port.name.clone());
+        names.zip(own.as_deref().unwrap_or(granted).iter().copied()).collect()
+    }
+
+    /// Return its published ports.
+    pub fn published(&self) -> &[PublishedPort] {
+        self.network.as_ref().map_or(&[], |network| &network.publish)
+    }
+
+    /// Whether its replicas take this port of their node.
+    pub(crate) fn has_fixed_port(&self, number: u16) -> bool {
+        self.place.ports.iter().any(|port| port.port == number)
+    }
+
+    /// Whether it proxies the cluster's routes from its node's network.
+    pub fn is_ingress(&self) -> bool {
+        let (variable, path) = INGRESS_POLL;
+        self.network.is_none() && self.env.get(variable).is_some_and(|url| url.contains(path))
+    }
+
+    /// Whether its replicas are in a private network, or have to reach into one.
+    pub fn uses_networks(&self) -> bool {
+        self.network.is_some() || self.is_ingress()
+    }
+
+    pub(super) fn check_network(&self) -> Result<(), ServiceError> {
+        let Some(network) = &self.network else { return Ok(()) };
+        if !self.is_contained() {
+            return invalid("network", "needs a container: set image, or sandbox: true");
+        }
+        if self.job.as_ref().is_some_and(|job| job.gang) {
+            return invalid("network", "a gang uses its nodes' network: remove one of the two");
+        }
+        if self.is_job() && !(network.aliases.is_empty() && network.publish.is_empty()) {
+            return invalid("network", "only a service has aliases and published ports");
+        }
+        if !self.place.ports.is_empty() {
+            return invalid("place.ports", "empty in a network: use network.ports");
+        }
+        network.check()
+    }
+}

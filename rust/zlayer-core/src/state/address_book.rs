@@ -1,0 +1,57 @@
+//! The private addresses that no service's record holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::network_support::HostNumber;
+use crate::placement::ServiceId;
+use crate::record::NodeId;
+use crate::service::ServiceRecord;
+
+/// The addresses of nodes, and where the search for a free one goes on. Of feature level 7.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AddressBook {
+    /// The number that was given last. They are given in a cycle, so that one is used again as late as possible.
+    pub(super) last: u16,
+    /// Of each node that has been in a network: the two ends of the link between the host and its hub.
+    pub(super) nodes: BTreeMap<NodeId, [HostNumber; 2]>,
+}
+
+impl AddressBook {
+    /// Whether no address was ever given.
+    pub(super) fn is_empty(&self) -> bool {
+        self.last == 0
+    }
+
+    /// Give the next number that is not `used`. Some programs take addresses that end in 0 or 255 for broadcasts.
+    pub(super) fn take(&mut self, used: &mut BTreeSet<HostNumber>) -> Option<HostNumber> {
+        let cycle = (1..=u16::MAX).map(|step| self.last.wrapping_add(step));
+        let ordinary = cycle.filter(|number| !matches!(number & 0xff, 0 | 0xff));
+        let number = ordinary.filter_map(HostNumber::new).find(|number| used.insert(*number))?;
+        self.last = number.get();
+        Some(number)
+    }
+}
+
+/// Return the ids of the services that use private networks.
+pub(super) fn network_users<'a>(
+    services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
+) -> BTreeSet<ServiceId> {
+    services.filter(|service| service.uses_networks()).map(|service| service.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_returns_only_after_all_others_and_a_full_range_gives_none() {
+        let (mut book, mut used) = (AddressBook::default(), BTreeSet::new());
+        let first = book.take(&mut BTreeSet::new());
+        let all: Vec<_> = std::iter::from_fn(|| book.take(&mut used)).collect();
+        assert_eq!((all.len(), all.last().copied()), (256 * 254, first));
+    }
+}

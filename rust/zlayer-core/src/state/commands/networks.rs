@@ -1,0 +1,199 @@
+//! Rules of private networks: who may have a name or publish a port, and the addresses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::command::Refusal;
+use crate::network_support::HostNumber;
+use crate::project::project_of;
+use crate::qualified_name::local_name;
+use crate::record::NodeId;
+use crate::service::{Intent, Network, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
+use crate::state::control_state::State;
+use crate::state::rules;
+use crate::state::shared_store::SharedStore;
+
+/// Addresses that services may ask for. Derived: with the reserve, a /16 keeps 15,000 for nodes, tasks and `per_node` services.
+const ADDRESSES_MAX: usize = 40_000;
+
+impl ServiceRecord {
+    /// Return the declarations that have replicas, or may get some without an operator.
+    pub(crate) fn live_specs(&self) -> impl Iterator<Item = &Spec> {
+        let running: BTreeSet<u64> = self.replicas().map(|(_, replica)| replica.version).collect();
+        self.pending_specs().chain(running.into_iter().filter_map(|number| self.spec(number).ok()))
+    }
+
+    /// Return the names by which it is known in a network; a job has none.
+    pub(crate) fn names_in<'a>(&'a self, network: &'a Network) -> impl Iterator<Item = &'a str> {
+        let own = self.job.is_none().then(|| local_name(&self.name));
+        own.into_iter().chain(network.aliases.iter().map(String::as_str))
+    }
+
+    /// Count the addresses that it may need at once: its own, and two for a slot during an update.
+    fn addresses_wanted(&self) -> usize {
+        let has_network = self.pending_specs().any(|spec| spec.network.is_some());
+        usize::from(has_network && self.job.is_none()) * (1 + 2 * self.wanted as usize)
+    }
+
+    pub(in crate::state) fn host_numbers(&self) -> impl Iterator<Item = HostNumber> {
+        self.replicas().filter_map(|(_, replica)| replica.host_number).chain(self.host_number)
+    }
+}
+
+impl State {
+    /// Return the services and jobs that keep a version which uses private networks, the newest first.
+    pub(crate) fn network_users(&self) -> impl Iterator<Item = &Arc<ServiceRecord>> {
+        self.network_users.iter().rev().filter_map(|id| self.services.get(id))
+    }
+
+    /// Return the numbers of a node's host and of its hub.
+    pub(crate) fn host_numbers_of(&self, node: NodeId) -> Option<[HostNumber; 2]> {
+        self.address_book.nodes.get(&node).copied()
+    }
+
+    /// Refuse a verb that would give a service the name or the port of another one, or more addresses than there are.
+    pub(crate) fn check_network_of(
+        &self,
+        service: &ServiceRecord,
+        verb: &ServiceVerb,
+    ) -> Result<(), Refusal> {
+        self.check_address_room(service)?;
+        let spec = match verb {
+            ServiceVerb::Apply { spec, .. } => Some(&**spec),
+            ServiceVerb::RollBack { .. } => service.spec(service.rollout.target()).ok(),
+            _ => None,
+        };
+        let Some(own) = spec.filter(|spec| spec.network.is_some() || !spec.place.ports.is_empty())
+        else {
+            return Ok(());
+        };
+        let check = |other: &Arc<ServiceRecord>| {
+            let is_rival = other.name != service.name && other.intent != Intent::Remove;
+            other.pending_specs().filter(|_| is_rival).try_for_each(|theirs| {
+                check_names((service, own), (other, theirs))?;
+                check_ports((service, own), (other, theirs))
+            })
+        };
+        if own.published().is_empty() {
+            self.network_users().try_for_each(check)
+        } else {
+            self.services.values().try_for_each(check)
+        }
+    }
+
+    fn check_address_room(&self, service: &ServiceRecord) -> Result<(), Refusal> {
+        if service.job.is_some() || !service.uses_networks() {
+            return Ok(());
+        }
+        let before = self.service(&service.name).map_or(0, |known| known.addresses_wanted());
+        let used = self.network_users().map(|user| user.addresses_wanted()).sum();
+        let project = project_of(&service.name);
+        let own = self.network_users().filter(|user| project_of(&user.name) == project);
+        let growth = service.addresses_wanted().saturating_sub(before);
+        SharedStore { what: "private addresses", limit: ADDRESSES_MAX, used }
+            .admit(self.feature_level, growth, own.map(|user| user.addresses_wanted()))
+            .map_err(|_| {
+                let why = format!(
+                    "the range of private addresses is full ({used} of {ADDRESSES_MAX} are taken, and it needs {growth} more, two for each replica): scale services down, or take some out of their networks"
+                );
+                rules::invalid("network", why)
+            })
+    }
+
+    /// Give a service that is about to be stored, its replicas and their nodes the addresses that they lack.
+    pub(super) fn give_addresses(&mut self, service: &mut ServiceRecord) {
+        if !service.uses_networks() {
+            service.host_number = None;
+            return;
+        }
+        let versions = service.versions.iter();
+        let private = versions.filter(|(_, version)| version.spec.network.is_some());
+        let private: BTreeSet<u64> = private.map(|(number, _)| *number).collect();
+        // An ingress alone changes nothing, so that a state below the level stays as it was.
+        if private.is_empty() && self.address_book.is_empty() {
+            return;
+        }
+        let lacks = |replica: &ReplicaRecord| {
+            replica.host_number.is_none() && private.contains(&replica.version)
+        };
+        let lacks_own =
+            service.host_number.is_none() && service.job.is_none() && !private.is_empty();
+        let mut nodes: BTreeSet<NodeId> = self.nodes_without_address(service).collect();
+        if !lacks_own && nodes.is_empty() && !service.replicas().any(|(_, replica)| lacks(replica))
+        {
+            return;
+        }
+        let mut used: BTreeSet<HostNumber> = service.host_numbers().collect();
+        for user in self.network_users() {
+            used.extend(user.host_numbers());
+            nodes.extend(self.nodes_without_address(user));
+        }
+        let book = Arc::make_mut(&mut self.address_book);
+        book.nodes.retain(|id, _| self.nodes.contains_key(id));
+        used.extend(book.nodes.values().flatten());
+        for node in nodes {
+            let Some(pair) = book.take(&mut used).zip(book.take(&mut used)) else { break };
+            book.nodes.insert(node, pair.into());
+        }
+        if lacks_own {
+            service.host_number = book.take(&mut used);
+        }
+        let replicas = service.slots.values_mut().flat_map(|slot| &mut slot.replicas);
+        for replica in replicas.filter(|replica| lacks(replica)) {
+            let Some(number) = book.take(&mut used) else { break };
+            replica.host_number = Some(number);
+        }
+        self.digest.fold(&book.last);
+    }
+
+    fn nodes_without_address(&self, service: &ServiceRecord) -> impl Iterator<Item = NodeId> {
+        let replicas = service.replicas().map(|(_, replica)| replica);
+        replicas
+            .filter(|replica| service.spec(replica.version).is_ok_and(Spec::uses_networks))
+            .map(|replica| replica.grant.node)
+            .filter(|node| !self.address_book.nodes.contains_key(node))
+    }
+}
+
+type Declared<'a> = (&'a ServiceRecord, &'a Spec);
+
+fn check_names((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> Result<(), Refusal> {
+    let is_taken = |name: &&str, theirs| {
+        other.names_in(theirs).any(|taken: &str| taken.eq_ignore_ascii_case(name))
+    };
+    if let Some((own, theirs)) = own.network.as_deref().zip(theirs.network.as_deref())
+        && project_of(&service.name) == project_of(&other.name)
+        && let Some(network) = own.common_with(theirs)
+        && let Some(name) = service.names_in(own).find(|name| is_taken(name, theirs))
+    {
+        let field = if name == local_name(&service.name) { "name" } else { "aliases" };
+        let why = format!(
+            "{name} is a name of service {} in the network {network}: choose another, or remove it there first",
+            local_name(&other.name)
+        );
+        return Err(rules::invalid(field, why));
+    }
+    Ok(())
+}
+
+/// Placement does not know published ports, so each belongs to one service wherever that may run.
+fn check_ports((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> Result<(), Refusal> {
+    if own.place.node.zip(theirs.place.node).is_some_and(|(own, theirs)| own != theirs) {
+        return Ok(());
+    }
+    let clash = |publisher: &Spec, rival: &Spec| {
+        publisher.published().iter().copied().find(|port| {
+            !port.udp && rival.has_fixed_port(port.port)
+                || rival.published().iter().any(|taken| taken.claim() == port.claim())
+        })
+    };
+    let Some(port) = clash(own, theirs).or_else(|| clash(theirs, own)) else { return Ok(()) };
+    let holder = match project_of(&other.name) {
+        project if project == project_of(&service.name) => local_name(&other.name).to_owned(),
+        project => format!("project {project}"),
+    };
+    let why = format!(
+        "{port} is taken by {holder}: choose another, free it there first, or give each a node of its own with place.node"
+    );
+    Err(rules::invalid(if own.network.is_some() { "publish" } else { "ports" }, why))
+}

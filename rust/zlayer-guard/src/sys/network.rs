@@ -1,0 +1,39 @@
+//! Entering the network namespace of a replica. The daemon makes it, and names it in the spec.
+
+// The system call has no safe wrapper among the features of rustix that are built.
+#![allow(unsafe_code)]
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+/// Move this process into the namespace at this path.
+pub(crate) fn enter(namespace: &Path) -> io::Result<()> {
+    File::open(namespace).and_then(|file| set(&file)).map_err(|error| {
+        io::Error::other(format!("its network namespace {}: {error}", namespace.display()))
+    })
+}
+
+/// Do some work in a namespace, if there is one. Sockets and children that it makes stay there.
+pub(crate) fn within<T>(namespace: Option<&Path>, work: impl FnOnce() -> T) -> io::Result<T> {
+    let Some(namespace) = namespace else { return Ok(work()) };
+    let own = File::open("/proc/self/ns/net")?;
+    // Whoever may not come back must not leave.
+    set(&own)?;
+    enter(namespace)?;
+    let result = work();
+    // Only a lack of memory is left to fail by. Going on would start other replicas in this one's network.
+    while set(&own).is_err() {
+        std::thread::yield_now();
+    }
+    Ok(result)
+}
+
+fn set(namespace: &File) -> io::Result<()> {
+    // SAFETY: a plain system call.
+    match unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}

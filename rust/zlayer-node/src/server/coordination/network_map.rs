@@ -1,0 +1,116 @@
+//! Gives a worker the map of its private networks, as soon as that differs from the one that it has.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::hash::{DefaultHasher, Hasher};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+use zlayer_core::network_map::{Neighbourhood, NetworkMap};
+use zlayer_core::record::NodeId;
+use zlayer_core::state::State;
+use zlayer_wire::v1::NetworkMapRequest;
+
+use super::caller::Caller;
+use crate::requests::ServiceSelection;
+use crate::server::services::state::Services;
+
+/// Longest wait for a change. Derived: half of a call's time limit.
+const WAIT_LIMIT: Duration = Duration::from_secs(5);
+
+/// Bytes of a map in one answer. Derived: below the limit of a message.
+const PAGE_BYTES: usize = 128 << 10;
+
+/// Part of a core, one in this many, that one node's looks may take; and the shortest and longest rest between two. Chosen.
+const SHARE: u32 = 100;
+const REST: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+
+/// Return a page of the caller's map, in the form that `NetworkMapRequest` describes; nothing if it has not changed in time.
+///
+/// # Errors
+/// This server has no leader.
+pub(super) async fn answer(
+    caller: &Caller,
+    services: &Services,
+    request: NetworkMapRequest,
+) -> Result<Vec<u8>, Status> {
+    // A server that lags would take the worker back to an older map.
+    caller.fresh().await?;
+    let page = timeout(WAIT_LIMIT, changed_page(services, caller.node_id(), request));
+    Ok(caller.until_end(page).await?.unwrap_or_default())
+}
+
+async fn changed_page(services: &Services, node: NodeId, request: NetworkMapRequest) -> Vec<u8> {
+    let mut events = services.common.log.watch();
+    let mut feed = None;
+    loop {
+        events.borrow_and_update();
+        let begin = Instant::now();
+        if let Some(page) = look(services, node, &mut feed).and_then(|map| page(&map, request)) {
+            return page;
+        }
+        sleep((begin.elapsed() * SHARE).clamp(REST.0, REST.1)).await;
+        tokio::select! {
+            Ok(()) = events.changed() => {}
+            Some(()) = async { feed.as_mut()?.changed().await.ok() } => {}
+            else => pending().await,
+        }
+    }
+}
+
+/// Return a node's map; none while this server does not know the endpoints. `feed` is subscribed to once they are needed.
+fn look(
+    services: &Services,
+    node: NodeId,
+    feed: &mut Option<watch::Receiver<u64>>,
+) -> Option<NetworkMap> {
+    let state = &services.common.state;
+    let select = |state: &State| {
+        let around = Neighbourhood::of(state, node);
+        ServiceSelection::named(around.services().map(|service| service.name.as_str()))
+    };
+    let (selection, mut endpoints) = (state.with_state(select), BTreeSet::new());
+    if !selection.names.is_empty() {
+        feed.get_or_insert_with(|| services.feed.subscribe_request()).borrow_and_update();
+        endpoints = services.feed.endpoints(&selection)?;
+    }
+    // The feed is locked before the state, so the two can't be read together.
+    state.with_state(|state| {
+        selection.covers(&select(state)).then(|| Neighbourhood::of(state, node).map(&endpoints))
+    })
+}
+
+fn page(map: &NetworkMap, request: NetworkMapRequest) -> Option<Vec<u8>> {
+    let text = serde_json::to_vec(map).ok()?;
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&text);
+    let digest = hasher.finish();
+    let offset = if digest == request.digest { request.offset as usize } else { 0 };
+    let part = text.get(offset..)?.chunks(PAGE_BYTES).next()?;
+    Some([format!("{digest} {}\n", text.len()).as_bytes(), part].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use super::*;
+
+    #[test]
+    fn a_large_map_comes_in_pages_and_again_only_when_it_has_changed() {
+        let map = NetworkMap { ingresses: (0..60_000).collect(), ..NetworkMap::default() };
+        let (mut request, mut text) = (NetworkMapRequest::default(), String::new());
+        while let Some(page) = page(&map, request) {
+            let (head, part) = str::from_utf8(&page).unwrap().split_once('\n').unwrap();
+            assert!(part.len() <= PAGE_BYTES);
+            text += part;
+            request.digest = head.split_once(' ').unwrap().0.parse().unwrap();
+            request.offset = text.len() as u32;
+        }
+        assert_eq!(text, serde_json::to_string(&map).unwrap());
+        let whole = serde_json::to_vec(&NetworkMap::default()).unwrap();
+        assert!(page(&NetworkMap::default(), request).unwrap().ends_with(&whole));
+    }
+}
