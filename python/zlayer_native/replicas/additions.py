@@ -28,6 +28,7 @@ class Additions(NamedTuple):
         host_paths: where its `workdir` and its volumes' paths lead, without links.
         anchors: for each of those paths, the folder from which its account must reach it.
         first_data: the copies that its image has filled for new volumes, by their names.
+        private_address: its address in its networks.
     """
 
     folder: Path | None = None
@@ -39,6 +40,7 @@ class Additions(NamedTuple):
     host_paths: Mapping[str, str] = {}
     first_data: Mapping[str, Path] = {}
     anchors: Mapping[str, str] = {}
+    private_address: str | None = None
 
 
 NOTHING = Additions()

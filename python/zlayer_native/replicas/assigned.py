@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.model.scalars.projects import PROJECT_VARIABLE, local_name
 from zlayer_native.model.scalars.volume_names import shared_key
+from zlayer_native.model.workload.network import declared_ports
 from zlayer_native.model.workload.variables import (
     ADDRESS,
     GPU_INDICES,
@@ -50,7 +51,7 @@ def is_contained(replica: NewReplica) -> bool:
 
 def ports_of(replica: NewReplica) -> dict[str, int]:
     """Return the replica's ports by the names that the service has for them."""
-    names = (port["name"] for port in replica["spec"]["place"]["ports"])
+    names = (port["name"] for port in declared_ports(replica["spec"]))
     return dict(zip(names, replica["ports"], strict=True))
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from zlayer_native.replicas.additions import Provider
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.network.networks import Networks
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import CacheSettings, ServiceSettings
 from zlayer_native.replicas.storage.host_paths import HostPaths
@@ -30,6 +31,7 @@ def process_runner(
     *,
     data_dir: Path,
     services: ServiceSettings | None,
+    tunnel_key: str = "",
 ) -> ServiceRunner:
     """Return a runner that prepares replicas, and runs them with the guard.
 
@@ -40,6 +42,7 @@ def process_runner(
         gpus: all that this node counts.
         data_dir: the outermost folder around `folder` whose mode may be changed.
         services: how this node runs services; None if it only ends those that are left.
+        tunnel_key: the private key of its tunnel to other nodes; empty if it has none.
     """
     user = None if services is None else services.user
     settings = CacheSettings() if services is None else services.cache
@@ -52,6 +55,7 @@ def process_runner(
         session=session,
         outputs_bytes=settings.unpacked_bytes,
         kept_bytes=settings.kept_bytes,
+        network=None if services is None else services.network,
     )
     secrets = SecretsProvider(session, folder, data_dir)
 
@@ -74,6 +78,7 @@ def process_runner(
         secrets.text,
     )
     paths = HostPaths(folder, session)
+    networks = Networks(session, driver, tunnel_key)
     preparer = Preparer(
         driver,
         folder,
@@ -82,6 +87,7 @@ def process_runner(
         user=user,
         roots=roots,
         host_paths=paths,
+        networks=networks,
         check_successor=secrets.check_successor,
     )
     driver.kept.store.empty_caches = preparer.empty_caches
@@ -92,5 +98,6 @@ def process_runner(
         services.refuse if services else (),
         driver.disk,
         guard_health=driver.health,
+        networks=networks,
         before_task_stop=secrets.write_stop_cause,
     )

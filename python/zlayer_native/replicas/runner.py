@@ -42,6 +42,7 @@ from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native.replicas.guard_health import GuardHealth
+    from zlayer_native.replicas.network.networks import Networks
     from zlayer_native.replicas.storage.volume_disk import VolumeDisk
     from zlayer_native.replicas.supplying.preparer import Preparer
 from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
@@ -84,6 +85,7 @@ class ServiceRunner:
         refused: the kinds of stream that the configuration turns off.
         disk: the named volumes of this machine; None where it can have none.
         guard_health: that of the driver's guard; None if it has none.
+        networks: the private networks of this machine; None where it can have none.
         before_task_stop: gets the fence of a lane with tasks, and why the cluster stops it.
     """
 
@@ -96,11 +98,13 @@ class ServiceRunner:
         disk: VolumeDisk | None = None,
         *,
         guard_health: GuardHealth | None = None,
+        networks: Networks | None = None,
         before_task_stop: Callable[[int, str], Awaitable[None]] | None = None,
     ) -> None:
         self._guard_health = guard_health
         self._before_task_stop = before_task_stop
         self._disk = disk
+        self._networks = networks
         self._streams = StreamServer(driver, self._assignment, refused)
         self._session = session
         self._driver = driver
@@ -189,6 +193,8 @@ class ServiceRunner:
         if self._preparer is not None:
             await self._preparer.close()
         await self._driver.stop_all()
+        if self._networks is not None:
+            await self._networks.close(removes=True)
         await self._wait_until_stored()
         if self._preparer is not None:
             self._preparer.keep_only(set(), self._driver.live_names().keys())
@@ -250,6 +256,8 @@ class ServiceRunner:
         await self._streams.close()
         if self._preparer is not None:
             await self._preparer.close()
+        if self._networks is not None:
+            await self._networks.close()
         await self._driver.close()
         await end_threads()
 
@@ -268,6 +276,8 @@ class ServiceRunner:
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
         losses = self._guard_losses
+        if self._networks is not None:
+            await self._networks.follow(is_needed=bool(plan and plan.get("uses_networks")))
         if plan is None:
             return False  # Nothing is stopped on a guess.
         assigned = set(plan["assigned"])
@@ -438,6 +448,8 @@ class ServiceRunner:
         ]
         if self._preparer is not None:
             replicas = self._preparer.add_successors(replicas)
+        if self._networks is not None:
+            replicas = self._networks.add_faults(replicas)
         replicas += [status for fence, status in self._unstarted.items() if fence not in statuses]
         self._faults.keep_only(statuses)
         faults, slow = self._faults.by_fence(), slow_activities()

@@ -38,6 +38,21 @@ class CacheSettings:
 
 
 @dataclass(frozen=True, kw_only=True)
+class NetworkSettings:
+    """The private networks on this node.
+
+    Attributes:
+        range: the /16 of their addresses, which is the same on all nodes.
+        port: UDP port of the tunnel.
+        mtu: largest packet in them, in bytes.
+    """
+
+    range: str = "10.199.0.0/16"
+    port: int = 3672
+    mtu: int = 1420
+
+
+@dataclass(frozen=True, kw_only=True)
 class ServiceSettings:
     """How a node runs services.
 
@@ -46,6 +61,7 @@ class ServiceSettings:
         stop_secs: how long a stop lets the cluster move replicas before they are stopped.
         user: account of the replicas whose service names none; None for this process's own.
         cache: limits of artifacts and environments.
+        network: settings of private networks.
         advertise: IP address of the replicas; None for the one that the servers choose.
         refuse: the kinds of stream that this node does not serve.
         private: the daemon's files and folders, which containers must not see.
@@ -60,6 +76,7 @@ class ServiceSettings:
     refuse: tuple[str, ...] = ()
     private: tuple[str, ...] = ()
     cache: CacheSettings = field(default_factory=CacheSettings)
+    network: NetworkSettings = field(default_factory=NetworkSettings)
     handlers: Mapping[str, Handler] = field(default_factory=dict)
 
 

@@ -29,6 +29,7 @@ from zlayer_native.node.identity.keypair import KeyPair
 from zlayer_native.node.identity.keys import new_key
 from zlayer_native.replicas.containers.support import find_support, keep_testing
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.network.support import NetworkOffer, find_offer
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings
@@ -136,6 +137,7 @@ async def _keep_session(
     pair = await _first_certificate(authority, node_id, asyncio.sleep)
     gpus = FoundGpus() if services is None else await find_gpus()
     containers = "no_crun" if services is None else await find_support(folder.parent)
+    network = await find_offer(folder, node_id, services.network) if services else NetworkOffer()
     # Only where the log is shared can a copy of this server claim its node.
     shares_log = any(peer["voter"] and peer["id"] != node_id for peer in core.members()["items"])
     session = Session.start(
@@ -157,6 +159,7 @@ async def _keep_session(
                 address=services.advertise,
                 containers=containers or "failed",
                 gpu_model=gpus.model,
+                network=network.announced,
             ),
         }
     )
@@ -164,7 +167,13 @@ async def _keep_session(
     async with contextlib.AsyncExitStack() as exits:
         exits.callback(session.stop)
         runner = process_runner(
-            session, folder, node_id, gpus, data_dir=folder.parent, services=services
+            session,
+            folder,
+            node_id,
+            gpus,
+            data_dir=folder.parent,
+            services=services,
+            tunnel_key=network.private_key,
         )
         exits.push_async_callback(runner.close)
         works = [_handle_events(core, session, runner), _renew(session, authority, node_id, pair)]

@@ -12,7 +12,7 @@ from typing import Any
 
 import psutil
 
-from zlayer_native.model.generated.inventory import ContainerSupport, Inventory
+from zlayer_native.model.generated.inventory import ContainerSupport, Inventory, NodeNetwork
 from zlayer_native.model.generated.session import MachineOptions
 from zlayer_native.model.scalars.labels import is_name
 from zlayer_native.system.machine import cgroup, fingerprint
@@ -54,6 +54,7 @@ def inventory(
     address: str | None = None,
     containers: ContainerSupport = "no_crun",
     gpu_model: str = "",
+    network: NodeNetwork | None = None,
 ) -> Inventory:
     """Return what this machine has for replicas of services.
 
@@ -64,6 +65,7 @@ def inventory(
         address: IP address of the replicas; None for the one that the connection comes from.
         containers: which of them it can run.
         gpu_model: model of the GPUs; empty if it is not known.
+        network: what it has for private networks.
     """
     return {
         "os": platform.system().lower(),
@@ -76,6 +78,7 @@ def inventory(
         "address": address or "",
         "containers": containers,
         "gpu_model": gpu_model,
+        "network": network,
     }
 
 

@@ -52,6 +52,7 @@ from zlayer_native.node.worker.state import Phase, WorkerState
 from zlayer_native.node.worker.token_source import TokenSource
 from zlayer_native.replicas.attached.attached_driver import AttachedDriver
 from zlayer_native.replicas.containers.support import find_support, keep_testing
+from zlayer_native.replicas.network.support import NetworkOffer, find_offer
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import ServiceSettings, runnable
@@ -177,6 +178,7 @@ class Agent:
         self._runner: ServiceRunner | None = None
         self._gpus = FoundGpus()
         self._containers: ContainerSupport | None = "no_crun"
+        self._network = NetworkOffer()
         self._keeps_replicas = False
         self._has_crashed = False
         self._hurries = False
@@ -226,6 +228,7 @@ class Agent:
             use = sampler.sample()
             if self._settings.services is not None:
                 self._gpus = await find_gpus()
+                await self._find_network(identity.node_id, self._settings.services)
             session = self._session = self._start_session(self._options(identity))
             exits.callback(session.stop)
             set_resources(session, use)  # Before the first dial, for the first report.
@@ -269,6 +272,10 @@ class Agent:
                 await asyncio.wait([test])
         return member
 
+    async def _find_network(self, node_id: int, services: ServiceSettings) -> None:
+        if self._uses_guard:
+            self._network = await find_offer(self._guard_folder.path, node_id, services.network)
+
     @property
     def _uses_guard(self) -> bool:
         services = self._settings.services
@@ -281,7 +288,13 @@ class Agent:
             return ServiceRunner(session, AttachedDriver(services.handlers, node_id, self._gpus))
         folder, data_dir = self._guard_folder.path, self._settings.data_dir.absolute()
         return process_runner(
-            session, folder, node_id, self._gpus, data_dir=data_dir, services=services
+            session,
+            folder,
+            node_id,
+            self._gpus,
+            data_dir=data_dir,
+            services=services,
+            tunnel_key=self._network.private_key,
         )
 
     def _wake_runner(self) -> None:
@@ -344,6 +357,7 @@ class Agent:
                 address=services.advertise,
                 containers=self._containers or "failed",
                 gpu_model=self._gpus.model,
+                network=self._network.announced,
             ),
         }
 

@@ -21,6 +21,7 @@ from zlayer_native.replicas.additions import HOSTS, Additions
 from zlayer_native.replicas.assigned import folder_of, low_ports, name_of
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.lanes import keeps_changes
+from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.storage.volumes import mounts_of
 from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
@@ -89,9 +90,8 @@ def contain(
     wanted = visible_gpus(replica, gpus)
     if wanted and not root.layers:
         mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
-    if hosts := _hosts(replica, additions) if version >= _HOSTS_FROM else {}:
-        mounts.insert(0, oci.bind(own / "bundle/hosts", "/etc/hosts", read_only=True))
-    mounts = oci.anchored(mounts, additions.anchors)
+    of_network, name_files = _network(replica, additions, folder, version)
+    mounts = oci.anchored([*name_files, *mounts], additions.anchors)
     config = view.configuration(root, own, cwd, mounts, declared["place"]["memory_bytes"])
     has_account = declared.get("project") and declared["user"]
     if root.layers and spec["user"] and low_ports(replica) and not has_account:
@@ -102,14 +102,30 @@ def contain(
         from zlayer_native.replicas.containers.devices import add_gpus
 
         spec["env"] |= add_gpus(config, wanted, gpus)
-    spec["container"] = view.container(root, own, config)
-    spec["container"] |= {"hosts": hosts} if hosts else {}
+    spec["container"] = view.container(root, own, config) | of_network
     spec["container"] |= {} if declared.get("init", True) else {"init": False}
     place = outputs_place(replica, folder, root, additions)
     if place and place[0] is None and keeps_changes(replica):
         spec["container"]["changes"] = f"{spec['workdir']}/{_CHANGES}"
     if image := declared.get("image"):
         _follow_image(spec, root.image, keeps_entrypoint=image["keeps_entrypoint"])
+
+
+def _network(
+    replica: NewReplica, additions: Additions, folder: Path, version: int
+) -> tuple[dict[str, Any], list[oci.Mount]]:
+    """Return the container's keys for its network, and the files by which it resolves names."""
+    if "network" in replica["spec"]:
+        places, fence, resolver = Places(folder), replica["fence"], "/etc/resolv.conf"
+        # A sandbox has the host's /etc, where that may be a link.
+        resolver = resolver if replica["spec"].get("image") else os.path.realpath(resolver)
+        files = {"/etc/hosts": places.hosts_file(fence), resolver: places.resolver_file}
+        mounts = [oci.bind(file, at, read_only=True) for at, file in files.items()]
+        return {"network": str(places.namespace(fence))}, mounts
+    if version >= _HOSTS_FROM and (hosts := _hosts(replica, additions)):
+        file = container_folder(folder, name_of(replica)) / "bundle/hosts"
+        return {"hosts": hosts}, [oci.bind(file, "/etc/hosts", read_only=True)]
+    return {}, []
 
 
 def _hosts(replica: NewReplica, additions: Additions) -> dict[str, str]:

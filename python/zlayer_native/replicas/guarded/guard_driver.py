@@ -36,6 +36,7 @@ from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue, activit
 from zlayer_native.replicas.isolation.faults import NODE, Faults
 from zlayer_native.replicas.kept.lanes import KeptFiles
 from zlayer_native.replicas.lanes import Lanes
+from zlayer_native.replicas.settings import NetworkSettings
 from zlayer_native.replicas.status import NODE_FAULT, status_of
 from zlayer_native.replicas.storage.volume_disk import VolumeDisk
 from zlayer_native.replicas.storage.volume_store import claim_of
@@ -69,6 +70,7 @@ class GuardDriver:
         session: for asking which lanes are still listed; without one, all that they leave stays.
         outputs_bytes: most bytes of the outputs of one task.
         kept_bytes: most bytes of the files that ended tasks have left.
+        network: the node's settings of private networks.
     """
 
     def __init__(
@@ -82,6 +84,7 @@ class GuardDriver:
         session: Session | None = None,
         outputs_bytes: int = 2 << 30,
         kept_bytes: int = 50 << 30,
+        network: NetworkSettings | None = None,
     ) -> None:
         self.changed = asyncio.Event()
         self.faults = Faults()
@@ -90,6 +93,7 @@ class GuardDriver:
         self._gpus = gpus
         self.data_dir = data_dir or folder
         self.user = user
+        self.network = network or NetworkSettings()
         self._guard: GuardClient | None = None
         #: Both a step and a request for output may need the guard first.
         self._connecting = asyncio.Lock()
@@ -202,6 +206,8 @@ class GuardDriver:
         claims = (claim_of(f"{service}.{slot}") for service, slot in volume_slots(replica))
         bulkhead = Bulkhead.of(replica, [f"slot {slot_of(replica)}", *claims])
         address = replica.get("address") if guard.spec_version >= ADDRESS_FROM else None
+        if additions.private_address:  # It does not follow the node's.
+            replica, address = {**replica, "address": additions.private_address}, None
         marked: NewReplica = {**replica, "address": MARK} if address else replica
         try:
             additions = await self._look_up(replica, additions)
@@ -220,7 +226,7 @@ class GuardDriver:
                 )
             check_sendable(spec)
             await self._ask_to_start(guard, fill_address(spec, address) if address else spec)
-            if address != self._address:
+            if address != self._address and not additions.private_address:
                 self._address = None
             self._note_log(replica)
             root = additions.account and additions.account.root
@@ -268,6 +274,7 @@ class GuardDriver:
 
     def _prepare(self, replica: NewReplica, additions: Additions, version: int) -> dict[str, Any]:
         """Return the guard's specification of a replica, and make its folder. Blocks."""
+        follows_node = replica.get("address") and not additions.private_address
         spec = guard_spec(
             replica,
             self.folder,
@@ -276,7 +283,7 @@ class GuardDriver:
             version=version,
             user=self.user,
             additions=additions,
-            address=MARK if replica.get("address") and version >= ADDRESS_FROM else None,
+            address=MARK if follows_node and version >= ADDRESS_FROM else None,
         )
         is_other = spec["user"] is not None and spec["user"]["uid"] != os.geteuid()
         if is_other and (replica["spec"]["workdir"] is None or "volumes" in replica["spec"]):

@@ -1,19 +1,26 @@
-"""The kind `port-forward`: one TCP connection to a port that the replica declares."""
+"""The kind `port-forward`: one TCP connection to a port of a replica."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import fcntl
+import socket
+from pathlib import Path
 
 from zlayer_native.errors import Refused
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.model.streams.tunnel import tunnel
 from zlayer_native.replicas.assigned import ports_of
+from zlayer_native.replicas.network.kernel import inside
+from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.system.time_limits import time_limit
 
 _CONNECT_SECS = 5.0
+_PORT_MAX = 65_535
+_SIOCGIFADDR = 0x8915
 
 
 async def serve(stream: Stream, call: Call) -> None:
@@ -23,16 +30,22 @@ async def serve(stream: Stream, call: Call) -> None:
         raise Refused(f"{call.label} is stopping", code="not_running")
     ports, wanted = ports_of(replica), str(request["port"])
     number = ports.get(wanted) or next((one for one in ports.values() if str(one) == wanted), None)
+    is_private = "network" in replica["spec"]
+    # In a namespace of its own, every port is the replica's.
+    if is_private and wanted.isdecimal() and 0 < int(wanted[:6]) <= _PORT_MAX:
+        number = number or int(wanted[:6])
     if number is None:
         known = ", ".join(f"{name} ({one})" for name, one in ports.items())
         way_out = f"choose one of {known}" if known else "declare it under `ports`"
         raise Refused(f"{call.label} has no port {wanted}: {way_out}", code="invalid")
     if request.get("check"):
         return await stream.send({"port": number})
-    for host in filter(None, ("127.0.0.1", "::1", replica.get("address"))):
+    namespace = Places(call.processes.folder).namespace(call.fence) if is_private else None
+    own = _address_in(namespace) if namespace else replica.get("address")
+    for host in filter(None, ("127.0.0.1", "::1", own)):
         with contextlib.suppress(OSError):
             async with time_limit(_CONNECT_SECS):
-                reader, writer = await asyncio.open_connection(host, number, limit=CHUNK_BYTES)
+                reader, writer = await _connect(host, number, namespace)
             break
     else:
         raise Refused(f"{call.label} does not listen on its port {number}", code="failed")
@@ -40,3 +53,25 @@ async def serve(stream: Stream, call: Call) -> None:
         await stream.send({"port": number})
         await tunnel(stream, reader, writer)
     return await stream.send({"done": True})
+
+
+def _address_in(namespace: Path) -> str | None:
+    """Return the address of a namespace's link."""
+    with contextlib.suppress(OSError), inside(namespace), socket.socket() as asking:
+        return socket.inet_ntoa(fcntl.ioctl(asking, _SIOCGIFADDR, b"eth0".ljust(40, b"\0"))[20:24])
+    return None
+
+
+async def _connect(
+    host: str, port: int, namespace: Path | None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    with inside(namespace) if namespace else contextlib.nullcontext():
+        connection = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        connection.setblocking(False)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().sock_connect(connection, (host, port))
+        return await asyncio.open_connection(sock=connection, limit=CHUNK_BYTES)
+    except BaseException:
+        connection.close()
+        raise

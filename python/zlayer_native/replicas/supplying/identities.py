@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import time
 from collections.abc import Mapping, Set
 from pathlib import Path
@@ -16,6 +17,8 @@ from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.isolation.faults import text_of
+from zlayer_native.replicas.network.loopback import on_loopback
+from zlayer_native.replicas.network.places import NODE_NAME, Places
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
@@ -73,7 +76,8 @@ class IdentityProvider:
             raise CannotStart(
                 f"waiting for the replica's certificate: {error}", is_early=True
             ) from None
-        files = {IDENTITY_FILE: identity, SERVERS_FILE: before[1]}
+        servers = _for_network(before[1]) if "network" in replica["spec"] else before[1]
+        files = {IDENTITY_FILE: identity, SERVERS_FILE: servers}
         write = self._open_folders().write
         path = await Bulkhead.of(replica).call("writing its identity", write, fence, files, ids)
         self._schedule(fence, due if self._renewals_and_servers() == before else 0.0)
@@ -149,6 +153,8 @@ class IdentityProvider:
     async def _replace(self, fence: int, name: str, content: bytes) -> None:
         bulkhead = Bulkhead(str(fence), claims=[f"identity {fence}"])
         replace = self._open_folders().replace
+        if name == SERVERS_FILE and os.access(Places(self._folder).namespace(fence), os.F_OK):
+            content = _for_network(content)
         await bulkhead.call("renewing an identity", replace, fence, name, content, secs=_WRITE_SECS)
 
     async def _fetch(self, fence: int) -> tuple[bytes, float]:
@@ -157,3 +163,12 @@ class IdentityProvider:
             with contextlib.closing(self._session.client()) as client:
                 identity = await client.replica_material(fence, "identity")
         return identity, time.time() + json.loads(identity)["renew_after_secs"]
+
+
+def _for_network(servers: bytes) -> bytes:
+    """Return the file of servers for a replica whose loopback is not its node's."""
+    listed = [
+        f"{NODE_NAME}:{local[1]}" if (local := on_loopback(server)) else server
+        for server in json.loads(servers)["servers"]
+    ]
+    return json.dumps({"servers": listed}).encode()

@@ -30,6 +30,7 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
+    from zlayer_native.replicas.network.networks import Networks
     from zlayer_native.replicas.preparing.programs import Programs
     from zlayer_native.replicas.supplying.roots import Roots
 
@@ -83,6 +84,7 @@ class Preparer:
         user: account of the replicas whose service names none; None for this process's own.
         roots: prepares images and sandboxes.
         host_paths: resolves the links of an administrator.
+        networks: gives replicas their network namespaces.
         check_successor: raises `CannotStart` for a version that must not replace a replica.
     """
 
@@ -96,6 +98,7 @@ class Preparer:
         user: str | None = None,
         roots: Roots | None = None,
         host_paths: HostPaths | None = None,
+        networks: Networks | None = None,
         check_successor: Callable[[NewReplica], Awaitable[None]] | None = None,
     ) -> None:
         self._driver = driver
@@ -104,6 +107,7 @@ class Preparer:
         self._knows_replicas = asyncio.Event()
         self._providers, self._check_successor = providers, check_successor
         self._user, self._roots, self._host_paths = user, roots, host_paths
+        self._networks = networks
         self._jobs: dict[int, _Job] = {}
         #: About the installation of running replicas, by their fences.
         self._warnings: dict[int, str] = {}
@@ -259,13 +263,17 @@ class Preparer:
         for warning in (*additions.warnings, *closed):
             await progress.output(f"warning: {warning}\n")
             self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
-        return additions._replace(
+        additions = additions._replace(
             variables=variables,
             account=account if account.root else None,
             host_paths=paths,
             anchors={paths[path]: paths[anchor] for path, anchor in anchors.items()},
             first_data=first_data,
         )
+        if self._networks is not None and "network" in replica["spec"]:
+            progress.enter("starting")
+            return await self._networks.attach(replica, additions)
+        return additions
 
     async def _seed(
         self, replica: NewReplica, account: Account, progress: Progress

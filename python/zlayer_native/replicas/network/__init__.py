@@ -1,0 +1,1 @@
+"""Private networks on this node: docs/network.md. The core decides, and these carry it out."""

@@ -1,0 +1,246 @@
+"""Brings the kernel in line with a node's map. All of it outlives this process; all calls block."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypedDict
+
+from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
+from zlayer_native.replicas.network import kernel, name_files
+from zlayer_native.replicas.network.places import REPLICA_LINK, Places
+from zlayer_native.replicas.network.reservations import Reservations
+from zlayer_native.replicas.network.rules import LoopbackPort, hub_rules, range_of, stale_flows
+from zlayer_native.replicas.network.support import overlapping_route
+from zlayer_native.replicas.network.tunnel import Tunnel
+from zlayer_native.replicas.network.uplink import Uplink
+from zlayer_native.replicas.settings import NetworkSettings
+from zlayer_native.system.files.state_files import read_state
+
+#: A new namespace inherits the host's values of these.
+_INHERITED = {"arp_ignore": "0", "arp_filter": "0", "send_redirects": "0", "route_localnet": "0"}
+#: As Docker sets them: any user may bind any port, and ping.
+_OF_REPLICA = {"ip_unprivileged_port_start": "0", "ping_group_range": "0 2147483647"}
+
+
+class Wanted(TypedDict):
+    """What a hub is made from. It is saved, for a process that starts while no server answers."""
+
+    map: NetworkMap
+    #: The addresses of each replica's needs outside its networks, by its fence and their names.
+    needed: dict[str, dict[str, str]]
+
+
+@dataclass
+class Outcome:
+    """What has become of the node's replicas, by fence.
+
+    Attributes:
+        attached: the addresses of those that can start.
+        faults: why one is not attached, or what it can't reach.
+        refusals: why a port of one is not published.
+    """
+
+    attached: dict[int, str] = field(default_factory=dict)
+    faults: dict[int, str] = field(default_factory=dict)
+    refusals: dict[int, str] = field(default_factory=dict)
+
+
+class Hub:
+    """The namespace that routes between a node's replicas, its host and its tunnel."""
+
+    def __init__(self, places: Places, settings: NetworkSettings, private_key: str) -> None:
+        self._places, self._mtu = places, settings.mtu
+        self._file = places.folder / "wanted.json"
+        self._uplink = Uplink(places, settings.mtu)
+        self._tunnel = Tunnel(places, settings, private_key)
+        self._reservations = Reservations()
+        self._applied: Wanted | None = None
+        self._rules = ""
+        #: The replicas whose links this process has set up.
+        self._attached: set[int] = set()
+
+    def adopt(self) -> Wanted | None:
+        """Return what an earlier process has applied last."""
+        self._applied = read_state(self._file, Wanted) if self._places.are_in_use() else None
+        return self._applied
+
+    def apply(
+        self,
+        wanted: Wanted,
+        alive: Mapping[int, int | None],
+        servers: Sequence[LoopbackPort] = (),
+        *,
+        is_check: bool = False,
+    ) -> Outcome:
+        """Make the changes that are due.
+
+        Args:
+            wanted: the map.
+            alive: the replicas that have not ended, each with its main process if it has one.
+            servers: those on the node's loopback.
+            is_check: also restore what others have removed, and ping the peers.
+
+        Raises:
+            OSError: the rules can't be loaded. Then no further replica is attached.
+        """
+        network_map = wanted["map"]
+        outcome = Outcome(faults=dict(network_map["faults"]))
+        if (node := network_map["node"]) is None:
+            # With a fault, what runs keeps the network that it has.
+            if not outcome.faults:
+                self.remove(alive)
+            return outcome
+        self._load(wanted, node)
+        # An address that is given again must lose its old peer, whatever else fails.
+        outcome.faults |= self._reach_peers(network_map, node, is_check=is_check)
+        self._uplink.connect(node, is_ingress=bool(network_map["ingresses"]))
+        resolver, local = name_files.resolver_text(node["host"])
+        name_files.rewrite(self._places.resolver_file, resolver)
+        loopback = [*servers, *([LoopbackPort(local, 53)] if local else [])]
+        published, outcome.refusals = self._reservations.hold(network_map["published"])
+        self._uplink.translate(node, published, loopback, is_check=is_check)
+        self._attach_all(wanted, node, alive, outcome)
+        return outcome
+
+    def remove(self, alive: Mapping[int, int | None]) -> None:
+        """Remove everything but the namespaces of replicas that have not ended."""
+        if self._places.are_in_use():
+            self._take_down()
+            self._remove_namespaces({*alive})
+            if not self._places.fences():
+                shutil.rmtree(self._places.folder)
+
+    def close(self) -> None:
+        """Let go of the hub, which goes on."""
+        self._tunnel.close()
+        self._reservations.hold([])
+
+    def _load(self, wanted: Wanted, node: NodeAddresses) -> None:
+        """Make the hub's namespace if need be, and load its rules."""
+        places, known = self._places, self._applied
+        if known and (known["map"]["node"] != node or not kernel.is_namespace(places.hub)):
+            self._take_down()
+        if not kernel.is_namespace(places.hub):
+            if route := overlapping_route(range_of(node)):
+                raise OSError(
+                    f"the range {range_of(node)} overlaps the route {route}: set another"
+                    " services.network.range on all nodes"
+                )
+            places.folder.mkdir(0o700, parents=True, exist_ok=True)
+            kernel.make_namespace(places.hub)
+        if wanted == self._applied and self._rules:
+            return
+        with kernel.inside(places.hub):
+            if (rules := hub_rules(wanted["map"], node)) != self._rules:
+                kernel.load_rules(rules)
+                if not self._rules:
+                    _become_router()
+                self._rules = rules
+            if self._applied:
+                kernel.forget_flows(stale_flows(self._applied["map"], wanted["map"]))
+        (new := self._file.with_suffix(".new")).write_text(json.dumps(wanted))
+        new.replace(self._file)
+        self._applied = wanted
+
+    def _reach_peers(
+        self, network_map: NetworkMap, node: NodeAddresses, *, is_check: bool
+    ) -> dict[int, str]:
+        peers = network_map["peers"]
+        try:
+            self._tunnel.set_peers(peers, range_of(node))
+            if is_check:
+                self._tunnel.ping(peers)
+        except OSError as error:
+            return {fence: f"no tunnel: {error}" for peer in peers for fence in peer["fences"]}
+        return self._tunnel.faults(peers)
+
+    def _attach_all(
+        self, wanted: Wanted, node: NodeAddresses, alive: Mapping[int, int | None], outcome: Outcome
+    ) -> None:
+        replicas = {replica["fence"]: replica["address"] for replica in wanted["map"]["replicas"]}
+        with kernel.inside(self._places.hub):
+            links = {name for name in kernel.links() if name.startswith(REPLICA_LINK)}
+        for fence, address in replicas.items():
+            needed = wanted["needed"].get(str(fence), {})
+            try:
+                text = name_files.hosts_text(wanted["map"], address, node["host"], needed)
+                name_files.rewrite(self._places.hosts_file(fence), text)
+                kernel.make_namespace(self._places.namespace(fence), alive.get(fence))
+                if fence not in self._attached or _link(fence) not in links:
+                    self._attach(fence, address, node["hub"], has_link=_link(fence) in links)
+                outcome.attached[fence] = address
+            except OSError as error:
+                outcome.faults[fence] = str(error)
+        self._attached = {*outcome.attached}
+        with kernel.inside(self._places.hub):
+            kernel.ip(*(f"link delete {name}" for name in links - {*map(_link, replicas)}))
+        self._remove_namespaces({*replicas, *alive})
+
+    def _attach(self, fence: int, address: str, gateway: str, *, has_link: bool) -> None:
+        link, namespace = _link(fence), self._places.namespace(fence)
+        with kernel.inside(self._places.hub):
+            kernel.ip(
+                *[f"link add {link} type veth peer name eth0 netns {namespace.name}"]
+                * (not has_link),
+                f"link set {link} mtu {self._mtu} up",
+                f"route replace {address} dev {link}",
+            )
+        with kernel.inside(namespace):
+            for name, value in _OF_REPLICA.items():
+                with contextlib.suppress(OSError):  # A user namespace has fewer groups.
+                    kernel.sysctl(f"ipv4/{name}").write_text(value)
+            _reset_settings("eth0")
+            kernel.ip(
+                "link set lo up",
+                f"link set eth0 mtu {self._mtu} up",
+                f"address replace {address} dev eth0",
+                f"route replace default via {gateway} dev eth0 onlink",
+            )
+
+    def _take_down(self) -> None:
+        self.close()
+        self._applied, self._rules, self._attached = None, "", set()
+        if kernel.is_namespace(self._places.hub):
+            # They would go with the namespace, but only after a while.
+            with kernel.inside(self._places.hub):
+                ours = (REPLICA_LINK, self._places.tunnel)
+                kernel.ip(
+                    *(f"link delete {name}" for name in kernel.links() if name.startswith(ours))
+                )
+        self._tunnel.clear_remains()
+        self._uplink.remove()
+        kernel.remove_namespace(self._places.hub)
+        self._file.unlink(missing_ok=True)
+
+    def _remove_namespaces(self, kept: set[int]) -> None:
+        for fence in self._places.fences() - kept:
+            self._places.hosts_file(fence).unlink(missing_ok=True)
+            kernel.remove_namespace(self._places.namespace(fence))
+
+
+def remove_network(guard_folder: Path) -> None:
+    """Remove what a daemon has left whose replicas have all ended."""
+    Hub(Places(guard_folder), NetworkSettings(), "").remove({})
+
+
+def _link(fence: int) -> str:
+    return f"{REPLICA_LINK}{fence:x}"
+
+
+def _reset_settings(link: str) -> None:
+    """Undo what a new namespace has inherited from a hardened host, and leave IPv6 out."""
+    for scope in ("all", link):
+        for name, value in _INHERITED.items():
+            kernel.sysctl(f"ipv4/conf/{scope}/{name}").write_text(value)
+    with contextlib.suppress(FileNotFoundError):
+        kernel.sysctl(f"ipv6/conf/{link}/disable_ipv6").write_text("1")
+
+
+def _become_router() -> None:
+    _reset_settings("default")
+    kernel.sysctl("ipv4/ip_forward").write_text("1")

@@ -1,0 +1,167 @@
+"""Follows the node's map at the servers, and keeps the hub in line with it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import json
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+from zlayer_native.errors import ZLayerError
+from zlayer_native.replicas.driver import CannotStart, Driver
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
+from zlayer_native.replicas.isolation.faults import log_if_unexpected, text_of
+from zlayer_native.replicas.network.hub import Hub, Outcome, Wanted
+from zlayer_native.replicas.network.loopback import from_inside, on_loopback
+from zlayer_native.replicas.network.rules import LoopbackPort
+from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import restarted, spawn
+from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.model.generated.network_map import NetworkMap
+    from zlayer_native.replicas.settings import NetworkSettings
+
+#: Seconds between two checks of the host's rules and of the tunnel. Chosen.
+CHECK_SECS = 3.0
+#: Seconds until the servers are asked again after an error.
+_RETRY_SECS = 1.0
+#: Seconds that a round may take, and that the end of this process waits for one.
+_APPLY_SECS, _END_SECS = 120.0, 20.0
+
+_T = TypeVar("_T")
+
+_log = get_logger(__name__)
+
+
+class ProcessDriver(Driver, Protocol):
+    """A driver whose replicas are processes; `folder` is its guard's."""
+
+    folder: Path
+    network: NetworkSettings
+
+    def main_pids(self) -> dict[int, int]:
+        """Return the id of the main process of each replica that has one, by fence."""
+
+
+class Keeper:
+    """Works in the background from its making until `close`."""
+
+    def __init__(self, session: Session, driver: ProcessDriver, hub: Hub) -> None:
+        self._session, self._driver, self._hub = session, driver, hub
+        self._map: NetworkMap | None = None
+        self._needed: dict[str, dict[str, str]] = {}
+        #: What the last round was given, and what came of it.
+        self._tried: Wanted | None = None
+        self._outcome = Outcome()
+        self._is_due, self._round_ended = asyncio.Event(), asyncio.Event()
+        self._tasks = [
+            spawn(restarted(name)(work)(), f"zlayer-{name}")
+            for name, work in (("network-map", self._follow), ("network-hub", self._keep))
+        ]
+
+    @property
+    def faults(self) -> dict[int, str]:
+        """What does not work for a replica, by its fence."""
+        return self._outcome.faults | self._outcome.refusals
+
+    async def attach(self, fence: int, needed: Mapping[str, str]) -> tuple[str, str]:
+        """Wait until a replica's namespace is ready; return its address and its host's.
+
+        Raises:
+            CannotStart: the node can't give it one now, or can't publish its ports.
+        """
+        while True:
+            tried, outcome = self._tried, self._outcome
+            if fence in outcome.refusals:
+                raise CannotStart(outcome.refusals[fence], cause="unsupported")
+            if fence in outcome.attached and tried and (node := tried["map"]["node"]):
+                names = {name: from_inside(at, node["host"]) for name, at in needed.items()}
+                if tried["needed"].get(str(fence), {}) == names:
+                    return outcome.attached[fence], node["host"]
+                self._needed[str(fence)] = names
+                self._is_due.set()
+            elif fence in outcome.faults:
+                why = f"{NODE_FAULT}its network: {outcome.faults[fence]}"
+                raise CannotStart(why, is_early=True, cause="node")
+            await self._round_ended.wait()
+
+    async def close(self, *, removes: bool = False) -> None:
+        """End the work; and remove the hub, or else leave it to the next process."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.wait(self._tasks)
+        try:
+            if removes:
+                await self._call(functools.partial(self._hub.remove, self._alive()), _END_SECS)
+            await self._call(self._hub.close, _END_SECS)
+        except OSError as error:
+            _log.warning("a part of the private networks stays on this node", why=str(error))
+
+    async def _follow(self) -> None:
+        digest, text = 0, b""
+        while True:
+            try:
+                with contextlib.closing(self._session.client()) as client:
+                    page = await client.replica_material(0, {"network_map": (digest, len(text))})
+            except ZLayerError as error:
+                _log.debug("keeping the last map of the private networks", why=str(error))
+                await asyncio.sleep(_RETRY_SECS)
+                continue
+            if page:
+                head, _, part = page.partition(b"\n")
+                new_digest, length = map(int, head.split())
+                digest, text = new_digest, (text if new_digest == digest else b"") + part
+                if len(text) == length:
+                    self._map = json.loads(text)
+                    self._is_due.set()
+
+    async def _keep(self) -> None:
+        if saved := await self._call(self._hub.adopt):
+            self._map, self._needed = self._map or saved["map"], saved["needed"] | self._needed
+        check_at = time.monotonic() + CHECK_SECS
+        while True:
+            self._is_due.clear()
+            if is_check := time.monotonic() >= check_at:
+                check_at = time.monotonic() + CHECK_SECS
+            if self._map is not None:
+                await self._apply(self._map, is_check=is_check)
+            with contextlib.suppress(TimeoutError):
+                async with time_limit(max(0.0, check_at - time.monotonic())):
+                    await self._is_due.wait()
+
+    async def _apply(self, network_map: NetworkMap, *, is_check: bool) -> None:
+        fences = {replica["fence"] for replica in network_map["replicas"]}
+        self._needed = {key: names for key, names in self._needed.items() if int(key) in fences}
+        wanted: Wanted = {"map": network_map, "needed": {**self._needed}}
+        local = filter(None, map(on_loopback, self._session.servers))
+        servers, before = [LoopbackPort(*server) for server in local], self.faults
+        work = functools.partial(self._hub.apply, wanted, self._alive(), servers, is_check=is_check)
+        try:
+            self._outcome = await self._call(work)
+        except Exception as error:
+            concerned = [*fences, *network_map["ingresses"]]
+            self._outcome = Outcome(faults=dict.fromkeys(concerned, text_of(error)))
+            if self.faults != before:
+                log_if_unexpected(error)
+        self._tried = wanted
+        self._round_ended.set()
+        self._round_ended.clear()
+        for why in {*self.faults.values()} - {*before.values()}:
+            _log.warning("a private network has a fault", why=why)
+        if self.faults != before or not (is_check or fences):
+            self._driver.changed.set()
+
+    def _alive(self) -> dict[int, int | None]:
+        pids = self._driver.main_pids()
+        return {fence: pids.get(fence) for fence in self._driver.live_names()}
+
+    async def _call(self, work: Callable[[], _T], secs: float = _APPLY_SECS) -> _T:
+        bulkhead = Bulkhead("", claims=[f"hub {self._driver.folder}"])
+        return await bulkhead.call("changing the private networks", work, secs=secs)

@@ -1,0 +1,81 @@
+"""Network namespaces, and the calls that act on the one that this thread is in. All may block."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from zlayer_native._bridge import syscalls
+from zlayer_native.replicas.network.support import run
+
+_OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
+#: From linux/netlink.h and linux/netfilter/nfnetlink_conntrack.h.
+_NETLINK_NETFILTER, _CT_DELETE, _REQUEST_WITH_ACK, _CTA_MARK, _CTA_MARK_MASK = 12, 0x102, 5, 8, 21
+
+
+@contextlib.contextmanager
+def inside(namespace: Path) -> Iterator[None]:
+    """Keep this thread in a namespace. The sockets and processes that it makes stay there."""
+    with _OWN_NAMESPACE.open("rb") as own, namespace.open("rb") as other:
+        syscalls.setns(own.fileno())  # Whoever may not come back must not leave.
+        syscalls.setns(other.fileno())
+        try:
+            yield
+        finally:
+            syscalls.setns(own.fileno())
+
+
+def is_namespace(path: Path) -> bool:
+    """Return whether a namespace is there, and not only the file that one was mounted on."""
+    return path.exists() and path.stat().st_dev == _OWN_NAMESPACE.stat().st_dev
+
+
+def make_namespace(path: Path, pid: int | None = None) -> None:
+    """Make a namespace unless it is there. With `pid`, that process's gets its name back."""
+    if not is_namespace(path):
+        path.unlink(missing_ok=True)
+        is_apart = pid and not _OWN_NAMESPACE.samefile(f"/proc/{pid}/ns/net")
+        ip(f"netns attach {path.name} {pid}" if is_apart else f"netns add {path.name}")
+
+
+def remove_namespace(path: Path) -> None:
+    """Remove the name of a namespace, which then goes with its last process."""
+    if path.exists():
+        ip(f"netns delete {path.name}")
+
+
+def ip(*commands: str) -> None:
+    """Run commands of `ip`, up to the first that fails."""
+    if commands:
+        run("ip", "-batch", "-", text="".join(f"{command}\n" for command in commands))
+
+
+def load_rules(text: str) -> None:
+    """Load a file of nftables, whole or not at all."""
+    run("nft", "-f", "-", text=text)
+
+
+def links() -> set[str]:
+    """Return the names of all links."""
+    return {name for _, name in socket.if_nameindex()}
+
+
+def sysctl(name: str) -> Path:
+    """Return the file of a setting, such as `ipv4/ip_forward`."""
+    return Path("/proc/sys/net", name)
+
+
+def forget_flows(marks: Iterable[tuple[int, int]]) -> None:
+    """Delete the tracked flows with each mark and mask, as `conntrack -D --mark` would."""
+    for mark, mask in marks:
+        body = struct.pack("B3x", socket.AF_INET)
+        for kind, value in ((_CTA_MARK, mark), (_CTA_MARK_MASK, mask)):
+            body += struct.pack("HH", 8, kind) + value.to_bytes(4)
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
+            kernel.send(struct.pack("IHH8x", 16 + len(body), _CT_DELETE, _REQUEST_WITH_ACK) + body)
+            if code := -struct.unpack_from("16xi", kernel.recv(4096))[0]:
+                raise OSError(code, f"deleting tracked connections: {os.strerror(code)}")

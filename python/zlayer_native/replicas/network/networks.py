@@ -1,0 +1,84 @@
+"""What the runner knows of private networks. A node that has none loads nothing further."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
+from zlayer_native.replicas.additions import HOSTS, Additions
+from zlayer_native.replicas.isolation.bulkhead import activity
+from zlayer_native.replicas.network.loopback import from_inside
+from zlayer_native.replicas.network.places import Places
+
+if TYPE_CHECKING:
+    from zlayer_native._bridge.session import Session
+    from zlayer_native.replicas.network.keeper import Keeper, ProcessDriver
+
+
+class Networks:
+    """Has a `Keeper` for as long as a replica needs one, or something of one is left."""
+
+    def __init__(self, session: Session, driver: ProcessDriver, private_key: str) -> None:
+        self._session, self._driver = session, driver
+        self._private_key = private_key
+        self._places = Places(driver.folder)
+        self._keeper: Keeper | None = None
+        self._has_looked = False
+
+    async def follow(self, *, is_needed: bool) -> None:
+        """Begin or end the work in the background. Called in each step."""
+        if is_needed or ((self._keeper or not self._has_looked) and self._places.are_in_use()):
+            self._open()
+        elif self._keeper:
+            await self.close(removes=True)
+        self._has_looked = True
+
+    async def attach(self, replica: NewReplica, additions: Additions) -> Additions:
+        """Wait for a replica's namespace, and add its address.
+
+        Raises:
+            CannotStart: it has none. It never runs in the node's network instead.
+        """
+        variables = {**additions.variables}
+        needed: dict[str, str] = json.loads(variables.pop(HOSTS, "{}"))
+        with activity(replica["fence"], "waiting for its network"):
+            address, host = await self._open().attach(replica["fence"], needed)
+        for name, at in needed.items():
+            variable = f"{name}_HOST".upper().replace("-", "_").replace(".", "_")
+            if variables.get(variable) == at:
+                variables[variable] = from_inside(at, host)
+        return additions._replace(variables=variables, private_address=address)
+
+    def add_faults(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
+        """Return the statuses, with what does not work for each replica."""
+        faults = self._keeper.faults if self._keeper else {}
+        return [_with_fault(status, faults.get(status["fence"])) for status in statuses]
+
+    async def close(self, *, removes: bool = False) -> None:
+        """End the work; and remove the networks from this node, or leave them to the replicas."""
+        keeper = self._open() if removes and self._places.are_in_use() else self._keeper
+        self._keeper = None
+        if keeper is not None:
+            await keeper.close(removes=removes)
+
+    def _open(self) -> Keeper:
+        if self._keeper is None:
+            from zlayer_native.replicas.network.hub import Hub
+            from zlayer_native.replicas.network.keeper import Keeper
+
+            hub = Hub(self._places, self._driver.network, self._private_key)
+            self._keeper = Keeper(self._session, self._driver, hub)
+        return self._keeper
+
+
+def _with_fault(status: ReplicaStatus, fault: str | None) -> ReplicaStatus:
+    if fault is None:
+        return status
+    if status["state"] == "healthy" and status.get("cause") in (None, "version"):
+        return {**status, "detail": fault[:250], "cause": "network"}
+    # It may be why the program fails.
+    return (
+        {**status, "detail": f"{status['detail']}; {fault}"[:250]} if status["detail"] else status
+    )

@@ -1,0 +1,48 @@
+"""The names of what one daemon makes for private networks. Several daemons may share a machine."""
+
+from __future__ import annotations
+
+import binascii
+import os
+from pathlib import Path
+
+#: What the names of all namespaces, tables and links on the host begin with.
+PREFIX = "zlayer-"
+#: What a replica in a network calls its node.
+NODE_NAME = "host.docker.internal"
+#: The hub's link to the host.
+UPLINK = "host"
+#: What the names of its links to replicas begin with.
+REPLICA_LINK = "r"
+
+_NAMESPACES = Path("/run/netns")
+
+
+class Places:
+    """Those of the daemon whose guard has this folder. Nothing of them outlives a boot."""
+
+    def __init__(self, guard_folder: Path) -> None:
+        own = f"{binascii.crc32(os.fsencode(guard_folder.absolute())) >> 4:07x}"
+        #: Of the hub's namespace, and of the link and the table on the host.
+        self.name = PREFIX + own
+        self.tunnel = f"zlwg-{own}"
+        self.hub = _NAMESPACES / self.name
+        self.folder = Path("/run/zlayer-network", own)
+        self.resolver_file = self.folder / "resolv.conf"
+
+    def are_in_use(self) -> bool:
+        """Return whether anything has been made, and not removed. The folder is first and last."""
+        return os.access(self.folder, os.F_OK)
+
+    def namespace(self, fence: int) -> Path:
+        """Return the path of a replica's namespace."""
+        return _NAMESPACES / f"{self.name}-{fence}"
+
+    def hosts_file(self, fence: int) -> Path:
+        """Return the file that is a replica's /etc/hosts."""
+        return self.folder / f"{fence}.hosts"
+
+    def fences(self) -> set[int]:
+        """Return the fences of the replicas that have a namespace."""
+        ends = (path.name.rpartition("-")[2] for path in _NAMESPACES.glob(f"{self.name}-*"))
+        return {int(end) for end in ends if end.isdecimal()}

@@ -1,0 +1,68 @@
+"""Keeps published ports from the node's other programs, whose visitors the rules would take."""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.network_map import OpenPort
+    from zlayer_native.model.generated.spec import PublishedPort
+
+_Key = tuple[str, int, bool]
+
+
+class Reservations:
+    """A bound socket for each published port. No traffic passes through them."""
+
+    def __init__(self) -> None:
+        self._sockets: dict[_Key, socket.socket] = {}
+
+    def hold(self, ports: Sequence[OpenPort]) -> tuple[list[PublishedPort], dict[int, str]]:
+        """Hold these and no others. Return the ports to open, and why others stay shut by fence."""
+        wanted = {_key(port["declared"]): port for port in ports}
+        for key in self._sockets.keys() - wanted.keys():
+            self._sockets.pop(key).close()
+        opened, refusals = [], dict[int, str]()
+        for key, port in wanted.items():
+            if port["is_inherited"]:
+                if held := self._sockets.pop(key, None):
+                    held.close()
+                opened += [port["declared"]] if port["targets"] else []
+                continue
+            try:
+                self._sockets[key] = self._sockets.get(key) or _bind(*key)
+                opened.append(port["declared"])
+            except OSError as error:
+                refusals |= dict.fromkeys(port["fences"], _refusal(key, error))
+        return opened, refusals
+
+
+def _key(port: PublishedPort) -> _Key:
+    return port.get("address") or "", port["port"], port.get("udp", False)
+
+
+def _bind(address: str, port: int, is_udp: bool) -> socket.socket:
+    held = socket.socket(type=socket.SOCK_DGRAM if is_udp else socket.SOCK_STREAM)
+    try:
+        # Connections that are closing are not in the way, but this socket must be in others'.
+        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)
+        held.bind((address, port))
+        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+        if not is_udp:
+            held.listen(0)
+    except OSError:
+        held.close()
+        raise
+    return held
+
+
+def _refusal(key: _Key, error: OSError) -> str:
+    address, port, _ = key
+    if error.errno == errno.EADDRINUSE:
+        return f"published port {port} is in use by another process: stop that, or publish another"
+    if error.errno == errno.EADDRNOTAVAIL:
+        return f"published port {port}: this node has no address {address}: set place.node"
+    return f"published port {port}: {error.strerror}"

@@ -1,0 +1,224 @@
+"""From a node's map to its rules for nftables. No name that a user has chosen is in them.
+
+    replica ──veth──┐
+    replica ──veth──┤ hub ├──WireGuard── other nodes' hubs
+       host ──veth──┘
+
+The hub's rules alone decide who reaches whom. The host's only translate addresses, so their loss
+opens no private port.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from zlayer_native.replicas.network.places import PREFIX, REPLICA_LINK, UPLINK
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
+    from zlayer_native.model.generated.spec import PublishedPort
+
+#: The mark of a flow in the hub: the last 16 bits of its replica's address, and a bit for UDP.
+_NUMBER, _UDP = 0xFFFF, 0x10000
+#: On the host, the mark of a UDP flow that began before its port was published.
+EARLY_FLOW = 0x7A6C0001
+
+_FROM_REPLICA, _FROM_HOST, _TO_HOST = (
+    f'iifname "{REPLICA_LINK}*"',
+    f'iifname "{UPLINK}"',
+    f'oifname "{UPLINK}"',
+)
+_LOOPBACK = "127.0.0.0/8"
+
+
+class LoopbackPort(NamedTuple):
+    """A port on the node's loopback that replicas reach at the host's private address."""
+
+    address: str
+    port: int
+
+
+def range_of(node: NodeAddresses) -> str:
+    """Return the range of all private addresses."""
+    return str(ipaddress.IPv4Network((node["hub"], 16), strict=False))
+
+
+def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
+    """Return the file that replaces all rules of the hub."""
+    private, host = range_of(node), node["host"]
+    own = [replica["address"] for replica in network_map["replicas"]]
+    refuse = [
+        # Another node may have a newer map. It tries again if it gets no answer.
+        f'iifname != "{REPLICA_LINK}*" iifname != "{UPLINK}" drop',
+        "meta l4proto tcp reject with tcp reset",
+        "reject",
+    ]
+    sources = [
+        "fib saddr . iif oif missing drop",
+        f"{_FROM_HOST} ip saddr {private} ip saddr != {host} drop",
+    ]
+    forward = [
+        "ct state invalid drop",
+        "ct state new jump note",
+        # Without a tunnel, the default route would take it to the host in clear.
+        f"{_TO_HOST} ip daddr {private} ip daddr != {host} goto refuse",
+        *_allowed(network_map, host),
+        "goto refuse",
+    ]
+    numbers = [f"{address} : {_number(address)}" for address in sorted(_members(network_map))]
+    note = [
+        *_with_set("ct mark set ip saddr map {}", numbers),
+        *_with_set("ct mark set ip daddr map {}", numbers),
+        f"meta l4proto udp ct mark set ct mark or {_UDP}",
+    ]
+    to_itself = [f"{address} . {address}" for address in own]
+    leave = [
+        f"{_TO_HOST} snat to {node['hub']}",
+        *_with_set(f"ip saddr . ip daddr {{}} snat to {node['hub']}", to_itself),
+    ]
+    chains = {
+        "refuse": ("", refuse),
+        "note": ("", note),
+        "sources": ("filter hook prerouting priority -300", sources),
+        "arrive": ("nat hook prerouting priority -100", [*_translations(network_map, node)]),
+        "own": ("filter hook input priority 0", ["meta l4proto icmp accept", "goto refuse"]),
+        "pass": ("filter hook forward priority 0", forward),
+        "leave": ("nat hook postrouting priority 100", leave),
+    }
+    return _table("zlayer", chains)
+
+
+def _allowed(network_map: NetworkMap, host: str) -> Iterator[str]:
+    """Each packet is checked, so an address that is given again inherits no connection."""
+    for network in network_map["networks"].values():
+        yield from _with_set("ip saddr {} ip daddr {} accept", network["members"])
+    own = [replica["address"] for replica in network_map["replicas"]]
+    yield from _with_set(f"ip saddr {{}} {_TO_HOST} accept", own)
+    yield f"{_FROM_HOST} ct direction reply accept"
+    yield f"{_FROM_HOST} ct status dnat accept"
+    nodes = _set([host, *(peer["node"]["host"] for peer in network_map["peers"])])
+    routed = [f"{route['address']} . {route['port']}" for route in network_map["routed"]]
+    yield from _with_set(f"ip saddr {nodes} ip daddr . tcp dport {{}} accept", routed)
+    yield f"ip daddr {nodes} ct direction reply accept"
+
+
+def _translations(network_map: NetworkMap, node: NodeAddresses) -> Iterator[str]:
+    for service in network_map["services"]:
+        if targets := service["targets"]:
+            yield f"{_FROM_REPLICA} ip daddr {service['address']} dnat to {_any_of(targets)}"
+    for port in network_map["published"]:
+        if targets := [f"{target['address']} . {target['port']}" for target in port["targets"]]:
+            source = f"ip saddr {node['host']} " if _is_on_loopback(port["declared"]) else ""
+            yield (
+                f"{_FROM_HOST} {source}ip daddr {node['hub']} {_match(port['declared'])}"
+                f" dnat ip addr . port to {_any_of(targets)}"
+            )
+
+
+def stale_flows(before: NetworkMap, after: NetworkMap) -> Iterator[tuple[int, int]]:
+    """Yield the marks and masks of the hub's flows that a new map ends.
+
+    A TCP connection may finish at a replica that gets no new ones. A UDP flow would never leave it.
+    """
+    gone = _members(before) - _members(after)
+    yield from ((_number(address), _NUMBER) for address in gone)
+    for address in {address for _, address in _targets(before) - _targets(after)} - gone:
+        yield _number(address) | _UDP, _NUMBER | _UDP
+
+
+def host_rules(
+    link: str,
+    node: NodeAddresses,
+    published: Sequence[PublishedPort],
+    loopback: Iterable[LoopbackPort],
+    guarded: Collection[str],
+) -> str:
+    """Return the file that replaces our table on the host, which has the name of its `link`.
+
+    `guarded` are the links that forward packets only for our sake.
+    """
+    host, hub = node["host"], node["hub"]
+
+    def to_hub(port: PublishedPort) -> str:
+        at = f"ip daddr {address} " if (address := port.get("address")) else ""
+        return f"{_match(port)} {at}fib daddr type local dnat to {hub}"
+
+    arrive = [
+        f'iifname "{link}" ip daddr {host} meta l4proto {{ tcp, udp }} th dport {port}'
+        f" dnat to {address}"
+        for address, port in loopback
+    ]
+    arrive += [f"ip daddr != {_LOOPBACK} {to_hub(port)}" for port in published]
+    forward = [
+        f'oifname "{link}" ct direction reply accept',
+        f'oifname "{link}" ct status dnat accept',
+        f'oifname "{link}" drop',
+        *_with_set(f'iifname {{}} oifname != "{PREFIX}*" drop', [f'"{name}"' for name in guarded]),
+    ]
+    early = [f"{_match(port)} ct mark set {EARLY_FLOW}" for port in published if port.get("udp")]
+    leave = [
+        f'oifname "{link}" ip saddr {{ {_LOOPBACK}, {hub} }} snat to {host}',
+        f"ip saddr {hub} masquerade",
+    ]
+    chains = {
+        "arrive": ("nat hook prerouting priority -101", arrive),
+        "begin": ("nat hook output priority -101", [*map(to_hub, published)]),
+        "own": ("filter hook input priority -1", [f"ct direction original {r}" for r in early]),
+        "pass": ("filter hook forward priority -1", forward),
+        "leave": ("nat hook postrouting priority 99", leave),
+    }
+    return _table(link, chains)
+
+
+def _table(name: str, chains: Mapping[str, tuple[str, Sequence[str]]]) -> str:
+    lines = [f"add table ip {name}"]
+    for chain, (hook, _) in chains.items():
+        lines.append(f"add chain ip {name} {chain}" + (f" {{ type {hook}; }}" if hook else ""))
+    lines.append(f"flush table ip {name}")
+    for chain, (_, rules) in chains.items():
+        lines += [f"add rule ip {name} {chain} {rule}" for rule in rules]
+    return "\n".join([*lines, ""])
+
+
+def _with_set(rule: str, items: Collection[str]) -> list[str]:
+    """Put a set in place of each `{}`. With an empty one, there is no rule."""
+    return [rule.replace("{}", _set(items))] if items else []
+
+
+def _set(items: Iterable[str]) -> str:
+    return f"{{ {', '.join(items)} }}"
+
+
+def _any_of(targets: Sequence[str]) -> str:
+    numbered = (f"{index} : {target}" for index, target in enumerate(targets))
+    return f"numgen inc mod {len(targets)} map {_set(numbered)}"
+
+
+def _match(port: PublishedPort) -> str:
+    return f"{'udp' if port.get('udp') else 'tcp'} dport {port['port']}"
+
+
+def _is_on_loopback(port: PublishedPort) -> bool:
+    return (port.get("address") or "").startswith("127.")
+
+
+def _number(address: str) -> int:
+    return int(ipaddress.IPv4Address(address)) & _NUMBER
+
+
+def _members(network_map: NetworkMap) -> set[str]:
+    return {member for network in network_map["networks"].values() for member in network["members"]}
+
+
+def _targets(network_map: NetworkMap) -> set[tuple[str, str]]:
+    """Return each address of a service, and each published port, with each of its targets."""
+    services, ports = network_map["services"], network_map["published"]
+    return {
+        (service["address"], target) for service in services for target in service["targets"]
+    } | {
+        (_match(port["declared"]), target["address"])
+        for port in ports
+        for target in port["targets"]
+    }

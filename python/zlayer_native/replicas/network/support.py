@@ -1,0 +1,137 @@
+"""Finds out what this node has for private networks, and makes the key of its tunnel."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from zlayer_native.replicas.isolation.bulkhead import LOOK_UP_SECS, Bulkhead
+from zlayer_native.replicas.network.places import PREFIX, Places
+from zlayer_native.replicas.settings import NetworkSettings
+from zlayer_native.system.log import get_logger
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.inventory import NetworkSupport, NodeNetwork
+
+#: CAP_NET_ADMIN and CAP_SYS_ADMIN, which root in a container may lack.
+_CAPABILITIES = 1 << 12 | 1 << 21
+#: A route with a shorter prefix stands for the default route, as those of VPNs do.
+_PREFIX_MIN = 8
+#: Seconds that a program may take.
+_PROGRAM_SECS = 30
+
+_log = get_logger(__name__)
+
+
+class NetworkOffer(NamedTuple):
+    """What a node tells the cluster, and the private key that it keeps to itself."""
+
+    announced: NodeNetwork | None = None
+    private_key: str = ""
+
+
+def find_program(name: str) -> str | None:
+    """Return the path of a program. The PATH of a service may lack the administrator's folders."""
+    return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin:/usr/bin")
+
+
+def run(name: str, *arguments: str, text: str = "") -> str:
+    """Run a program in this thread's network namespace, and return its output. Blocks.
+
+    Raises:
+        OSError: it has failed; with the first line of its complaint.
+    """
+    if (program := find_program(name)) is None:
+        raise OSError(f"{name} is not installed: see `zlayerd doctor`")
+    try:
+        done = subprocess.run(  # noqa: S603 - no shell
+            [program, *arguments],
+            input=text.encode(),
+            capture_output=True,
+            timeout=_PROGRAM_SECS,
+            check=False,
+            start_new_session=True,
+        )
+    except subprocess.TimeoutExpired:
+        raise OSError(f"{name} has not ended within {_PROGRAM_SECS} s") from None
+    if done.returncode:
+        said = done.stderr.decode(errors="replace").strip().partition("\n")[0]
+        raise OSError(f"{name}: {said or f'exit code {done.returncode}'}")
+    return done.stdout.decode(errors="replace")
+
+
+def routes() -> Iterator[tuple[str, ipaddress.IPv4Network]]:
+    """Yield the link and the destination of each route in this thread's main table."""
+    for line in Path("/proc/thread-self/net/route").read_text(errors="replace").splitlines()[1:]:
+        link, destination, *_, mask = line.split()[:8]
+        first = int(destination, 16).to_bytes(4, sys.byteorder)
+        yield link, ipaddress.IPv4Network((first, int(mask, 16).bit_count()), strict=False)
+
+
+def overlapping_route(addresses: str) -> str:
+    """Describe a route of this machine that overlaps a range; nothing if there is none."""
+    own = ipaddress.IPv4Network(addresses)
+    for link, route in routes():
+        if route.prefixlen >= _PREFIX_MIN and route.overlaps(own) and not link.startswith(PREFIX):
+            return f"{route} on {link}"
+    return ""
+
+
+def support_of(settings: NetworkSettings) -> NetworkSupport:
+    """Return whether this process can run replicas in networks, or what it lacks."""
+    held = Path("/proc/self/status").read_bytes().partition(b"CapEff:")[2].split()[0]
+    if os.geteuid() != 0 or int(held, 16) & _CAPABILITIES != _CAPABILITIES:
+        return "not_root"
+    if not (find_program("ip") and find_program("nft")):
+        return "no_tools"
+    return "range_overlaps" if overlapping_route(settings.range) else "ready"
+
+
+async def find_offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> NetworkOffer:
+    """Return what this node has for private networks."""
+    if os.geteuid() != 0:
+        return NetworkOffer()
+    try:
+        return await Bulkhead("").call(
+            "checking for networks", _offer, guard_folder, node_id, settings, secs=LOOK_UP_SECS
+        )
+    except OSError as error:
+        _log.warning("this node runs no replicas in private networks", why=str(error))
+        return NetworkOffer()
+
+
+def _offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> NetworkOffer:
+    support = support_of(settings)
+    # A route that has appeared since must not make a restart cut running replicas off.
+    if support == "range_overlaps" and Places(guard_folder).hub.exists():
+        support = "ready"
+    has_tunnel = support == "ready" and find_program("wg")
+    private, public = (
+        _keys(guard_folder.parent / ".tunnel-key", node_id) if has_tunnel else ("", "")
+    )
+    first = settings.range.partition("/")[0]
+    return NetworkOffer(
+        {"support": support, "range": first, "port": settings.port, "key": public}, private
+    )
+
+
+def _keys(file: Path, node_id: int) -> tuple[str, str]:
+    """A key lasts for one boot of one node, so that neither a clone nor a backup can use it."""
+    owner = f"{Path('/proc/sys/kernel/random/boot_id').read_text().strip()}/{node_id}"
+    with contextlib.suppress(OSError, ValueError):
+        private, public, known = file.read_text().split()
+        if known == owner:
+            return private, public
+    private = run("wg", "genkey").strip()
+    public = run("wg", "pubkey", text=private).strip()
+    with contextlib.suppress(OSError):  # On a full disk, the next process makes another one.
+        file.touch(0o600)
+        file.write_text(f"{private} {public} {owner}\n")
+    return private, public

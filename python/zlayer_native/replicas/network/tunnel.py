@@ -1,0 +1,159 @@
+"""The hub's WireGuard link to other nodes, and the pings that show whether it carries packets.
+
+The link is made on the host and then moved, so its UDP socket stays on the host. All calls block.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from zlayer_native.replicas.network import kernel
+from zlayer_native.replicas.network.places import Places
+from zlayer_native.replicas.network.support import find_program, run
+from zlayer_native.replicas.settings import NetworkSettings
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.network_map import TunnelPeer
+
+#: Unanswered pings after which a peer counts as cut off. Derived: WireGuard has tried three
+#: handshakes by then.
+MISSES_MAX = 5
+#: An echo request and its reply, without the zeros that follow.
+_ECHO, _ECHO_REPLY = b"\x08\x00\xf7\xff", 0
+_IP_HEADER_BYTES = 20
+#: Room for the replies of some thousand peers, which are read together.
+_SO_RCVBUFFORCE, _BUFFER_BYTES = 33, 8 << 20
+#: Seconds that wireguard-go gets to start, and to end.
+_START_SECS, _END_SECS = 30, 2
+
+
+class Tunnel:
+    """It is made for the first peer, and outlives this process."""
+
+    def __init__(self, places: Places, settings: NetworkSettings, private_key: str) -> None:
+        self._places, self._link = places, places.tunnel
+        self._settings, self._private_key = settings, private_key
+        self._configuration = ""
+        self._pinger: socket.socket | None = None
+        #: Pings since the last reply, by the address of the peer's hub.
+        self._misses: dict[str, int] = {}
+
+    def set_peers(self, peers: Sequence[TunnelPeer], addresses: str) -> None:
+        """Have these peers and no others; `addresses` is the range that leads to them."""
+        with kernel.inside(self._places.hub):
+            exists = self._link in kernel.links()
+        if not exists:
+            if not peers:
+                return
+            self._make()
+        configuration = "\n".join(self._lines(peers))
+        if configuration != self._configuration:
+            with kernel.inside(self._places.hub):
+                run("wg", "syncconf", self._link, "/dev/stdin", text=configuration)
+                if not self._configuration:
+                    kernel.ip(
+                        f"link set {self._link} mtu {self._settings.mtu} up",
+                        f"route replace {addresses} dev {self._link}",
+                    )
+            self._configuration = configuration
+
+    def ping(self, peers: Sequence[TunnelPeer]) -> None:
+        """Read the replies to the last pings, and send the next ones, of the largest size."""
+        hubs = [peer["node"]["hub"] for peer in peers if peer["fences"]]
+        self._misses = {hub: self._misses.get(hub, -1) + 1 for hub in hubs}
+        if not hubs:
+            return
+        if self._pinger is None:
+            self._pinger = self._open_pinger()
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                packet, (source, _) = self._pinger.recvfrom(64, socket.MSG_DONTWAIT)
+                if source in self._misses and packet[_IP_HEADER_BYTES] == _ECHO_REPLY:
+                    self._misses[source] = 0
+        request = _ECHO.ljust(self._settings.mtu - _IP_HEADER_BYTES, b"\0")
+        for hub in hubs:
+            with contextlib.suppress(OSError):  # It counts as a miss.
+                self._pinger.sendto(request, socket.MSG_DONTWAIT, (hub, 0))
+
+    def faults(self, peers: Sequence[TunnelPeer]) -> dict[int, str]:
+        """Say which replicas rely on a peer that does not answer, by their fences."""
+        return {
+            fence: f"the tunnel to {peer['name']} carries nothing: allow UDP to {peer['endpoint']}"
+            " and back, or lower services.network.mtu"
+            for peer in peers
+            if self._misses.get(peer["node"]["hub"], 0) >= MISSES_MAX
+            for fence in peer["fences"]
+        }
+
+    def close(self) -> None:
+        """Forget what is known of the link, which stays."""
+        if self._pinger is not None:
+            self._pinger.close()
+        self._configuration, self._pinger, self._misses = "", None, {}
+
+    def clear_remains(self) -> None:
+        """Once the hub has no link, remove a half-made one, and wait for wireguard-go's end."""
+        self.close()
+        if self._link in kernel.links():
+            kernel.ip(f"link delete {self._link}")
+        control, end = Path(f"/run/wireguard/{self._link}.sock"), time.monotonic() + _END_SECS
+        while control.exists() and time.monotonic() < end:
+            time.sleep(0.02)
+        control.unlink(missing_ok=True)  # That ends it too.
+
+    def _make(self) -> None:
+        self.clear_remains()
+        with socket.socket(type=socket.SOCK_DGRAM) as trial:
+            try:
+                trial.bind(("", self._settings.port))
+            except OSError as error:
+                why = f"UDP port {self._settings.port}: {error.strerror}"
+                raise OSError(f"{why}: set another services.network.port on this node") from None
+        try:
+            kernel.ip(f"link add {self._link} type wireguard")
+        except OSError:
+            self._start_in_user_space()
+        kernel.ip(f"link set {self._link} netns {self._places.name}")
+
+    def _start_in_user_space(self) -> None:
+        if (program := find_program("wireguard-go")) is None:
+            raise OSError("this kernel has no WireGuard: install wireguard-go")
+        null = subprocess.DEVNULL
+        try:
+            # It goes into the background, and ends with its link.
+            subprocess.run(  # noqa: S603 - no shell
+                [program, self._link],
+                stdin=null,
+                stdout=null,
+                stderr=null,
+                cwd="/",
+                env={},
+                timeout=_START_SECS,
+                check=True,
+                start_new_session=True,
+            )
+        except subprocess.SubprocessError:
+            raise OSError("wireguard-go does not start: it needs /dev/net/tun") from None
+        run("wg", "show", self._link)  # Until it answers, it must find its link on the host.
+
+    def _open_pinger(self) -> socket.socket:
+        with kernel.inside(self._places.hub):
+            pinger = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_ICMP)
+        # The pings of replicas must not crowd the replies out.
+        pinger.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, self._link.encode())
+        with contextlib.suppress(PermissionError):
+            pinger.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        return pinger
+
+    def _lines(self, peers: Sequence[TunnelPeer]) -> Iterator[str]:
+        yield f"[Interface]\nPrivateKey = {self._private_key}\nListenPort = {self._settings.port}"
+        for peer in peers:
+            allowed = ", ".join([peer["node"]["host"], peer["node"]["hub"], *peer["replicas"]])
+            yield f"[Peer]\nPublicKey = {peer['key']}\nEndpoint = {peer['endpoint']}"
+            yield f"AllowedIPs = {allowed}\nPersistentKeepalive = 25"

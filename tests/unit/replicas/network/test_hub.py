@@ -1,0 +1,245 @@
+"""What the kernel lets through, once a hub has applied a map."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import subprocess
+import time
+from socket import SOCK_DGRAM
+
+import pytest
+
+from tests.patience import PATIENCE
+from tests.unit.replicas.network.machines import address_of, bound, has_mail, two_machines, visit
+from zlayer_native.replicas.network import kernel, name_files
+from zlayer_native.replicas.network.tunnel import MISSES_MAX
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+SERVICE = "10.199.2.1"
+SHOP = {"shop": [1, 2]}
+
+
+@pytest.fixture
+def machines(tmp_path):
+    with two_machines(tmp_path) as both:
+        yield both
+
+
+def service(*fences):
+    return [{"address": SERVICE, "targets": [*map(address_of, fences)]}]
+
+
+def published(port, fence=1, **more):
+    return {
+        "declared": {"port": port, "target": 80, **more},
+        "targets": [{"address": address_of(fence), "port": 80}],
+        "fences": [fence],
+        "is_inherited": False,
+    }
+
+
+def test_only_members_of_a_common_network_connect(machines):
+    node, _ = machines
+    node.apply([1, 2, 3, 4], {"front": [1, 2], "back": [2, 3], "other": [4]}, services=service(2))
+    for source, target in itertools.permutations([1, 2, 3, 4], 2):
+        seen = visit(node.replica(source), (address_of(target), 80), node.replica(target))
+        assert seen == (address_of(source) if {source, target} in ({1, 2}, {2, 3}) else "refused")
+    by_name = [visit(node.replica(fence), (SERVICE, 80), node.replica(2)) for fence in (1, 2, 4)]
+    assert by_name == [address_of(1), node.node["hub"], "refused"]
+    node.apply([1, 2], SHOP, services=service())
+    assert visit(node.replica(1), (SERVICE, 80), node.replica(2)) == "refused"
+
+
+def test_the_host_and_outsiders_reach_only_what_is_for_them(machines):
+    node, outsider = machines
+    ports = [published(8080), published(9000, address="127.0.0.1")]
+    node.apply([1, 2], SHOP, published=ports, routed=[{"address": address_of(1), "port": 81}])
+    web, host = node.replica(1), node.node["host"]
+    outsider.run(f"ip route add 10.199.0.0/16 via {node.address}")
+    assert visit(web, (outsider.address, 80), outsider.host) == node.address
+    assert visit(outsider.host, (node.address, 8080), web) == outsider.address
+    assert visit(node.replica(2), (node.address, 8080), web) == host
+    assert visit(node.host, ("127.0.0.1", 9000), web) == host
+    assert visit(node.host, (address_of(1), 81), web, 81) == host
+    assert visit(node.host, (address_of(1), 80), web) == "refused"
+    assert visit(outsider.host, (node.address, 9000), web) == "refused"
+    assert visit(node.replica(2), (host, 9000), web) == "refused"
+    node.run("nft flush ruleset")
+    assert visit(outsider.host, (address_of(1), 81), web, 81) == "refused"
+    assert visit(outsider.host, (node.node["hub"], 9000), web) == "refused"
+    node.again()
+    assert visit(outsider.host, (node.address, 8080), web) == outsider.address
+
+
+def test_a_false_source_address_gets_nowhere(machines):
+    node, outsider = machines
+    node.apply([1, 2, 3], {"shop": [1, 2, 9], "other": [3]})
+    outsider.run(f"ip route add 10.199.0.0/16 via {node.address}")
+    node.run("nft flush ruleset")
+    with bound(node.replica(2), 53, SOCK_DGRAM) as receiver:
+        for place, claimed in itertools.product(
+            [node.replica(3), node.host, outsider.host], [1, 9]
+        ):
+            with bound(place, 0, SOCK_DGRAM, address_of(claimed)) as sender:
+                sender.sendto(b"false", (address_of(2), 53))
+        with bound(node.replica(1), 0, SOCK_DGRAM, address_of(1)) as sender:
+            sender.sendto(b"true", (address_of(2), 53))
+        assert (receiver.recv(9), has_mail(receiver)) == (b"true", False)
+
+
+def test_an_address_that_is_given_again_inherits_no_flow(machines):
+    node, outsider = machines
+    node.apply([1, 2], SHOP)
+    with bound(node.replica(2), 53, SOCK_DGRAM) as db, bound(outsider.host, 53, SOCK_DGRAM) as far:
+        with bound(node.replica(1), 5000, SOCK_DGRAM) as former:
+            for receiver, address in ((db, address_of(2)), (far, outsider.address)):
+                former.sendto(b"?", (address, 53))
+                receiver.sendto(b"!", receiver.recvfrom(9)[1])
+                assert former.recv(9) == b"!"
+        node.apply([2], {"shop": [2]})
+        replicas = [*node.map["replicas"], {"fence": 7, "address": address_of(1)}]
+        node.apply([], {"shop": [2], "other": [1]}, replicas=replicas)
+        with bound(node.replica(7), 5000, SOCK_DGRAM) as heir:
+            heir.sendto(b"?", (address_of(2), 53))
+            db.sendto(b"!", (address_of(1), 5000))
+            far.sendto(b"!", (node.address, 5000))
+            assert (has_mail(db), has_mail(heir)) == (False, False)
+
+
+def test_a_udp_sender_follows_the_service_and_tcp_may_finish(machines):
+    node, outsider = machines
+    everyone = [1, 2, 3]
+    node.apply(everyone, {"shop": everyone}, services=service(2))
+    with (
+        bound(node.replica(1), 0, SOCK_DGRAM) as inner,
+        bound(outsider.host, 0, SOCK_DGRAM) as outer,
+        bound(node.replica(2), 80) as listener,
+        bound(node.replica(1)) as client,
+    ):
+        listener.listen()
+        client.connect((SERVICE, 80))
+        outer.sendto(b"before it is published", (node.address, 8125))
+        for fence in (2, 3):
+            ports = [published(8125, fence, udp=True)]
+            node.apply(everyone, {"shop": everyone}, services=service(fence), published=ports)
+            outer.sendto(b"", (node.address, 8125))
+            node.again()
+            with bound(node.replica(fence), 80, SOCK_DGRAM) as receiver:
+                inner.sendto(b"inner", (SERVICE, 80))
+                outer.sendto(b"outer", (node.address, 8125))
+                assert {receiver.recv(9), receiver.recv(9)} == {b"inner", b"outer"}
+        client.send(b"still")
+        with listener.accept()[0] as accepted:
+            assert accepted.recv(9) == b"still"
+
+
+@pytest.mark.parametrize(
+    "firewall",
+    [
+        "iptables-nft -P FORWARD DROP",
+        "iptables-legacy -P FORWARD DROP",
+        "nft 'table inet own { chain f { type filter hook forward priority 0; policy drop; }; }'",
+    ],
+)
+def test_another_firewall_is_passed_and_left_as_it_was(machines, firewall):
+    node, outsider = machines
+    state = (
+        "nft -s list ruleset; iptables-legacy -S; ip -4 address; ip route;"
+        " cat /proc/sys/net/ipv4/conf/*/forwarding"
+    )
+    before = node.run(f"{firewall}; {state}")
+    node.apply([1], {"shop": [1]}, published=[published(8080)])
+    during = node.run(state)
+    node.restart()
+    assert node.run(state) == during
+    assert visit(outsider.host, (node.address, 8080), node.replica(1)) == outsider.address
+    assert visit(node.replica(1), (outsider.address, 80), outsider.host) == node.address
+    node.apply([], {}, node=None)
+    assert node.run(state) == before
+    assert not any([node.places.folder.exists(), node.places.hub.exists(), node.places.fences()])
+
+
+def test_a_later_denial_wins_and_the_host_becomes_no_router(machines):
+    node, outsider = machines
+    node.run("iptables-nft -P FORWARD DROP")
+    node.apply([1], {"shop": [1]}, published=[published(8080)])
+    node.run("iptables-nft -A FORWARD -p tcp -j REJECT --reject-with tcp-reset")
+    node.again()
+    assert visit(outsider.host, (node.address, 8080), node.replica(1)) == "refused"
+    guard = 'iifname "eth0" oifname != "zlayer-*" drop'
+    assert guard in node.run("nft list ruleset")
+    node.run("echo 1 >/proc/sys/net/ipv4/ip_forward")  # As Docker does.
+    node.again()
+    assert guard not in node.run("nft list ruleset")
+    node.clear()
+    assert node.run("cat /proc/sys/net/ipv4/conf/eth0/forwarding") == "1\n"
+
+
+def test_a_port_of_the_host_is_not_taken_over_and_a_published_one_is_held(machines):
+    node, outsider = machines
+    with bound(node.host, 2222) as sshd, bound(outsider.host) as client:
+        sshd.listen()
+        outcome = node.apply([1, 2], SHOP, published=[published(2222), published(8080, 2)])
+        client.connect((node.address, 2222))
+        sshd.accept()[0].close()
+    assert [*outcome.refusals] == [1]
+    assert "published port 2222 is in use" in outcome.refusals[1]
+    assert ":8080" in node.run("ss -Hltn")
+
+
+def test_a_range_that_overlaps_a_route_makes_nothing(machines):
+    node, _ = machines
+    node.run("ip route add 10.0.0.0/8 dev eth0")
+    with pytest.raises(OSError, match=r"overlaps the route 10\.0\.0\.0/8 on eth0"):
+        node.apply([1], {"shop": [1]})
+    assert not any([node.places.folder.exists(), node.places.hub.exists(), node.places.fences()])
+
+
+def test_a_resolver_on_the_hosts_loopback_is_reached(machines, monkeypatch):
+    node, _ = machines
+    monkeypatch.setattr(name_files, "_read", lambda _: "nameserver 127.0.0.1\n")
+    node.run("iptables-nft -P INPUT DROP")
+    node.apply([1], {"shop": [1]})
+    _, server = node.places.resolver_file.read_text().split()
+    with (
+        bound(node.host, 53, SOCK_DGRAM, "127.0.0.1") as resolver,
+        bound(node.replica(1), 0, SOCK_DGRAM) as client,
+    ):
+        client.sendto(b"?", (server, 53))
+        resolver.sendto(b"!", resolver.recvfrom(9)[1])
+        assert client.recvfrom(9) == (b"!", (server, 53))
+
+
+def test_a_running_replica_gets_its_network_back_after_the_namespaces_were_deleted(machines):
+    node, outsider = machines
+    node.apply([1], {"shop": [1]})
+    with kernel.inside(node.replica(1)):
+        program = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+    with program:
+        kernel.remove_namespace(node.replica(1))
+        kernel.remove_namespace(node.places.hub)
+        while node.places.name in node.run("ip link"):
+            time.sleep(0.02)
+        assert node.again(alive={1: program.pid}).attached
+        assert node.replica(1).samefile(f"/proc/{program.pid}/ns/net")
+        assert visit(node.replica(1), (outsider.address, 80), outsider.host) == node.address
+
+
+def test_a_tunnel_carries_its_network_alone_and_its_silence_is_told(machines):
+    first, second = machines
+    # The first node believes that replica 3 is in its network. The second knows better.
+    first.apply([1], {"shop": [1, 2, 3]}, services=service(2), peers=[second.as_peer(2, 3)])
+    assert not second.apply([2, 3], {**SHOP, "other": [3]}, peers=[first.as_peer(1)]).faults
+    assert visit(first.replica(1), (SERVICE, 80), second.replica(2)) == address_of(1)
+    assert visit(first.replica(1), (address_of(3), 80), second.replica(3), secs=0.3) == "silent"
+    assert not first.restart().faults
+    assert visit(first.replica(1), (SERVICE, 80), second.replica(2)) == address_of(1)
+    second.run("iptables-nft -A INPUT -p udp -m length --length 1400: -j DROP")
+    outcomes = [first.again() for _ in range(MISSES_MAX + 2)]
+    assert f"the tunnel to {second.address} carries nothing" in outcomes[-1].faults[1]
+    second.run("iptables-nft -F")
+    deadline = time.monotonic() + PATIENCE
+    while first.again().faults:
+        assert time.monotonic() < deadline

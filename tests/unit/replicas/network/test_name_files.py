@@ -1,0 +1,54 @@
+"""The names and the resolvers that a replica in a network gets."""
+
+from __future__ import annotations
+
+import pytest
+
+from zlayer_native.replicas.network import name_files
+from zlayer_native.replicas.network.loopback import on_loopback
+
+HOST = "10.199.0.1"
+
+
+def test_a_replica_knows_the_names_of_its_own_networks_before_the_machines(monkeypatch):
+    of_machine = "127.0.1.1 box\n192.0.2.5 DB nas # files\n\n::1 six\n"
+    monkeypatch.setattr(name_files, "_read", lambda _: of_machine)
+    names = {"db": "10.199.0.7", "localhost": "10.199.0.8", "a\n1.2.3.4 b": "10.199.0.8"}
+    networks = {
+        "shop": {"members": ["10.199.0.4"], "names": names},
+        "wiki": {"members": ["10.199.0.5"], "names": {"wiki": "10.199.0.9"}},
+    }
+    lines = name_files.hosts_text({"networks": networks}, "10.199.0.4", HOST, {}).splitlines()
+    assert [line for line in lines[2:] if not line.startswith("10.199.0.4 ")] == [
+        "10.199.0.7 db",
+        "192.0.2.5 nas",
+        f"{HOST} host.docker.internal",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("own", "expected", "local"),
+    [
+        ("nameserver ::1\nnameserver 192.0.2.1\nsearch lan", "192.0.2.1\nsearch lan", None),
+        ("# stub\nnameserver 127.0.0.53\n", "192.0.2.53", None),
+        ("nameserver\t127.0.1.1\r\n", HOST, "127.0.1.1"),
+        ("", HOST, "127.0.0.1"),
+    ],
+)
+def test_no_resolver_is_on_the_replicas_own_loopback(monkeypatch, own, expected, local):
+    files = {"/etc/resolv.conf": own, name_files._BEHIND_STUB: "nameserver 192.0.2.53\n"}
+    monkeypatch.setattr(name_files, "_read", files.get)
+    assert name_files.resolver_text(HOST) == (f"nameserver {expected}\n", local)
+
+
+def test_a_mounted_file_is_changed_in_place(tmp_path):
+    name_files.rewrite(file := tmp_path / "hosts", "a long line\n")
+    with file.open() as mounted:
+        name_files.rewrite(file, "short\n")
+        assert mounted.read().split() == ["short"]
+
+
+def test_servers_on_the_loopback_are_recognised():
+    servers = ["https://localhost:1", "127.0.0.2:2", "[::]:3", "192.0.2.1:4", "localhost.lan:5"]
+    expected = [("127.0.0.1", 1), ("127.0.0.2", 2), ("127.0.0.1", 3), None, None]
+    assert [*map(on_loopback, servers)] == expected
