@@ -47,10 +47,9 @@ def _key(port: PublishedPort) -> _Key:
 def _bind(address: str, port: int, is_udp: bool) -> socket.socket:
     held = socket.socket(type=socket.SOCK_DGRAM if is_udp else socket.SOCK_STREAM)
     try:
-        # Connections that are closing are not in the way, but this socket must be in others'.
+        # Connections that are closing are not in the way.
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)
         held.bind((address, port))
-        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
         if not is_udp:
             held.listen(0)
     except OSError:
