@@ -6,6 +6,7 @@ workers leave, and it prints what they saw as JSON.
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import json
 import sys
@@ -24,12 +25,12 @@ _DEBUG_TEXT = b"unsafe precondition(s) violated: slice::from_raw_parts"
 
 
 def local_cluster() -> Any:
-    """Return a cluster of one server, by names that earlier releases know, too."""
-    try:
-        module = importlib.import_module("zlayer_native.bench.local_cluster")
-    except ModuleNotFoundError:
-        module = importlib.import_module("zlayer_native.cli.local_cluster")
-    return module.LocalCluster({"log.level": "warning"})
+    """Return a cluster of one server. Earlier releases have its class in other packages."""
+    for package in ("node.temporary", "bench", "cli"):
+        with contextlib.suppress(ModuleNotFoundError):
+            module = importlib.import_module(f"zlayer_native.{package}.local_cluster")
+            return module.LocalCluster({"log.level": "warning"})
+    raise SystemExit(f"the installation of {sys.executable} has no LocalCluster")
 
 
 def main() -> None:

@@ -52,13 +52,10 @@ class Run:
 
     def take_steps(self, stack: contextlib.ExitStack, watchers: Watchers | None) -> None:
         """Take all steps; the workers and the watchers end with `stack`."""
+        self._start_web()
         with self._step("enrolled"):
             self._cluster.add_workers(stack, self._sizes.workers - self._sizes.killed)
             self._cluster.add_workers(stack, self._sizes.killed)
-        self._cluster.put("services/web", WEB)
-        self._cluster.wait(
-            "web", lambda: self._cluster.request("GET", "services/web")["ready"] == 2
-        )
         if watchers:
             stack.enter_context(watchers.watching())
         self._time_changes("empty")
@@ -74,6 +71,14 @@ class Run:
         self._kill_leader()
         self._restart_server()
         self._note_answers("updates_and_failures", watchers)
+
+    def _start_web(self) -> None:
+        """Give the watched service a real worker: the load program's are too old for a route."""
+        cluster = self._cluster
+        cluster.running.start_worker("web", cluster.running.token())
+        cluster.put("services/web", WEB)
+        cluster.wait("web", lambda: cluster.request("GET", "services/web")["ready"] == 2)
+        cluster.leader.cli("node", "cordon", "web").check_returncode()
 
     def _note_answers(self, phase: str, watchers: Watchers | None) -> None:
         if watchers:
@@ -174,7 +179,8 @@ class Run:
             self._wait_done(self._all)
 
     def _kill_leader(self) -> None:
-        cluster, alive = self._cluster, self._sizes.workers - self._sizes.killed
+        cluster = self._cluster
+        alive = self._sizes.workers - self._sizes.killed + 1  # With the worker of `web`.
         before = {one["name"]: one["revision"] for one in self._summaries(self._all)}
         killed, revision = cluster.leader, cluster.leader.revision()
         with self._step("leader_killed"):

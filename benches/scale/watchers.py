@@ -19,7 +19,7 @@ from tests.cluster.support.servers import OneServer
 #: The service that they look for. Its name comes after those of all others.
 WEB = {
     "name": "web",
-    "exec": ["true"],
+    "exec": ["sleep", "infinity"],
     "replicas": 2,
     "ports": {"http": "auto"},
     "route": {"host": "web.example.com"},
