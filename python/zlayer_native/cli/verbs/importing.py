@@ -101,6 +101,11 @@ def command(
         output.note(line)
     if imported.has_data:
         output.note("Docker's volumes are not copied: fill the new ones by `zlayerd volume import`")
+    if network and any("volumes" in document for document in imported.documents):
+        output.note(
+            "if it already runs here from an import without --network, put the old names of its"
+            " volumes back, or it starts with empty ones"
+        )
     _ask_for(imported.secrets, secrets)
 
 
