@@ -18,10 +18,10 @@ from zlayer_native.api.published_ports import WithPublished, published_ports
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.limits import PARTS_MAX
+from zlayer_native.model.generated import applications
 from zlayer_native.model.generated.applications import (
     ApplicationChanged,
     ApplicationsPage,
-    ApplicationView,
     SourcesPage,
 )
 from zlayer_native.model.jobs.declaration import Job
@@ -58,7 +58,7 @@ class EarlierRelease(parsing.Body):
     force: fields.Switch = False
 
 
-class ApplicationShown(ApplicationView, WithPublished):
+class ApplicationView(applications.ApplicationView, WithPublished):
     """An application with its kept releases, and its services and jobs."""
 
 
@@ -80,7 +80,7 @@ class Applications:
                     item["verdict"] = found["verdict"]
         return Json(page)
 
-    async def show(self, request: Request) -> Json[ApplicationShown]:
+    async def show(self, request: Request) -> Json[ApplicationView]:
         """Get an application with its kept releases, and its services and jobs."""
         found = await _as_caller(request).show(_name(request))
         project = _project_of(request, found["name"])
