@@ -39,6 +39,10 @@ class FakeCore:
     def project_count(self) -> int:
         return 1
 
+    def service_spec(self, name: str, version: int) -> bytes | None:
+        spec = self._state.services.specs.get(name, {}).get(version)
+        return spec and json.dumps(spec).encode()
+
     def owned_work(self, owner: str) -> bytes:
         return b'{"items": [], "total": 0}'
 
