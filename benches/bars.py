@@ -58,8 +58,8 @@ BARS = (
     Bar(
         "server CPU for a heartbeat at 50 a second, with the idle server's",
         "at most 200 µs",
-        "ten-thousand",
-        lambda result: (beat_us(run["paced"]) for run in result["runs"]),
+        "paced",
+        lambda result: [beat_us(result["fleets"]["zlayer"]["paced"])],
     ),
     Bar(
         "server memory for each connected worker",
@@ -180,7 +180,7 @@ BARS = (
     Bar(
         "10,000 workers at the default cap: server CPU",
         "at most 1 % of a core",
-        "ten-thousand",
+        "paced",
         paced_cpu,
         is_main=True,
     ),

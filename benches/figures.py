@@ -165,8 +165,7 @@ def spread_of(*keys: str) -> Values:
 
 def paced_cpu(result: Result) -> Iterator[float]:
     """Read the server's CPU time while workers beat when told to, % of a core."""
-    for report in reports(result):
-        yield 100 * report["paced"]["server_cpu_seconds"] / report["paced"]["seconds"]
+    return (window["cpu_percent"] for window in result["runs"]["zlayer"])
 
 
 def probes_cpu(result: Result) -> Iterator[float]:

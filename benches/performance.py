@@ -37,7 +37,6 @@ from benches.result_files import (  # noqa: E402
     commit,
     newest,
     processor,
-    reports,
 )
 from benches.scale.rows import rows as scale_rows  # noqa: E402
 from benches.scale.rows import watcher_rows  # noqa: E402
@@ -171,7 +170,7 @@ def lost_leaders(_: Charts) -> str:
     ]
     for kind, what in LOST_LEADERS.items():
         if (result := newest(f"failover-{kind}")) is None:
-            return _missing("make bench-bars")
+            continue
         report = result["report"]
         pauses = [
             f"{number(quantile(report[key], 0.5))} s, {number(max(report[key]))} s"
@@ -215,21 +214,21 @@ def _clients_table(source: str) -> str:
 
 def headline(_: Charts) -> str:
     """Return the README's figures; those beside etcd compare like with like."""
-    names = ("heartbeats", "clients-compare", "ten-thousand", "failover", "paced")
-    beats, puts, many, killed, fleet = map(newest, names)
-    if beats is None or puts is None or many is None or killed is None or fleet is None:
+    names = ("heartbeats", "clients-compare", "failover", "paced")
+    beats, puts, killed, fleet = map(newest, names)
+    if beats is None or puts is None or killed is None or fleet is None:
         return _missing("make bench-compare bench-clients-compare bench-bars")
-    (report,) = reports(many)
+    report = fleet["fleets"]["zlayer"]
     phase, took = report["paced"], killed["report"]
-    cpu = 100 * phase["server_cpu_seconds"] / phase["seconds"]
-    probes = _cell(paced_costs(fleet, "zlayer")["probes_percent"], " %")
+    costs = paced_costs(fleet, "zlayer")
+    cpu, probes = (_cell(costs[key], " %") for key in ("cpu_percent", "probes_percent"))
     memory = number(statistics.median(beats_figure("zlayer", memory_kib)(beats)))
     wrongly_lost = report["false_suspects"] + report["false_expiries"]
     beats_ratio = statistics.median(beats_by(NEWEST)(beats))
     puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
     rows = {
-        f"10,000 workers for {phase['seconds'] / 60:.0f} minutes": (
-            f"{cpu:.2f} % of a server core, and {probes} for the kernel's keepalive probes;"
+        f"10,000 workers for {phase['seconds']:.0f} seconds": (
+            f"{cpu} of a server core, and {probes} for the kernel's keepalive probes;"
             f" {wrongly_lost} wrongly marked as down"
         ),
         "server memory for each worker": f"{memory} KiB; a lock and a watch add about 2 KiB",
@@ -243,17 +242,18 @@ def headline(_: Charts) -> str:
 
 
 def scale(_: Charts) -> str:
-    """Return the figures of two million replicas, beside those of the baseline's servers."""
-    result, baseline = newest("scale"), newest("scale-baseline")
-    if result is None or baseline is None:
+    """Return the figures of two million replicas, but for those that lack a run to compare with."""
+    if (result := newest("scale")) is None:
         return _missing("make bench-scale")
-    report, unwatched = result["report"], (newest("scale-unwatched") or {}).get("report")
+    report, others = result["report"], (newest("scale-baseline"), newest("scale-unwatched"))
+    baseline, unwatched = (one["report"] if one else None for one in others)
     lines = ["| what | result | target | met |", "|---|---|---|---|"]
     lines += [
         f"| {row.what} | {row.seen} | {row.target} | {'yes' if row.is_met else 'no'} |"
-        for row in (*scale_rows(report, baseline["report"]), *watcher_rows(report, unwatched))
+        for row in (*scale_rows(report, baseline), *watcher_rows(report, unwatched))
+        if row.is_met is not None or report["stopped_waiting_for"]
     ]
-    return "\n".join([*lines, "", _source(result), f"The baseline is `{baseline['file']}`."])
+    return "\n".join([*lines, "", *(_source(one) for one in (result, *others) if one)])
 
 
 def growth(charts: Charts) -> str:
