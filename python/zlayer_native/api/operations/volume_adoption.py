@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 #: Services whose volumes are adopted at a time.
 _AT_ONCE = 16
 #: Seconds in which a worker reports what is new on its disk.
-_REPORT_SECS = 2.0
+REPORT_SECS = 2.0
 
 
 class VolumeAdopted(TypedDict):
@@ -100,7 +100,7 @@ async def _look_again(slot: Slot, node: int | str) -> None:
     """Have a worker read its disk: somebody may have put the data there a moment ago."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         await slot.ask(slot.find_node(node), {"measure": []})
-        async with time_limit(_REPORT_SECS):
+        async with time_limit(REPORT_SECS):
             while not found_copies(slot, node):
                 await asyncio.sleep(0.1)
                 await slot.read()

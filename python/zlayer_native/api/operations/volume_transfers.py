@@ -6,11 +6,13 @@ cut before that entry leaves the old data in use, and whatever is cut after it, 
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, TypeAlias, TypedDict
 
+from zlayer_native.api.operations.volume_adoption import REPORT_SECS, found_copies
 from zlayer_native.api.operations.volume_slots import Slot, new_id, receive
 from zlayer_native.client.following.volumes import Tell, Write
 from zlayer_native.errors import InvalidRequest, Refused, ZLayerError
@@ -105,7 +107,17 @@ async def import_(
             await slot.change({"switch": {"node_id": target, "ids": {slot.volume: number}}})
     finally:
         await _tidy(slot, target, number, [slot.volume])
+    await _await_report(slot, target)
     return _result(slot, [slot.name], target, progress)
+
+
+async def _await_report(slot: Slot, target: int) -> None:
+    """Wait briefly for the worker's report. Until then, the replaced data is listed as found."""
+    with contextlib.suppress(ZLayerError, TimeoutError):
+        async with time_limit(REPORT_SECS):
+            while found_copies(slot, target):
+                await asyncio.sleep(0.1)
+                await slot.read()
 
 
 async def move(
