@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, TypedDict
 
 from zlayer_native.api.operations.volume_slots import Slot
-from zlayer_native.api.operations.volume_transfers import check_can_leave
+from zlayer_native.api.operations.volume_transfers import REPORT_SECS, check_can_leave
 from zlayer_native.errors import Refused, VolumeNotFound, ZLayerError
 from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.model.scalars.volume_names import volume_name
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 
 #: Services whose volumes are adopted at a time.
 _AT_ONCE = 16
-#: Seconds in which a worker reports what is new on its disk.
-REPORT_SECS = 2.0
 
 
 class VolumeAdopted(TypedDict):

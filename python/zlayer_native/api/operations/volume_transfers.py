@@ -12,7 +12,6 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, TypeAlias, TypedDict
 
-from zlayer_native.api.operations.volume_adoption import REPORT_SECS, found_copies
 from zlayer_native.api.operations.volume_slots import Slot, new_id, receive
 from zlayer_native.client.following.volumes import Tell, Write
 from zlayer_native.errors import InvalidRequest, Refused, ZLayerError
@@ -26,6 +25,8 @@ from zlayer_native.system.time_limits import time_limit
 _PROGRESS_SECS = 0.1
 #: Seconds for tidying up on the workers. What is left after them is listed as `found`.
 _TIDY_SECS = 60.0
+#: Seconds in which a worker reports what is new on its disk.
+REPORT_SECS = 2.0
 
 #: Raises unless the caller may move the volume with a name.
 Check: TypeAlias = Callable[[str], Awaitable[None]]
@@ -115,7 +116,10 @@ async def _await_report(slot: Slot, target: int) -> None:
     """Wait briefly for the worker's report. Until then, the replaced data is listed as found."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         async with time_limit(REPORT_SECS):
-            while found_copies(slot, target):
+            while (target, slot.number, slot.volume) in (
+                (found["node_id"], found["copy"]["slot"], found["copy"]["name"])
+                for found in slot.view["found"]
+            ):
                 await asyncio.sleep(0.1)
                 await slot.read()
 
