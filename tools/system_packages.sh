@@ -78,6 +78,7 @@ tests)
 programs)
   command_needs crun crun
   command_needs podman podman
+  command_needs skopeo skopeo
   command_needs pv pv
   command_needs psql postgresql-client
   command_needs redis-cli redis-tools

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import stat
 from pathlib import Path
@@ -9,6 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.cluster.containers.registry import Registry
+from tests.ports import free_port
 from tests.requirements import require
 from tests.unit.cli.running import Zlayerd
 from tests.unit.client.compose.projects import SAMPLE
@@ -73,6 +76,21 @@ def test_private_networks_publish_what_compose_does(zlayerd: Zlayerd):
     assert web["publish"] == ["22:22", "127.0.0.1:81-82:91-92/udp"]
     assert "networks.internal (back)" in done.err
     assert "extra_hosts" not in done.err
+
+
+def test_skopeo_reads_the_check_of_an_image(request: pytest.FixtureRequest, tmp_path: Path):
+    require(by="test-programs-setup", **{name: name for name in ("skopeo", "docker-registry")})
+    whole_path = os.environ["PATH"]
+    with Registry(tmp_path, free_port()).running() as registry:
+        zlayerd = request.getfixturevalue("zlayerd")  # It narrows PATH.
+        image = registry.push("a:1", {"/a": b""}, Healthcheck={"Test": ["CMD", "ok"]})
+        Path("a.yaml").write_text(f"services: {{a: {{image: {image}}}, b: {{image: {image}0}}}}")
+        assert "skopeo is not installed" in zlayerd("import", "--network", "a.yaml").err
+        zlayerd.monkeypatch.setenv("PATH", whole_path)
+        done = zlayerd("import", "--network", "a.yaml")
+    assert next(yaml.safe_load_all(done.out))["health"]["exec"] == ["ok"]
+    assert "(b): the image was not read (its registry does not have it)" in done.err
+    assert "can't be reached" in zlayerd("import", "--network", "a.yaml").err
 
 
 def test_a_variable_in_a_key_with_fixed_values_changes_nothing_else(zlayerd: Zlayerd):

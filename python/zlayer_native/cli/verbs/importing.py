@@ -58,7 +58,7 @@ def command(
     Compose itself reads the file, so `docker compose` or `docker-compose` must be installed. No
     Docker engine has to run. Standard error names each key that has no equivalent, with what to do.
     Passwords are replaced by secrets, and are never printed. With --network, a service without a
-    health check gets that of its image, which is read from the registry.
+    health check gets that of its image, if `skopeo` is installed to read it from the registry.
 
     Examples:
         zlayerd import --network compose.yaml > shop/app.yaml
@@ -66,7 +66,7 @@ def command(
     """
     from zlayer_native.client.compose.importing import import_project
     from zlayer_native.client.compose.reading import read_project
-    from zlayer_native.client.compose.registry import read_config
+    from zlayer_native.client.compose.skopeo import read_config
 
     for option, path in (("--out", out), ("--secrets", secrets)):
         if path is not None and (path.exists() or path.is_symlink()):

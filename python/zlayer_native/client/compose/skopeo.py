@@ -1,0 +1,58 @@
+"""Asks skopeo for the configuration of an image. It downloads no layers."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+from typing import Any
+
+from zlayer_native.errors import ConfigError
+from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS, for_podman
+
+#: As on the nodes, a registry on loopback may do without TLS.
+_ON_LOOPBACK = re.compile(r"(localhost|127(\.\d+){3})(:\d+)?/")
+#: Reasons by skopeo's words. Its message is not repeated, since it may have a signed URL.
+_REASONS = {
+    "unauthorized|denied": "its registry wants a `docker login`, or does not have it",
+    "(manifest|name) unknown": "its registry does not have it",
+    "pinging": "its registry can't be reached",
+}
+
+
+def read_config(reference: str, arch: str) -> dict[str, Any]:
+    """Return the `config` of an image, for `arch` if it is built for several.
+
+    Raises:
+        ConfigError: with the reason alone.
+    """
+    if (program := shutil.which("skopeo")) is None:
+        raise ConfigError("skopeo is not installed")
+    try:
+        image = for_podman(reference)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    command = [program, "--override-os=linux", f"--override-arch={arch}", "inspect"]
+    command += ["--tls-verify=false"] if _ON_LOOPBACK.match(image) else []
+    try:
+        done = subprocess.run(  # noqa: S603 - no shell is involved
+            [*command, "--config", "--raw", f"docker://{image}"],
+            input="",
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=IMAGE_LOOKUP_SECS,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise ConfigError(f"its registry did not answer in {IMAGE_LOOKUP_SECS} s") from None
+    except OSError as error:
+        raise ConfigError(f"skopeo can't be run: {error.strerror}") from None
+    if done.returncode != 0:
+        reasons = (reason for words, reason in _REASONS.items() if re.search(words, done.stderr))
+        raise ConfigError(next(reasons, f"`skopeo inspect docker://{image}` says why"))
+    try:
+        return dict(json.loads(done.stdout).get("config") or {})
+    except (AttributeError, RecursionError, TypeError, ValueError):
+        raise ConfigError("its configuration is malformed") from None
