@@ -116,11 +116,13 @@ def _network(
 ) -> tuple[dict[str, Any], list[oci.Mount]]:
     """Return the container's keys for its network, and the files by which it resolves names."""
     if "network" in replica["spec"]:
-        places, fence, resolver = Places(folder), replica["fence"], "/etc/resolv.conf"
-        # A sandbox has the host's /etc, where that may be a link.
-        resolver = resolver if replica["spec"].get("image") else os.path.realpath(resolver)
-        files = {"/etc/hosts": places.hosts_file(fence), resolver: places.resolver_file}
+        places, fence = Places(folder), replica["fence"]
+        files = {"/etc/hosts": places.hosts_file(fence), "/etc/resolv.conf": places.resolver_file}
         mounts = [oci.bind(file, at, read_only=True) for at, file in files.items()]
+        if not replica["spec"].get("image"):
+            # A mount on one of the host's own files would vanish when the host replaces that.
+            overlay = oci.special("overlay", "/etc", "ro", f"lowerdir={places.etc}:/etc")
+            mounts.append(overlay | {"source": "/etc"})
         return {"network": str(places.namespace(fence))}, mounts
     if version >= _HOSTS_FROM and (hosts := _hosts(replica, additions)):
         file = container_folder(folder, name_of(replica)) / "bundle/hosts"

@@ -132,6 +132,9 @@ class Hub:
                     " services.network.range on all nodes"
                 )
             places.folder.mkdir(0o700, parents=True, exist_ok=True)
+            places.etc.mkdir(exist_ok=True)
+            places.etc.chmod(0o755)
+            (places.etc / "hosts").touch()  # Each replica's own is mounted on it.
             kernel.make_namespace(places.hub)
         if wanted == self._applied and self._rules:
             return

@@ -28,7 +28,9 @@ class Places:
         self.tunnel = f"zlwg-{own}"
         self.hub = _NAMESPACES / self.name
         self.folder = Path("/run/zlayer-network", own)
-        self.resolver_file = self.folder / "resolv.conf"
+        #: A sandbox sees this folder on top of the host's /etc.
+        self.etc = self.folder / "etc"
+        self.resolver_file = self.etc / "resolv.conf"
 
     def are_in_use(self) -> bool:
         """Return whether anything has been made, and not removed. The folder is first and last."""
