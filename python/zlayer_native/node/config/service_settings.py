@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from zlayer_native.node.config.document import ServicesConfig
-from zlayer_native.replicas.settings import CacheSettings, ServiceSettings
+from zlayer_native.replicas.settings import CacheSettings, NetworkSettings, ServiceSettings
 
 
 def service_settings(
@@ -24,6 +24,7 @@ def service_settings(
         ports=(int(first), int(last)),
         stop_secs=config.stop_timeout,
         cache=cache,
+        network=NetworkSettings(**dict(config.network)),
         user=config.user,
         refuse=config.refuse,
         private=private,

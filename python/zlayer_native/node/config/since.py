@@ -28,8 +28,10 @@ _NEW_KEYS = {
     """,
     "0.2.0": "services.refuse artifacts.max_outputs_per_job services.image_cache_size",
     "0.3.0": "cluster.election_timeout services.kept_files_size",
-    "0.4.0": "cluster_id cluster.renewal_grace",
-    "0.5.0": "services.network.range services.network.port services.network.mtu",
+    "0.4.0": """
+        cluster_id cluster.renewal_grace
+        services.network.range services.network.port services.network.mtu
+    """,
 }
 
 #: Dotted name of each key, and the version that it came with.

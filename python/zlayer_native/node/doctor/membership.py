@@ -13,7 +13,7 @@ from typing import Any
 from cryptography import x509
 
 from zlayer_native.errors import ApiError, ConfigError, IdentityError
-from zlayer_native.node.config import Config, WorkerTierWorker
+from zlayer_native.node.config import Config, Raft, WorkerTierWorker
 from zlayer_native.node.config.load import Resolved
 from zlayer_native.node.daemon.start_checks import check_start
 from zlayer_native.node.doctor.network import (
@@ -64,6 +64,9 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
         unit=daemon.unit if daemon.files else "",
         pid=pid,
         files=(*map(str, filter(None, [daemon.config_file])), *daemon.files),
+        network_range=config.services.network.range,
+        network_port=config.services.network.port,
+        has_peers=isinstance(config.cluster, Raft),
     )
     checks = await check_node(**asdict(subject))
     # The checks of a start would report these again.

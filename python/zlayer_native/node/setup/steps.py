@@ -18,7 +18,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refused, ZLayerError
 from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
-from zlayer_native.node.setup.daemon import UNITS, account, is_profile_loaded
+from zlayer_native.node.setup.daemon import UNITS, account, installed, is_profile_loaded
 from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
@@ -29,6 +29,7 @@ from zlayer_native.replicas.checks.installation import check_restart
 from zlayer_native.replicas.checks.node import useradd
 from zlayer_native.replicas.checks.subject import Subject
 from zlayer_native.replicas.guard import end_guard, socket_path
+from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files.private_files import write_private
 
 #: The token for workers that the set-up of a first server leaves.
@@ -216,7 +217,7 @@ def _proxy(target: Target) -> Iterator[Step]:
 def plan_removal(role: str) -> list[Step]:
     """Return the steps that remove a daemon's units. Its data, configuration and accounts stay."""
     present = _present_units(role)
-    steps = _stop(present)
+    steps = [*_stop(present), *_remove_networks(role)]
     if (profile := ManagedFile.read(_PROFILES / _profile_name(role))).text is not None:
         if is_profile_loaded(profile.path.name):
             unload = partial(systemctl.run, "apparmor_parser", "--remove", str(profile.path))
@@ -228,6 +229,25 @@ def plan_removal(role: str) -> list[Step]:
     if role == "server" and JOIN_TOKEN.exists():
         steps.append(Step(f"delete {JOIN_TOKEN}", JOIN_TOKEN.unlink))
     return steps
+
+
+def _remove_networks(role: str) -> Iterator[Step]:
+    """A daemon removes them when it stops, but not if it has crashed."""
+    try:
+        if (daemon := installed(role)) is None:
+            return
+        guard_folder = Subject(role=role, data_dir=str(folders.data_dir_of(daemon))).guard_folder
+    except (ConfigError, OSError):  # The units of a broken daemon can still be removed.
+        return
+
+    def remove() -> None:
+        from zlayer_native.replicas.network.hub import remove_network
+
+        if not _is_listening(guard_folder):  # A guard outside the units still has replicas.
+            remove_network(guard_folder)
+
+    if Places(guard_folder).folder.exists():
+        yield Step("remove the links and rules of private networks", remove)
 
 
 def _profile_name(role: str) -> str:

@@ -18,6 +18,7 @@ from pathlib import Path
 import psutil
 
 from zlayer_native.replicas.guard import end_guard
+from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.time_limits import time_limit
 
 _PREFIX = "zlayer-"
@@ -83,6 +84,17 @@ def end_guards(data_dirs: Iterable[Path]) -> None:
     if folders:
         with ThreadPoolExecutor(1) as thread:  # The caller's may have an event loop.
             thread.submit(asyncio.run, end()).result()
+        _remove_networks(folders)
+
+
+def _remove_networks(guard_folders: Iterable[Path]) -> None:
+    """Remove the namespaces, links and rules that killed workers have left."""
+    for guard_folder in guard_folders:
+        with contextlib.suppress(OSError):
+            if Places(guard_folder).folder.exists():
+                from zlayer_native.replicas.network.hub import remove_network
+
+                remove_network(guard_folder)
 
 
 def clean_up(folder: str, started: Iterable[str]) -> None:

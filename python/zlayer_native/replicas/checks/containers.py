@@ -11,7 +11,6 @@ from pathlib import Path
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed
 from zlayer_native.replicas.containers import support
 
-_INSTALLERS = ("apt-get install -y", "dnf install -y", "zypper install -y", "apk add", "pacman -S")
 #: Settings of the kernel that turn user namespaces off at 0, and a value that turns them on.
 _SWITCHES = {"user.max_user_namespaces": 15000, "kernel.unprivileged_userns_clone": 1}
 
@@ -24,7 +23,7 @@ def is_kept_by_apparmor() -> bool:
 async def check_containers(subject: Subject) -> list[Check]:
     """Return the checks `sandboxes` and `images`."""
     if missing := [name for name in ("crun", "podman") if shutil.which(name) is None]:
-        install = _install(subject, missing)
+        install = subject.install(missing)
         images = failed("images", f"{' and '.join(missing)} must be installed", install)
         if "crun" in missing:
             return [failed("sandboxes", "crun must be installed", install), images]
@@ -46,11 +45,6 @@ async def check_containers(subject: Subject) -> list[Check]:
         return [sandboxes, failed("images", *_explained(subject, why))]
     users = "" if os.geteuid() == 0 else "; each has one user, so no subordinate ids are needed"
     return [sandboxes, passed("images", f"Podman and crun can run them{users}")]
-
-
-def _install(subject: Subject, packages: list[str]) -> str:
-    installer = next((one for one in _INSTALLERS if shutil.which(one.split()[0])), None)
-    return subject.and_restart(f"{installer} {' '.join(packages)}") if installer else ""
 
 
 def _explained(subject: Subject, why: str) -> tuple[str, str]:

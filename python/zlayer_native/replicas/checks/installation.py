@@ -89,7 +89,7 @@ def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
     if any(map(is_newer, (_PACKAGE / "__init__.py", *records))):
         yield "the package zlayer-native", True
     yield from ((file, False) for file in subject.files if is_newer(file))
-    for program in ("crun", "podman") if subject.runs_replicas else ():
+    for program in ("crun", "podman", "nft", "wg") if subject.runs_replicas else ():
         # A system package keeps the times of its build.
         if (path := shutil.which(program)) and is_newer(path, "st_ctime"):
             yield program, False

@@ -12,6 +12,7 @@ from zlayer_native.errors import IdentityError, ZLayerError
 from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.checks.containers import check_containers
 from zlayer_native.replicas.checks.installation import check_installation, check_restart
+from zlayer_native.replicas.checks.networks import check_networks
 from zlayer_native.replicas.checks.resources import check_gpus, check_limits
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 from zlayer_native.replicas.guard_program import find_guard
@@ -53,7 +54,7 @@ async def check_replicas(subject: Subject) -> list[Check]:
         found.append(check_installation(subject.replica_user))
     sandboxes, images = await check_containers(subject)
     gpus = await check_gpus(subject, runs_images=images["status"] == "ok")
-    return [*found, sandboxes, images, await check_limits(subject), gpus]
+    return [*found, sandboxes, images, *check_networks(subject), await check_limits(subject), gpus]
 
 
 def useradd(name: str) -> list[str]:

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import shlex
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, TypedDict
+
+from zlayer_native.replicas.settings import NetworkSettings
+
+_INSTALLERS = ("apt-get install -y", "dnf install -y", "zypper install -y", "apk add", "pacman -S")
 
 
 class Check(TypedDict):
@@ -52,6 +57,9 @@ class Subject:
         unit: name of its systemd unit; empty if it has none.
         pid: id of its process; 0 if it is not known to run.
         files: its configuration and unit, which it reads only when it starts.
+        network_range: `services.network.range`.
+        network_port: `services.network.port`.
+        has_peers: whether it is a server that may share networks with other servers.
     """
 
     role: str
@@ -61,6 +69,9 @@ class Subject:
     unit: str = ""
     pid: int = 0
     files: tuple[str, ...] = ()
+    network_range: str = NetworkSettings.range
+    network_port: int = NetworkSettings.port
+    has_peers: bool = False
 
     @property
     def guard_folder(self) -> Path:
@@ -71,3 +82,10 @@ class Subject:
         """Return a line that runs these commands, and then restarts the daemon if it has a unit."""
         restart = [command("systemctl", "restart", self.unit)] if self.unit else []
         return " && ".join([*commands, *restart])
+
+    def install(self, packages: list[str]) -> str:
+        """Return a line that installs system packages; empty on an unknown system."""
+        installer = next((line for line in _INSTALLERS if shutil.which(line.split()[0])), "")
+        if installer.startswith("dnf"):
+            packages = ["iproute" if name == "iproute2" else name for name in packages]
+        return self.and_restart(f"{installer} {' '.join(packages)}") if installer else ""

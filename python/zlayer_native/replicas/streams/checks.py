@@ -46,4 +46,6 @@ def _subject(driver: GuardDriver) -> Subject:
         replica_user=driver.user,
         unit=unit[1] if unit else "",
         pid=os.getpid(),
+        network_range=driver.network.range,
+        network_port=driver.network.port,
     )

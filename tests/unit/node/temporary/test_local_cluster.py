@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import fcntl
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+from zlayer_native.errors import CoreError
+from zlayer_native.node.temporary import reserved_ports
 from zlayer_native.node.temporary.leftovers import remove_leftovers
 
 
@@ -41,3 +46,12 @@ def test_the_folder_of_a_process_in_another_pid_namespace_is_kept(tmp_path: Path
         fcntl.flock(owner, fcntl.LOCK_EX)
         remove_leftovers(tmp_path)
     assert (folder / "ca.key").exists()
+
+
+def test_a_udp_port_that_is_bound_is_not_given_to_a_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.socket(type=socket.SOCK_DGRAM) as holder:
+        holder.bind(("127.0.0.1", 0))
+        port = holder.getsockname()[1]
+        monkeypatch.setattr(reserved_ports, "_PORTS", range(port, port + 1))
+        with pytest.raises(CoreError, match="no UDP port"):
+            reserved_ports.ReservedPorts().udp_port()
