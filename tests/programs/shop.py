@@ -11,7 +11,6 @@ import socket
 import ssl
 import threading
 import time
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +18,8 @@ import psutil
 
 from tests.cluster.life.machines import Machine
 from tests.cluster.life.manual import Section
+from tests.cluster.network.boot import RANGE, Boot
+from tests.cluster.network.traffic import reachable
 from tests.cluster.support.namespaces import Network, address
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
@@ -49,6 +50,7 @@ class Shop:
         self._network = network
         self.machines = {number: Machine(network, number, root) for number in (1, 2, 3)}
         self.main = self.machines[1]
+        self.boots: dict[int, Boot] = {}
         #: How many of the visitors' orders were acknowledged.
         self.ordered = 0
         self._results: list[str] = []
@@ -63,15 +65,26 @@ class Shop:
 
     def boot(self, machine: Machine) -> None:
         """Starts the daemon, which sees its machine's mirrors, and the id of a new boot."""
-        machine.path("etc/boot_id").write_text(f"{uuid.uuid4()}\n")
+        mounts = {
+            "/etc/containers/registries.conf": machine.path("etc/registries.conf"),
+            "/var/lib": machine.path("lib"),
+        }
+        boot = self.boots[machine.number] = Boot(self._network, machine.number, mounts)
+        boot.sh("mount -t tmpfs none /sys/fs/cgroup")  # The machines must not share cgroups.
         server = commands("Start the cluster")[-1].removesuffix(" &")
-        machine.start(
-            "sh -ec 'mount --bind etc/registries.conf /etc/containers/registries.conf;"
-            " mount -t tmpfs none /sys/fs/cgroup;"  # crun needs it, and `ip netns` hides it.
-            " mount --bind etc/boot_id /proc/sys/kernel/random/boot_id;"
-            f" exec {server}'"
-        )
+        machine.start(f"{shlex.join(boot.program(['env', '-C', str(machine.home)]))} {server}")
         eventually(lambda: machine.get("/health"), within=LONG_PATIENCE, what=f"{machine} answers")
+
+    def power_off(self, machine: Machine) -> None:
+        if boot := self.boots.pop(machine.number, None):
+            boot.power_off()
+        machine.power_off()
+
+    def open_ports(self, *ports: int) -> set[int]:
+        """Those that a visitor reaches on any machine. Traefik's is expected."""
+        targets = [(address(number), port) for number in self.machines for port in ports]
+        with self._network.inside(4):
+            return {port for _, port in reachable(targets, {(address(1), 443)})}
 
     def leader(self, asked: Machine) -> int:
         return asked.get("/api/v1/status")["leader"]
@@ -79,12 +92,12 @@ class Shop:
     def processes(self, *names: str) -> set[int]:
         """The ids of these programs' main processes, on all machines."""
         found = {}
-        for number in self.machines:
-            for pid in self._network.processes(number):
+        for boot in self.boots.values():
+            for process in boot.processes():
                 with contextlib.suppress(psutil.NoSuchProcess):
-                    one = psutil.Process(pid)
-                    if one.name() in names and psutil.Process(one.ppid()).name() != one.name():
-                        found[pid] = one.name()
+                    name = process.name()
+                    if name in names and psutil.Process(process.ppid()).name() != name:
+                        found[process.pid] = name
         assert set(found.values()) == set(names)
         return set(found)
 
@@ -159,6 +172,7 @@ def _prepare(machine: Machine, registry: str) -> None:
     shutil.copytree(FILES, machine.home, dirs_exist_ok=True)
     node = machine.path("node.yaml")
     text = node.read_text().replace("10.0.0.", address(0).removesuffix("0"))
+    text += f"services: {{network: {{range: {RANGE}}}}}\n"
     node.write_text(text.replace("node_id: 1", f"node_id: {machine.number}"))
     machine.path(".curlrc").write_text(f'connect-to = "::{address(1)}:"\n')
     mirrors = (_MIRROR.format(name, registry) for name in ("docker.io", "registry.example.com"))

@@ -12,12 +12,13 @@ import pytest
 
 from tests.cluster.containers.registry import Registry
 from tests.cluster.life.machines import Machine
+from tests.cluster.network.images import push_postgres
 from tests.cluster.support.namespaces import Network, address, why_not
 from tests.folders import paths_below
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.programs.shop import DOWNLOADS, FILES, Shop, commands
-from tests.programs.shop_images import push_postgres, push_shop
+from tests.programs.shop_images import push_shop
 from tests.requirements import require
 from zlayer_native.client.http.paths import NODES
 
@@ -28,6 +29,7 @@ _PROGRAMS = ("busybox", "crun", "docker-compose", "docker-registry", "podman", "
 @pytest.fixture
 def shop(root: Path) -> Iterator[Shop]:
     require(ip="iproute2", hostname="hostname", curl="curl", openssl="openssl")
+    require(nft="nftables", nsenter="util-linux", wg="wireguard-tools")
     require(by=_SET_UP, postgres="postgresql", setpriv="util-linux", **{n: n for n in _PROGRAMS})
     wheels = DOWNLOADS / "wheels"
     assert any(wheels.glob("psycopg_binary-*")), f"no packages; `make {_SET_UP}` downloads them"
@@ -43,7 +45,7 @@ def shop(root: Path) -> Iterator[Shop]:
         made = Shop(network, root, registry.host)
         for machine in made.machines.values():
             cleanup.callback(machine.print_log)
-            cleanup.callback(machine.power_off)
+            cleanup.callback(made.power_off, machine)
         yield made
 
 
@@ -52,6 +54,7 @@ def shop(root: Path) -> Iterator[Shop]:
 @pytest.mark.timeout(2400)
 def test_the_tutorial(shop: Shop) -> None:
     _deploy(shop)
+    assert shop.open_ports(443, 5432, 8000) == {443}
     untouched = shop.processes("postgres", "traefik")
     steps = (_release, _roll_back, _crash, _change_the_password, _kill_the_leader)
     for step in (*steps, _fail_a_migration, _drain):
@@ -190,7 +193,7 @@ def _check_orders(shop: Shop) -> None:
 
 def _reboot(shop: Shop) -> None:
     (node,) = _nodes(shop, "db")
-    shop.machines[node].power_off()
+    shop.power_off(shop.machines[node])
     shop.boot(shop.machines[node])
 
 
@@ -209,5 +212,9 @@ def _remove_all(shop: Shop) -> None:
     assert has_data()
     shop.follow("Remove it", 1)
     eventually(lambda: not has_data(), within=LONG_PATIENCE, what="the data is deleted")
-    # Killed, it would leave its files on the real machine.
     shop.main.run("zlayerd service rm ingress --yes --wait")
+
+    def left() -> list[str]:
+        return [item for boot in shop.boots.values() for item in boot.leftovers()]
+
+    eventually(lambda: not left(), within=LONG_PATIENCE, what=lambda: f"left: {left()}")
