@@ -414,6 +414,10 @@ bench-runs-compare: build-release ## Separate runs here, in Nomad and in Slurm, 
 bench-containers: build-release test-programs-setup ## Starts, arrays and idle memory of containers beside `podman run`, in turns; needs root
 	$(BIN)/python benches/containers.py
 
+.PHONY: bench-network
+bench-network: build-release system-packages test-programs-setup ## Rates, starts and memory in a private network, beside the host's and `podman run`, in turns; needs root
+	$(BIN)/python benches/network.py
+
 .PHONY: bench-streams
 bench-streams: build-release ## logs -f, exec, cp and run beside polling and OpenSSH, in turns; needs openssh-server
 	$(BIN)/python benches/streams.py
