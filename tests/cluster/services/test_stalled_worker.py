@@ -1,8 +1,9 @@
-"""A guard that hangs and then dies, behind a follower. The rules are in `job_tests/stalls.rs`."""
+"""A guard or a daemon that hangs. The rules are in `job_tests/stalls.rs`."""
 
 from __future__ import annotations
 
 import json
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -56,3 +57,27 @@ def test_a_hanging_guard_and_its_death_are_seen_through_a_change_of_leader(tmp_p
         wait_for(lambda: replicas() == [("healthy", 1)], "the replica has been restarted")
         wait_for(lambda: incidents() == ["guard_died", "stall_ended", "stalled"], "all is recorded")
         assert running.leader().metric("zlayer_nodes_stalled") == 0
+
+
+def test_replicas_serve_again_after_their_daemon_has_hung_beyond_its_lease(tmp_path: Path) -> None:
+    with servers(tmp_path, 1, heartbeat_min_ttl=2, heartbeat_grace=3) as running:
+        server = running.leader()
+        running.start_worker("a", running.token())
+        running.wait_settled()
+
+        def wait_for(state: str) -> None:
+            def states() -> list[str]:
+                found = server.get("/api/v1/services/web")["replicas"]
+                return [replica["state"] for replica in found]
+
+            eventually(lambda: states() == [state], within=PATIENCE, what=lambda: f"{states()}")
+
+        server.client.put("/api/v1/services/web", json={"exec": ["sleep", "600"]})
+        wait_for("healthy")
+        daemon = running.started_workers["a"].process
+        daemon.signal(signal.SIGSTOP)
+        try:
+            wait_for("unknown")
+        finally:
+            daemon.signal(signal.SIGCONT)
+        wait_for("healthy")

@@ -141,11 +141,9 @@ impl EventFollower {
             EventKind::DrainStarted => self.set_draining(node, true),
             EventKind::DrainStopped => self.set_draining(node, false),
             // The worker connects again at once, and its hello is judged by the new record.
-            EventKind::MachineChosen => {
-                self.sessions
-                    .registry
-                    .each_of(node, |connection| connection.end(SessionRefusal::Aged));
-            }
+            EventKind::MachineChosen => self.have_reconnect(node),
+            // The leader has forgotten how its replicas are. Only a new session makes a worker that hung repeat its report.
+            EventKind::Unreachable if self.has_replicas(node) => self.have_reconnect(node),
             // The leader has recorded the leaving that was reported here.
             EventKind::Left if !self.sessions.leases.engine.is_leader() => {
                 self.sessions.registry.each_of(node, Connection::note_left);
@@ -198,6 +196,16 @@ impl EventFollower {
             | EventKind::FilesDeleted
             | EventKind::Conflict => {}
         }
+    }
+
+    fn has_replicas(&self, node: NodeId) -> bool {
+        self.sessions.common.state.with_state(|state| {
+            state.assignments(node).is_some_and(|assigned| !assigned.fences().is_empty())
+        })
+    }
+
+    fn have_reconnect(&self, node: NodeId) {
+        self.sessions.registry.each_of(node, |connection| connection.end(SessionRefusal::Aged));
     }
 
     fn remove_node(&self, node: NodeId) {
