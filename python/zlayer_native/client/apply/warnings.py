@@ -9,6 +9,7 @@ from zlayer_native.client.apply.inherited_volumes import warn_of_inherited
 from zlayer_native.client.apply.parts import Part
 from zlayer_native.model.workload.image_health import CHECK_NOT_RUN
 from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
+from zlayer_native.model.workload.network import swapped_warnings, unreachable_warning
 from zlayer_native.model.workload.variables import address_warning, addresses_used
 
 
@@ -18,6 +19,8 @@ async def add_warnings(backend: ApplyBackend, parts: Sequence[Part]) -> None:
     for part in parts:
         part.warnings += await _address_warnings(backend, by_name, part)
         part.warnings += _image_warnings(part)
+        own = part.workload
+        part.warnings += swapped_warnings(getattr(own, "publish", ()), own.ports.values())
     await warn_of_inherited(backend, parts)
 
 
@@ -26,14 +29,19 @@ async def _address_warnings(
 ) -> list[str]:
     """Warn of addresses that a part's needs won't give once all parts are applied."""
     own, warnings = part.workload, []
-    for need in (name for name in own.needs if addresses_used(own, name)):
+    for need in own.needs:
         other = parts.get(need)
+        if not (other or own.network or addresses_used(own, need)):
+            continue  # It would take a request, and a job may have a thousand needs.
         found = other.current if other else await find(backend, "services", need)
         needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
         if other:  # Without `replicas`, a service keeps its number.
-            needed |= other.workload.model_dump(include={"kind", "ports", "network"})
+            needed |= other.workload.model_dump(
+                include={"kind", "ports", "network", "publish", "route"}
+            )
             needed |= other.workload.model_dump(include={"replicas"}, exclude_none=True)
-        if warning := address_warning(own, need, needed):
+        warning = address_warning(own, need, needed) if addresses_used(own, need) else None
+        if warning := warning or unreachable_warning(own.network, need, needed):
             warnings.append(warning)
     return warnings
 

@@ -108,3 +108,25 @@ def published_from_spec(spec: Mapping[str, Any]) -> list[str]:
         )
         for item in (spec.get("network") or {}).get("publish", ())
     )
+
+
+def unreachable_warning(networks: Iterable[str], need: str, needed: Mapping[str, Any]) -> str:
+    """Warn if nothing leads from these networks to a needed service, given by its file's keys."""
+    theirs = needed.get("network") or ()
+    theirs = [theirs] if isinstance(theirs, str) else theirs
+    is_open = not theirs or needed.get("publish") or needed.get("route")
+    if is_open or needed["kind"] == "job" or {*networks} & {*theirs}:
+        return ""
+    return f"warning: it can't connect to {need}, which it needs: add {theirs[0]} to its `network`"
+
+
+def swapped_warnings(publish: Iterable[str], ports: Iterable[object]) -> list[str]:
+    """Warn of each mapping that has a declared port on the node's side, and none on its own."""
+    declared = {*ports}
+    return [
+        f"warning: `publish` leads from port {mapping.port} of the node to port {mapping.target},"
+        f' which is not among its `ports`: did you mean "{mapping.target}:{mapping.port}"?'
+        for text in publish
+        for mapping in parse_published(text)
+        if mapping.port in declared and mapping.target not in declared
+    ]

@@ -30,8 +30,8 @@ def _as_list(value: object) -> object:
 
 
 def _network_name(name: str) -> str:
-    if name == "host":
-        why = "this would be a private network that is named host"
+    if name in ("host", "none"):
+        why = f"this would be a private network that is named {name}"
         raise field_error(why, "another name; for the node's own network, leave the key out")
     return _not_localhost(name)
 

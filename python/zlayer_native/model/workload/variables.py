@@ -127,7 +127,7 @@ def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> 
         why = "is a job, and has no address"
     elif networks and not is_near:
         why = f"is in a private network that this {service.noun} is not in: add it to `network`"
-    elif (count := needed.get("replicas") or 1) > 1 and not is_near:
+    elif (count := needed.get("replicas") or 1) > 1:
         why = f"has {count} replicas, and gives new dependants no address; use a route or discovery"
     else:
         used, why = used - {*given}, f"gives only {_listed(given)}"

@@ -13,7 +13,11 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of, job_to_spec
 from zlayer_native.model.services import Service, parse_service, to_spec
 from zlayer_native.model.services.spec import normalized
-from zlayer_native.model.workload.network import declared_ports
+from zlayer_native.model.workload.network import (
+    declared_ports,
+    swapped_warnings,
+    unreachable_warning,
+)
 from zlayer_native.model.workload.variables import address_warning
 
 
@@ -71,6 +75,7 @@ def test_a_replica_leaves_the_endpoints_before_it_stops():
     [
         ({"image": None, "exec": ["a"]}, "network.*image or sandbox"),
         ({"network": "host"}, "leave the key out"),
+        ({"network": "none"}, "named none"),
         ({"network": [*"abcdefghi"]}, "at most 8"),
         ({"network": None, "aliases": "a"}, "aliases.*network: NAME"),
         ({"network": None, "publish": 80}, "publish.*network: NAME"),
@@ -111,6 +116,17 @@ def test_a_job_has_only_a_network():
 
 def test_the_address_of_a_need_works_only_in_its_network():
     web = service(needs=["db"], env={"URL": "${DB_HOST}"})
-    needed = {"kind": "service", "ports": {}, "replicas": 2}
+    needed = {"kind": "service", "ports": {}}
+    several = needed | {"network": "shop", "replicas": 2}
+    assert "has 2 replicas" in str(address_warning(web, "db", several))
     assert address_warning(web, "db", needed | {"network": "shop"}) is None
     assert "add it to `network`" in str(address_warning(web, "db", needed | {"network": ["a"]}))
+
+
+def test_a_need_that_nothing_leads_to_and_swapped_ports_are_warned_of() -> None:
+    db = {"kind": "service", "network": "shop"}
+    assert "add shop to its `network`" in unreachable_warning(["other"], "db", db)
+    for change in ({"network": ["other"]}, {"network": ()}, {"publish": ["1"]}, {"kind": "job"}):
+        assert not unreachable_warning(["other"], "db", db | change)
+    (warning,) = swapped_warnings(["80:8083", "8080:80", "9000"], [80, "auto"])
+    assert 'did you mean "8083:80"?' in warning
