@@ -6,6 +6,7 @@ use std::sync::Arc;
 use zlayer_core::advice::Explanation;
 use zlayer_core::qualified_name::local_name;
 use zlayer_core::record::NodeId;
+use zlayer_core::rollout::WaitFor;
 use zlayer_core::scheduling::{Planner, ServiceMemory};
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::MonoMs;
@@ -111,7 +112,8 @@ impl<'a> Judge<'a> {
             }
             return Some(format!("no contact with the worker of {}", named(replica)).into());
         }
-        let has_wait = !memory.waits.is_empty() && !service.rollout.keeps_trying();
+        let first = memory.waits.first().filter(|wait| !matches!(wait.what, WaitFor::Decision(_)));
+        let has_wait = first.is_some() && !service.rollout.keeps_trying();
         let waiting = if has_wait { "waiting for " } else { "" };
         message(fleet, service, memory, self.now).map(|message| message.after(waiting))
     }
