@@ -57,9 +57,9 @@ class OpenPort(TypedDict):
     """A published port on the node."""
 
     declared: PublishedPort
-    """As its newest replica there declares it."""
+    """As its oldest replica there declares it."""
     targets: list[ReplicaPort]
-    """Where new connections go."""
+    """Where new connections go. Without any, it is not open yet, or no longer."""
     fences: list[int]
     """Fences of the replicas that need it."""
     is_inherited: bool
@@ -97,6 +97,8 @@ class NetworkMap(TypedDict):
     """Their networks, by qualified name."""
     services: list[ServiceAddress]
     """The services in those."""
+    lost: list[str]
+    """Replicas on lost nodes whose services have other targets. Connections to them are ended."""
     routed: list[ReplicaPort]
     """The ports of routes, which nodes may reach."""
     published: list[OpenPort]

@@ -58,7 +58,7 @@ class Hub:
         self._file = places.folder / "wanted.json"
         self._uplink = Uplink(places, settings.mtu)
         self._tunnel = Tunnel(places, settings, private_key)
-        self._reservations = Reservations()
+        self._reservations = Reservations(settings.port)
         self._applied: Wanted | None = None
         self._rules = ""
         #: The replicas whose links this process has set up.

@@ -17,7 +17,8 @@ _Key = tuple[str, int, bool]
 class Reservations:
     """A bound socket for each published port. No traffic passes through them."""
 
-    def __init__(self) -> None:
+    def __init__(self, tunnel_port: int) -> None:
+        self._tunnel_port = tunnel_port
         self._sockets: dict[_Key, socket.socket] = {}
 
     def hold(self, ports: Sequence[OpenPort]) -> tuple[list[PublishedPort], dict[int, str]]:
@@ -27,17 +28,25 @@ class Reservations:
             self._sockets.pop(key).close()
         opened, refusals = [], dict[int, str]()
         for key, port in wanted.items():
-            if port["is_inherited"]:
-                if held := self._sockets.pop(key, None):
-                    held.close()
-                opened += [port["declared"]] if port["targets"] else []
-                continue
             try:
-                self._sockets[key] = self._sockets.get(key) or _bind(*key)
-                opened.append(port["declared"])
+                self._reserve(key, is_inherited=port["is_inherited"])
+                opened += [port["declared"]] if port["targets"] else []
             except OSError as error:
                 refusals |= dict.fromkeys(port["fences"], _refusal(key, error))
         return opened, refusals
+
+    def _reserve(self, key: _Key, *, is_inherited: bool) -> None:
+        address, port, is_udp = key
+        if is_udp and port == self._tunnel_port:
+            raise OSError(errno.EPERM, "it is this node's services.network.port: publish another")
+        if is_inherited and key in self._sockets:
+            self._sockets.pop(key).close()
+        if key in self._sockets:
+            return
+        if is_inherited or any(held[1:] == key[1:] for held in self._sockets):
+            _bind(address, 0, is_udp).close()  # Another version has the port, so try the address.
+        else:
+            self._sockets[key] = _bind(*key)
 
 
 def _key(port: PublishedPort) -> _Key:
@@ -63,5 +72,7 @@ def _refusal(key: _Key, error: OSError) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"published port {port} is in use by another process: stop that, or publish another"
     if error.errno == errno.EADDRNOTAVAIL:
-        return f"published port {port}: this node has no address {address}: set place.node"
+        return (
+            f"published port {port}: this node has no address {address}: correct it, or place.node"
+        )
     return f"published port {port}: {error.strerror}"

@@ -49,7 +49,10 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     """Return the file that replaces all rules of the hub."""
     private, host = range_of(node), node["host"]
     own = [replica["address"] for replica in network_map["replicas"]]
+    known = _set([node["hub"], *sorted(_members(network_map))])
     refuse = [
+        # An ingress may know of a replica before the map does.
+        f"{_FROM_HOST} ip saddr {host} ip daddr != {known} drop",
         # Another node may have a newer map. It tries again if it gets no answer.
         f'iifname != "{REPLICA_LINK}*" iifname != "{UPLINK}" drop',
         "meta l4proto tcp reject with tcp reset",
@@ -122,7 +125,7 @@ def stale_flows(before: NetworkMap, after: NetworkMap) -> Iterator[tuple[int, in
 
     A TCP connection may finish at a replica that gets no new ones. A UDP flow would never leave it.
     """
-    gone = _members(before) - _members(after)
+    gone = (_members(before) - _members(after)) | ({*after["lost"]} - {*before["lost"]})
     yield from ((_number(address), _NUMBER) for address in gone)
     for address in {address for _, address in _targets(before) - _targets(after)} - gone:
         yield _number(address) | _UDP, _NUMBER | _UDP

@@ -19,6 +19,8 @@ pub struct NetworkMap {
     pub networks: BTreeMap<String, NetworkMembers>,
     /// The services in those.
     pub services: Vec<ServiceAddress>,
+    /// Replicas on lost nodes whose services have other targets. Connections to them are ended.
+    pub lost: Vec<Ipv4Addr>,
     /// The ports of routes, which nodes may reach.
     pub routed: Vec<ReplicaPort>,
     /// Its published ports.
@@ -85,9 +87,9 @@ pub struct ReplicaPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct OpenPort {
-    /// As its newest replica there declares it.
+    /// As its oldest replica there declares it.
     pub declared: PublishedPort,
-    /// Where new connections go.
+    /// Where new connections go. Without any, it is not open yet, or no longer.
     pub targets: Vec<ReplicaPort>,
     /// Fences of the replicas that need it.
     pub fences: Vec<u64>,

@@ -7,9 +7,9 @@ use super::document::{
     LocalReplica, NetworkMap, NodeAddresses, OpenPort, ReplicaPort, ServiceAddress, TunnelPeer,
 };
 use crate::network_support::{NetworkSupport, NodeNetwork};
-use crate::project::sibling;
+use crate::project::{DEFAULT, project_of, sibling};
 use crate::record::{Liveness, NodeId};
-use crate::service::{ReplicaRecord, ServiceRecord, Spec};
+use crate::service::{PublishedPort, ReplicaRecord, ServiceRecord, Spec};
 use crate::state::State;
 
 const RANGE_FULL: &str = "the range of private addresses is full: run fewer replicas in networks";
@@ -116,6 +116,8 @@ impl<'a> Neighbourhood<'a> {
             if self.liveness(node) != Some(Liveness::Ready) {
                 fences.clear();
             }
+            // What one project runs must not make another's services degraded.
+            fences.retain(|fence| !self.is_foreign_ingress(other, *fence));
             match peers.entry(node).or_insert_with(|| self.peer(own, node)) {
                 Ok(peer) => {
                     peer.replicas.extend(address);
@@ -145,8 +147,17 @@ impl<'a> Neighbourhood<'a> {
         let shared = self.shared(other.service, other.spec);
         let neighbours = shared.iter().flat_map(|name| &self.networks[name]);
         let proxies = self.ingresses.iter().filter(|_| private_route(other.spec).is_some());
-        let proxied = self.routed.iter().filter(|_| other.spec.is_ingress());
-        neighbours.chain(proxies).chain(proxied).copied().collect()
+        let backends = self.routed.iter().filter(|_| other.spec.is_ingress());
+        neighbours.chain(proxies).chain(backends).copied().collect()
+    }
+
+    /// Whether a replica is the ingress of a project, and the node's replica with this fence is not in that.
+    fn is_foreign_ingress(&self, other: Placed<'_>, fence: u64) -> bool {
+        let project = project_of(&other.service.name);
+        let own = || self.state.assigned_version(self.node, fence);
+        other.spec.is_ingress()
+            && project != DEFAULT
+            && own().is_none_or(|(service, _)| project_of(&service.name) != project)
     }
 
     fn liveness(&self, node: NodeId) -> Option<Liveness> {
@@ -207,12 +218,23 @@ impl<'a> Neighbourhood<'a> {
                 }
             }
         }
-        let reached = placed(service).filter(|other| !self.shared(service, other.spec).is_empty());
-        let targets = self.targets(reached.collect(), endpoints).into_iter();
-        let targets = targets.filter_map(|target| Some(own.address(target.replica.host_number?)));
-        map.services.push(ServiceAddress { address, targets: targets.collect() });
+        let address_of = |other: &Placed<'_>| Some(own.address(other.replica.host_number?));
+        let has_way = |other: &Placed<'_>| {
+            let node = other.replica.grant.node;
+            !self.shared(service, other.spec).is_empty()
+                && (node == self.node || self.peer(own, node).is_ok())
+        };
+        let reached: Vec<_> = placed(service).filter(has_way).collect();
+        let targets = self.targets(reached.clone(), endpoints);
+        if !targets.iter().any(|target| self.is_lost(target)) {
+            map.lost
+                .extend(reached.iter().filter(|other| self.is_lost(other)).filter_map(address_of));
+        }
+        let targets = targets.iter().filter_map(address_of).collect();
+        map.services.push(ServiceAddress { address, targets });
     }
 
+    /// Each address of a port is listed by itself, the oldest first: a version whose address is wrong must not close another's.
     fn add_published(
         &self,
         map: &mut NetworkMap,
@@ -223,19 +245,25 @@ impl<'a> Neighbourhood<'a> {
         let mut local: Vec<_> =
             placed(service).filter(|other| other.replica.grant.node == self.node).collect();
         local.sort_by_key(|other| other.replica.fence);
-        for &declared in local.iter().rev().flat_map(|other| other.spec.published()) {
-            if map.published.iter().any(|open| open.declared.claim() == declared.claim()) {
+        let taken: BTreeSet<_> = map.published.iter().map(|open| open.declared.claim()).collect();
+        for &declared in local.iter().flat_map(|other| other.spec.published()) {
+            let has_claim = |port: &PublishedPort| port.claim() == declared.claim();
+            let is_same =
+                |port: &PublishedPort| has_claim(port) && port.address == declared.address;
+            if taken.contains(&declared.claim())
+                || map.published.iter().any(|open| is_same(&open.declared))
+            {
                 continue;
             }
             let port_of = |other: &Placed<'_>| {
-                let mut all = other.spec.published().iter();
-                let port = all.find(|port| port.claim() == declared.claim())?.target;
+                let port = other.spec.published().iter().find(|port| is_same(port))?.target;
                 Some(ReplicaPort { address: own.address(other.replica.host_number?), port })
             };
             let holds_port = |other: &Placed<'_>| other.spec.has_fixed_port(declared.port);
-            let serving =
-                local.iter().filter(|other| port_of(other).is_some() || holds_port(other));
-            let targets = self.targets(serving.copied().collect(), endpoints);
+            let rivals = local
+                .iter()
+                .filter(|other| other.spec.published().iter().any(has_claim) || holds_port(other));
+            let targets = self.targets(rivals.copied().collect(), endpoints);
             let publishing = local.iter().filter(|other| port_of(other).is_some());
             map.published.push(OpenPort {
                 declared,
@@ -246,7 +274,14 @@ impl<'a> Neighbourhood<'a> {
         }
     }
 
-    /// Choose where new connections go: to endpoints; without any, to replicas that may become one; at last to those that stop.
+    fn is_lost(&self, other: &Placed<'_>) -> bool {
+        let node = other.replica.grant.node;
+        node != self.node
+            && !matches!(self.liveness(node), Some(Liveness::Ready | Liveness::Suspect))
+    }
+
+    /// Choose where new connections go: to endpoints; without any, to replicas that may become one; then to those that stop.
+    /// The last are those of a lost node, of which only the daemon may be gone.
     fn targets<'s>(&self, mut all: Vec<Placed<'s>>, endpoints: &BTreeSet<u64>) -> Vec<Placed<'s>> {
         let serves =
             |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;
@@ -257,13 +292,13 @@ impl<'a> Neighbourhood<'a> {
                 && slot.any(|earlier| earlier.fence < other.replica.fence && serves(earlier))
         };
         let rank = |other: &Placed<'_>| {
-            (other.replica.stopping, !serves(other.replica), is_unproven(other))
+            (
+                self.is_lost(other),
+                other.replica.stopping,
+                !serves(other.replica),
+                is_unproven(other),
+            )
         };
-        all.retain(|other| {
-            let node = other.replica.grant.node;
-            node == self.node
-                || matches!(self.liveness(node), Some(Liveness::Ready | Liveness::Suspect))
-        });
         let best = all.iter().map(rank).min();
         all.retain(|other| Some(rank(other)) == best);
         all

@@ -54,13 +54,9 @@ impl<'a> Places<'a> {
                 (predecessors.get(&slot).copied(), self.home_of(slot, version));
             let seeker = Seeker { slot, predecessor, home };
             let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
-            // Visitors know a published port by its node's address.
-            let published_on = home.filter(|home| {
-                !spec.published().is_empty()
-                    && !avoid.contains_key(home)
-                    && own.iter().all(|leaving| leaving.departure != Departure::Unknown)
-                    && self.fleet.fits_after(service.id, &demand, *home, &avoid, own)
-            });
+            let publishes = !spec.published().is_empty();
+            let published_on = home
+                .filter(|home| publishes && self.keeps_port(*home, &seeker, &demand, &avoid, own));
             match node_of(service, slot, spec, self.fleet, self.plan.view).or(published_on) {
                 Some(node) => self.find_on(node, version, &demand, &avoid, &seeker, own),
                 None if self.awaits_home(&seeker, &demand, &avoid, &gone) => {
@@ -83,6 +79,24 @@ impl<'a> Places<'a> {
         let mut left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
         left.retain(|seeker| !self.start_again(seeker, version, &demand, &avoid));
         self.make_room(&demand, &left, &succession);
+    }
+
+    /// Whether a slot with a published port stays on its node, by whose address visitors know that. A failure there does not
+    /// move it while its predecessor serves them.
+    fn keeps_port(
+        &mut self,
+        home: NodeId,
+        seeker: &Seeker<'_>,
+        demand: &Demand,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        own: &[Outgoing<'_>],
+    ) -> bool {
+        let is_served = seeker.predecessor.is_some_and(|replica| {
+            replica.grant.node == home && self.plan.replica(replica, self.fleet).serves()
+        });
+        (is_served || !avoid.contains_key(&home))
+            && own.iter().all(|leaving| leaving.departure != Departure::Unknown)
+            && self.fleet.fits_after(self.plan.service.id, demand, home, &BTreeMap::new(), own)
     }
 
     /// Return the slots that the project's quota has room for. In the others, the predecessor stops first if that makes room.

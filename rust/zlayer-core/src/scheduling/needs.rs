@@ -260,20 +260,14 @@ impl NeedsLook<'_> {
         let first = self.serving(needed).into_iter().filter(|(slot, _)| *slot == 0);
         let addresses = first.filter_map(|(_, replica)| {
             let spec = needed.spec(replica.version).ok()?;
-            let mut ports = spec.ports_by_name(&replica.grant.ports);
-            if let Some(network) = &spec.network {
-                let own = &service.spec(service.declared()).ok()?.network;
-                if own.as_ref().is_some_and(|own| own.common_with(network).is_some()) {
-                    return Some(Address { host: name.to_owned(), ports });
-                }
-                // From outside, only the published ones can be reached.
-                let published = |(name, inner)| {
-                    Some((name, network.publish.iter().find(|port| port.target == inner)?.port))
-                };
-                ports = ports.into_iter().filter_map(published).collect();
-            }
+            let ports = spec.ports_by_name(&replica.grant.ports);
             let host = self.fleet.reachability.address(replica.grant.node).to_owned();
-            Some(Address { host, ports })
+            let Some(network) = &spec.network else { return Some(Address { host, ports }) };
+            let own = &service.spec(service.rollout.target()).ok()?.network;
+            Some(match own.as_ref().and_then(|own| own.common_with(network)) {
+                Some(_) => Address { host: name.to_owned(), ports },
+                None => network.seen_from_outside(Address { host, ports }),
+            })
         });
         let mut addresses: Vec<Address> = addresses.collect();
         let still_serves = known.is_some_and(|known| addresses.contains(known));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
 use crate::labels::{NAME_RULE, is_name};
+use crate::needs::Address;
 use crate::network_support::Ipv4Text;
 use crate::placement::{Demand, PortDemand};
 
@@ -81,6 +82,18 @@ impl Network {
     /// Return a network that both are in, if they are of one project.
     pub(crate) fn common_with(&self, other: &Self) -> Option<&String> {
         self.names.iter().find(|name| other.names.contains(name))
+    }
+
+    /// Turn a node's address and a replica's own ports into what is published of them.
+    pub(crate) fn seen_from_outside(&self, Address { host, ports }: Address) -> Address {
+        let only_at = self.publish.iter().map(|port| port.address.map(|at| at.0)).min().flatten();
+        let open = self.publish.iter().filter(|port| port.address.map(|at| at.0) == only_at);
+        let published = |(name, inner)| {
+            let all = open.clone().filter(|port| port.target == inner);
+            Some((name, all.min_by_key(|port| port.udp)?.port))
+        };
+        let ports = ports.into_iter().filter_map(published).collect();
+        Address { host: only_at.map_or(host, |at| at.to_string()), ports }
     }
 
     pub(super) fn check(&self) -> Result<(), ServiceError> {

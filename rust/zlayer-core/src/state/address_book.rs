@@ -26,6 +26,13 @@ impl AddressBook {
         self.last == 0
     }
 
+    /// Go on half a cycle later, after a restore: the next numbers may have been given since the backup.
+    pub(super) fn skip(&mut self) {
+        if !self.is_empty() {
+            self.last = self.last.wrapping_add(1 << 15).max(1);
+        }
+    }
+
     /// Give the next number that is not `used`. Some programs take addresses that end in 0 or 255 for broadcasts.
     pub(super) fn take(&mut self, used: &mut BTreeSet<HostNumber>) -> Option<HostNumber> {
         let cycle = (1..=u16::MAX).map(|step| self.last.wrapping_add(step));

@@ -83,6 +83,7 @@ impl State {
         let holds_causes = self.all_hold(crate::service::STOP_CAUSES_LEVEL);
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
+        Arc::make_mut(&mut self.address_book).skip();
         self.volumes.restore();
         self.restore_disks();
         for service in self.services.values_mut() {

@@ -169,7 +169,7 @@ async fn a_report_out_of_sequence_is_refused_and_renews_nothing() {
         let worker = Worker::dial(&cluster, &leaf).await.unwrap();
         let second = ReportStatusRequest { seq: next, ..ReportStatusRequest::default() };
         let reports = stream::iter([ReportStatusRequest { seq: 1, ..hello(7) }, second]);
-        let mut acks = worker.report(reports).await.unwrap();
+        let mut acks = Box::pin(worker.report(reports)).await.unwrap();
         assert_eq!(soon("an ack", acks.message()).await.unwrap().unwrap().seq, 1);
         let refused = soon("a refusal", acks.message()).await.unwrap_err();
         assert_eq!(refusal(&refused), SessionRefusal::Protocol, "{next}");

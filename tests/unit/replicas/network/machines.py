@@ -54,7 +54,7 @@ class Machine:
 
     def apply(self, fences, networks, **parts):
         """Applies a map in which `networks` has the fences of the members of each."""
-        lists = ("services", "routed", "published", "peers", "ingresses", "faults")
+        lists = ("services", "lost", "routed", "published", "peers", "ingresses", "faults")
         self.map = {
             **{name: [] for name in lists},
             "node": self.node,

@@ -108,7 +108,7 @@ def test_an_address_that_is_given_again_inherits_no_flow(machines):
             assert (has_mail(db), has_mail(heir)) == (False, False)
 
 
-def test_a_udp_sender_follows_the_service_and_tcp_may_finish(machines):
+def test_a_udp_sender_follows_the_service_and_tcp_may_finish_unless_it_is_lost(machines):
     node, outsider = machines
     everyone = [1, 2, 3]
     node.apply(everyone, {"shop": everyone}, services=service(2))
@@ -133,6 +133,10 @@ def test_a_udp_sender_follows_the_service_and_tcp_may_finish(machines):
         client.send(b"still")
         with listener.accept()[0] as accepted:
             assert accepted.recv(9) == b"still"
+            node.apply(everyone, {"shop": everyone}, services=service(3), lost=[address_of(2)])
+            client.send(b"lost")
+            with pytest.raises(ConnectionResetError):
+                client.recv(9)
 
 
 @pytest.mark.parametrize(
@@ -187,6 +191,16 @@ def test_a_port_of_the_host_is_not_taken_over_and_a_published_one_is_held(machin
     assert [*outcome.refusals] == [1]
     assert "published port 2222 is in use" in outcome.refusals[1]
     assert ":8080" in node.run("ss -Hltn")
+
+
+def test_a_wrong_address_and_the_tunnels_port_are_refused_and_close_nothing(machines):
+    node, outsider = machines
+    ports = [published(8080), published(8080, 2, address="192.0.2.99")]
+    ports += [published(3672, 3, udp=True), published(8080, 4, address=node.address)]
+    refusals = node.apply([1, 2], SHOP, published=ports).refusals
+    assert [*refusals] == [2, 3]
+    assert "no address 192.0.2.99" in refusals[2]
+    assert visit(outsider.host, (node.address, 8080), node.replica(1)) == outsider.address
 
 
 def test_a_range_that_overlaps_a_route_makes_nothing(machines):

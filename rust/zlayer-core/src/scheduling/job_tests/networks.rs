@@ -12,7 +12,7 @@ use crate::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
 use crate::placement::PortDemand;
 use crate::project::ProjectRecord;
 use crate::record::NodeId;
-use crate::scheduling::ReplicaCause;
+use crate::scheduling::{ReplicaCause, ReplicaState};
 use crate::service::{Network, PublishedPort, Route, ServiceVerb, Spec};
 use crate::verdict::{HealthState, ServiceFacts};
 
@@ -117,7 +117,7 @@ fn a_node_learns_only_of_its_own_networks_which_end_at_their_project() {
 }
 
 #[test]
-fn a_name_lasts_through_a_move_and_leaves_a_lost_node_without_restarting_anybody() {
+fn a_name_lasts_through_a_move_and_a_lost_lease_without_restarting_anybody() {
     let mut rig = cluster();
     let web = Spec { needs: vec!["db".into()], ..member("shop", Some(A)) };
     release(&mut rig, &[("db", member("shop", Some(B))), ("web", web)]);
@@ -127,9 +127,10 @@ fn a_name_lasts_through_a_move_and_leaves_a_lost_node_without_restarting_anybody
     assert_ne!(addresses(&rig, "db"), before);
     let web = rig.state.service("web").unwrap();
     assert_eq!((web.newest(), web.address_hosts(1).len()), (1, 0));
-    assert_eq!(Vec::from_iter(web.address_variables(1).into_values()), ["db", "80"]);
+    assert_eq!(web.address_variables(1).into_values().collect::<Vec<_>>(), ["db", "80"]);
     rig.lose(C);
-    assert_eq!(resolve(&rig, A, "db"), (address, vec![]));
+    assert_eq!(resolve(&rig, A, "db"), (address, addresses(&rig, "db")));
+    assert!(map(&rig, A).lost.is_empty());
     assert!(map(&rig, A).peers[0].fences.is_empty());
 }
 
@@ -179,6 +180,50 @@ fn a_published_port_stays_on_a_node_that_has_no_room_for_two() {
 }
 
 #[test]
+fn a_version_that_cannot_publish_neither_closes_nor_moves_the_port() {
+    let (mut rig, mut spec) = (cluster(), publishing(8080, None));
+    rig.roll_out("web", 1, spec.clone());
+    let before = map(&rig, A).published.remove(0);
+    spec.network.as_mut().unwrap().publish[0].address = Some(Ipv4Text([192, 0, 2, 9].into()));
+    spec.update.healthy_within_ms = 2_000;
+    rig.apply("web", spec);
+    for _ in 0..200 {
+        rig.commit_proposed();
+        let (mut report, now) = (rig.report_of(A), rig.follow());
+        report.unpack();
+        for new in report.replicas.iter_mut().filter(|status| status.fence > before.fences[0]) {
+            (new.state, new.cause) = (ReplicaState::Ended, Some(ReplicaCause::Unsupported));
+        }
+        rig.planner.take_reports(&rig.state, now, &[(A, report)]);
+        assert_eq!(map(&rig, A).published[0], before);
+        assert!([B, C].iter().all(|node| map(&rig, *node).replicas.is_empty()));
+        rig.tick();
+    }
+    assert_eq!(rig.state.service("web").unwrap().rollout.target(), 1);
+}
+
+#[test]
+fn connections_leave_a_lost_node_if_the_service_has_another() {
+    let mut rig = cluster();
+    rig.roll_out("db", 2, member("shop", None));
+    let [kept, lost] = [A, B].map(|node| map(&rig, node).replicas[0].address);
+    rig.lose(B);
+    assert_eq!((resolve(&rig, A, "db").1, map(&rig, A).lost), (vec![kept], vec![lost]));
+}
+
+#[test]
+fn a_dependant_outside_the_network_gets_what_is_published() {
+    for (address, host) in [(None, "10.0.0.1"), (Some(Ipv4Text(Ipv4Addr::LOCALHOST)), "127.0.0.1")]
+    {
+        let (mut rig, mut db) = (cluster(), publishing(8080, Some(A)));
+        db.network.as_mut().unwrap().publish[0].address = address;
+        release(&mut rig, &[("db", db), ("web", Spec { needs: vec!["db".into()], ..on_host(0) })]);
+        let variables = rig.state.service("web").unwrap().address_variables(1);
+        assert_eq!(variables.into_values().collect::<Vec<_>>(), [host, "8080"]);
+    }
+}
+
+#[test]
 fn a_service_publishes_the_port_that_it_had_on_the_host() {
     let mut rig = cluster();
     rig.roll_out("web", 1, on_host(8080));
@@ -196,7 +241,7 @@ fn an_ingress_reaches_the_ports_of_routes_and_says_if_it_cannot() {
     let poll = "http://127.0.0.1:1/api/v1/discovery/traefik";
     ingress.env.insert("TRAEFIK_PROVIDERS_HTTP_ENDPOINT".into(), poll.into());
     ingress.place.node = Some(C);
-    rig.roll_out("ingress", 1, ingress);
+    rig.roll_out("ingress", 1, ingress.clone());
     assert!(!serde_json::to_string(&rig.state).unwrap().contains("address_book"));
     rig.roll_out("db", 1, member("shop", Some(B)));
     assert_eq!(map(&rig, C), NetworkMap::default());
@@ -208,6 +253,9 @@ fn an_ingress_reaches_the_ports_of_routes_and_says_if_it_cannot() {
     assert_eq!((routed.len(), routed[0].port, networks.len()), (1, 80, 0));
     announce(&mut rig, C, |network| network.support = NetworkSupport::NotRoot);
     assert!([A, C].iter().all(|node| map(&rig, *node).faults[0].1.contains("root")));
+    rig.ask("ingress", ServiceVerb::Remove).unwrap();
+    rig.roll_out("red..ingress", 1, ingress);
+    assert_eq!([A, C].map(|node| map(&rig, node).faults.len()), [0, 1]);
 }
 
 #[test]
@@ -218,6 +266,7 @@ fn a_node_without_support_gets_no_replica_and_one_that_differs_no_tunnel() {
     assert_eq!((addresses(&rig, "web").len(), map(&rig, C)), (3, NetworkMap::default()));
     announce(&mut rig, B, |network| network.key.clear());
     assert!(peers(&rig, A).is_empty() && map(&rig, A).faults[0].1.contains("wireguard-tools"));
+    assert_eq!(resolve(&rig, A, "web").1.len(), map(&rig, A).replicas.len());
     announce(&mut rig, B, |network| network.range = Ipv4Text([10, 7, 0, 0].into()));
     assert!(peers(&rig, A).is_empty() && map(&rig, A).faults[0].1.contains("network.range"));
 }
