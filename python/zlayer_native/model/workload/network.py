@@ -112,8 +112,8 @@ def published_from_spec(spec: Mapping[str, Any]) -> list[str]:
 
 def unreachable_warning(networks: Iterable[str], need: str, needed: Mapping[str, Any]) -> str:
     """Warn if nothing leads from these networks to a needed service, given by its file's keys."""
-    theirs = needed.get("network") or ()
-    theirs = [theirs] if isinstance(theirs, str) else theirs
+    declared = needed.get("network") or ()
+    theirs = [declared] if isinstance(declared, str) else [*declared]
     is_open = not theirs or needed.get("publish") or needed.get("route")
     if is_open or needed["kind"] == "job" or {*networks} & {*theirs}:
         return ""

@@ -13,6 +13,8 @@ from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.network.support import run
 
 _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
+#: A Python that was built without Linux's headers lacks it.
+_AF_NETLINK = 16
 #: From linux/netlink.h and linux/netfilter/nfnetlink_conntrack.h.
 _NETLINK_NETFILTER, _CT_DELETE, _REQUEST_WITH_ACK, _CTA_MARK, _CTA_MARK_MASK = 12, 0x102, 5, 8, 21
 
@@ -75,7 +77,7 @@ def forget_flows(marks: Iterable[tuple[int, int]]) -> None:
         body = struct.pack("B3x", socket.AF_INET)
         for kind, value in ((_CTA_MARK, mark), (_CTA_MARK_MASK, mask)):
             body += struct.pack("HH", 8, kind) + value.to_bytes(4)
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
+        with socket.socket(_AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
             kernel.send(struct.pack("IHH8x", 16 + len(body), _CT_DELETE, _REQUEST_WITH_ACK) + body)
             if code := -struct.unpack_from("16xi", kernel.recv(4096))[0]:
                 raise OSError(code, f"deleting tracked connections: {os.strerror(code)}")
