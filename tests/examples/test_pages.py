@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.examples.blocks import Block, blocks
+from tests.cluster.network.boot import RANGE
+from tests.cluster.support.namespaces import Network
+from tests.examples.blocks import Block, Command, blocks
 from tests.examples.leftovers import emptied_afterwards
 from tests.examples.shell import Shell
 from tests.examples.situations import SITUATIONS
@@ -16,6 +18,7 @@ from tests.harness import Cluster
 from tests.packages import wheel
 from tests.ports import free_ports_for_replicas
 from tests.requirements import require
+from zlayer_native.replicas.network.hub import remove_network
 
 ROOT = Path(__file__).parents[2]
 PAGES = {
@@ -38,6 +41,8 @@ def _marked(mark: str) -> dict[str, list[Block]]:
 
 
 QUICK, SLOW = _marked(""), _marked("slow")
+#: Its blocks change the links and rules of their machine.
+_NETWORKS = "docs/network.md"
 
 
 @pytest.mark.parametrize("name", PAGES)
@@ -89,7 +94,7 @@ def with_worker(running: Cluster) -> Cluster:
 
 @pytest.mark.cluster
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", QUICK)
+@pytest.mark.parametrize("name", [name for name in QUICK if name != _NETWORKS])
 def test_the_blocks_of_a_page_work(
     name: str, request: pytest.FixtureRequest, tmp_path: Path
 ) -> None:
@@ -100,6 +105,24 @@ def test_the_blocks_of_a_page_work(
     with nullcontext() if cluster is None else emptied_afterwards(cluster):
         # A slow machine has time to see that a worker is Suspect, before it is Unreachable.
         _run(QUICK[name], Shell(tmp_path, cluster, ZLAYER_CLUSTER__HEARTBEAT_GRACE="10m"))
+
+
+@pytest.mark.cluster
+@pytest.mark.timeout(300)
+def test_the_blocks_on_networks_work_on_a_host_of_their_own(tmp_path: Path) -> None:
+    start = [
+        "export ZLAYER_TOKEN_FILE=data/admin.token no_proxy='*'",
+        "zlayerd server --data-dir data --http 127.0.0.1:3669 --set cluster.mode=single-node"
+        f" --set services.network.range={RANGE} --set services.stop_timeout=0 &",
+        "zlayerd status --wait 30s",
+        "zlayerd raft feature-level show | xargs | grep -E '^level ([7-9]|[0-9]{2})'",
+    ]
+    before = Block("", [Command("$", text, "") for text in start])
+    with Network(1) as network, network.inside(1):
+        try:
+            _run([before, *QUICK[_NETWORKS]], Shell(tmp_path))
+        finally:
+            remove_network(tmp_path / "work/data/services")
 
 
 @pytest.mark.cluster

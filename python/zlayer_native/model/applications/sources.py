@@ -56,7 +56,7 @@ class Sources:
             if not (found := [*self._read(path, taken)]):
                 told = f"{documents.name_of(path)}: contains no service or job"
                 if any("compose" in Path(one).name for one in self.skipped):
-                    told += "; Compose files are not read: use `zlayerd import --network`"
+                    told += "; Compose files are not read: use `zlayerd import --network FILE`"
                 raise ConfigError(told)
             for one in found:
                 self._add(one, variables)
