@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TypedDict
 
 from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
+from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.replicas.network import kernel, name_files
 from zlayer_native.replicas.network.places import REPLICA_LINK, Places
 from zlayer_native.replicas.network.reservations import Reservations
@@ -177,8 +178,8 @@ class Hub:
                 if fence not in self._attached or _link(fence) not in links:
                     self._attach(fence, address, node["hub"], has_link=_link(fence) in links)
                 outcome.attached[fence] = address
-            except OSError as error:
-                outcome.faults[fence] = str(error)
+            except Exception as error:
+                outcome.faults[fence] = text_of(error)
         self._attached = {*outcome.attached}
         with kernel.inside(self._places.hub):
             kernel.ip(*(f"link delete {name}" for name in links - {*map(_link, replicas)}))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
@@ -53,8 +53,13 @@ class Networks:
 
     def add_faults(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
         """Return the statuses, with what does not work for each replica."""
-        faults = self._keeper.faults if self._keeper else {}
-        return [_with_fault(status, faults.get(status["fence"])) for status in statuses]
+        if self._keeper is None:
+            return [*statuses]
+        faults, call = self._keeper.faults, self._driver.faults.call
+        return [
+            call(status["fence"], "checking its network", _with_fault, status, faults) or status
+            for status in statuses
+        ]
 
     async def close(self, *, removes: bool = False) -> None:
         """End the work; and remove the networks from this node, or leave them to the replicas."""
@@ -73,8 +78,8 @@ class Networks:
         return self._keeper
 
 
-def _with_fault(status: ReplicaStatus, fault: str | None) -> ReplicaStatus:
-    if fault is None:
+def _with_fault(status: ReplicaStatus, faults: Mapping[int, str]) -> ReplicaStatus:
+    if (fault := faults.get(status["fence"])) is None:
         return status
     if status["state"] == "healthy" and status.get("cause") in (None, "version"):
         return {**status, "detail": fault[:250], "cause": "network"}
