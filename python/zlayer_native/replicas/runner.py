@@ -391,6 +391,8 @@ class ServiceRunner:
                 self._unstarted[fence] = prepared
                 return
             self._check_predecessors(replica, assigned)
+            if self._networks is not None:
+                self._networks.check_ports(replica)
             # The reason of the last try stays during this one: the leader times it.
             if "cause" not in self._unstarted.get(fence, ()):
                 self._unstarted[fence] = {**_stopping(fence), "state": "starting"}

@@ -71,6 +71,13 @@ class Keeper:
         """What does not work for a replica, by its fence."""
         return self._outcome.faults | self._outcome.refusals
 
+    @property
+    def held_ports(self) -> set[int]:
+        """The TCP ports of the node that are reserved, as of the last round."""
+        published = self._tried["map"]["published"] if self._tried else ()
+        held = (port["declared"] for port in published if not port["is_inherited"])
+        return {port["port"] for port in held if not port.get("udp")}
+
     async def attach(self, fence: int, needed: Mapping[str, str]) -> tuple[str, str]:
         """Wait until a replica's namespace is ready; return its address and its host's.
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
 from zlayer_native.replicas.additions import HOSTS, Additions
+from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import activity
 from zlayer_native.replicas.network.loopback import from_inside
 from zlayer_native.replicas.network.places import Places
@@ -50,6 +51,13 @@ class Networks:
             if variables.get(variable) == at:
                 variables[variable] = from_inside(at, host)
         return additions._replace(variables=variables, private_address=address)
+
+    def check_ports(self, replica: NewReplica) -> None:
+        """Raise `CannotStart` while a fixed port is still published: the map may lag behind."""
+        fixed = {port["port"] for port in replica["spec"]["place"]["ports"]}
+        if self._keeper and (held := fixed & self._keeper.held_ports):
+            why = f"waiting until port {min(held)} is no longer published"
+            raise CannotStart(why, is_early=True)
 
     def add_faults(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
         """Return the statuses, with what does not work for each replica."""
