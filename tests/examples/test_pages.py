@@ -8,9 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.network.boot import RANGE
-from tests.cluster.support.namespaces import Network
-from tests.examples.blocks import Block, Command, blocks
+from tests.examples.blocks import Block, blocks
 from tests.examples.leftovers import emptied_afterwards
 from tests.examples.shell import Shell
 from tests.examples.situations import SITUATIONS
@@ -18,7 +16,6 @@ from tests.harness import Cluster
 from tests.packages import wheel
 from tests.ports import free_ports_for_replicas
 from tests.requirements import require
-from zlayer_native.replicas.network.hub import remove_network
 
 ROOT = Path(__file__).parents[2]
 PAGES = {
@@ -27,6 +24,8 @@ PAGES = {
 }
 #: Its commands need GPUs: `cluster/jobs/test_queue.py` runs them.
 _WITH_GPUS = "docs/queue.md"
+#: Its commands need a host of their own: `cluster/network/test_page.py` runs them.
+_WITH_NETWORKS = "docs/network.md"
 #: Lines of a page that may stand above its first example.
 _INTRODUCTION_LINES_MAX = 12
 
@@ -36,13 +35,12 @@ def _marked(mark: str) -> dict[str, list[Block]]:
     return {
         name: found
         for name, text in PAGES.items()
-        if name != _WITH_GPUS and (found := [each for each in blocks(text) if each.mark == mark])
+        if name not in (_WITH_GPUS, _WITH_NETWORKS)
+        and (found := [each for each in blocks(text) if each.mark == mark])
     }
 
 
 QUICK, SLOW = _marked(""), _marked("slow")
-#: Its blocks change the links and rules of their machine.
-_NETWORKS = "docs/network.md"
 
 
 @pytest.mark.parametrize("name", PAGES)
@@ -94,7 +92,7 @@ def with_worker(running: Cluster) -> Cluster:
 
 @pytest.mark.cluster
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", [name for name in QUICK if name != _NETWORKS])
+@pytest.mark.parametrize("name", QUICK)
 def test_the_blocks_of_a_page_work(
     name: str, request: pytest.FixtureRequest, tmp_path: Path
 ) -> None:
@@ -105,24 +103,6 @@ def test_the_blocks_of_a_page_work(
     with nullcontext() if cluster is None else emptied_afterwards(cluster):
         # A slow machine has time to see that a worker is Suspect, before it is Unreachable.
         _run(QUICK[name], Shell(tmp_path, cluster, ZLAYER_CLUSTER__HEARTBEAT_GRACE="10m"))
-
-
-@pytest.mark.cluster
-@pytest.mark.timeout(300)
-def test_the_blocks_on_networks_work_on_a_host_of_their_own(tmp_path: Path) -> None:
-    start = [
-        "export ZLAYER_TOKEN_FILE=data/admin.token no_proxy='*'",
-        "zlayerd server --data-dir data --http 127.0.0.1:3669 --set cluster.mode=single-node"
-        f" --set services.network.range={RANGE} --set services.stop_timeout=0 &",
-        "zlayerd status --wait 30s",
-        "zlayerd raft feature-level show | xargs | grep -E '^level ([7-9]|[0-9]{2})'",
-    ]
-    before = Block("", [Command("$", text, "") for text in start])
-    with Network(1) as network, network.inside(1):
-        try:
-            _run([before, *QUICK[_NETWORKS]], Shell(tmp_path))
-        finally:
-            remove_network(tmp_path / "work/data/services")
 
 
 @pytest.mark.cluster
