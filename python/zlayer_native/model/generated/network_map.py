@@ -23,7 +23,7 @@ class LocalReplica(TypedDict):
     fence: int
     """Fence of the replica."""
     address: str
-    """Its address."""
+    """Private address of the replica."""
 
 
 class NetworkMembers(TypedDict):
@@ -39,7 +39,7 @@ class ServiceAddress(TypedDict):
     """The lasting address of a service."""
 
     address: str
-    """The address."""
+    """Private address of the service."""
     targets: list[str]
     """The replicas that new connections go to."""
 

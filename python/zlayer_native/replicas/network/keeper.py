@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NetworkMap
     from zlayer_native.replicas.settings import NetworkSettings
 
-#: Seconds between two checks of the host's rules and of the tunnel. Chosen.
+#: Seconds between two checks of the host's rules and of the tunnel. It bounds the gap after a
+#: flush of those rules; each check starts a few processes.
 CHECK_SECS = 3.0
 #: Seconds until the servers are asked again after an error.
 _RETRY_SECS = 1.0

@@ -49,7 +49,7 @@ pub struct NodeAddresses {
 pub struct LocalReplica {
     /// Fence of the replica.
     pub fence: u64,
-    /// Its address.
+    /// Private address of the replica.
     pub address: Ipv4Addr,
 }
 
@@ -67,7 +67,7 @@ pub struct NetworkMembers {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ServiceAddress {
-    /// The address.
+    /// Private address of the service.
     pub address: Ipv4Addr,
     /// The replicas that new connections go to.
     pub targets: Vec<Ipv4Addr>,

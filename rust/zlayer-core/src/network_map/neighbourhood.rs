@@ -112,7 +112,7 @@ impl<'a> Neighbourhood<'a> {
                 }
                 continue;
             }
-            // The loss of a node is told by the verdicts of its own services.
+            // The loss of a node shows in the verdicts of its own services.
             if self.liveness(node) != Some(Liveness::Ready) {
                 fences.clear();
             }

@@ -11,7 +11,7 @@ use crate::needs::Address;
 use crate::network_support::Ipv4Text;
 use crate::placement::{Demand, PortDemand};
 
-/// Most networks, aliases and published ports of a service. Chosen.
+/// Most networks, aliases and published ports of a service. They bound its share of each map and rule set.
 const NETWORKS_MAX: usize = 8;
 const ALIASES_MAX: usize = 16;
 const PUBLISHED_MAX: usize = 64;

@@ -23,7 +23,8 @@ const WAIT_LIMIT: Duration = Duration::from_secs(5);
 /// Bytes of a map in one answer. Derived: below the limit of a message.
 const PAGE_BYTES: usize = 128 << 10;
 
-/// Part of a core, one in this many, that one node's looks may take; and the shortest and longest rest between two. Chosen.
+/// Part of a core, one in this many, that one node's looks may take; and the shortest and longest rest between two.
+/// The longest is well below the 2 s for which a stopping replica still serves.
 const SHARE: u32 = 100;
 const REST: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
