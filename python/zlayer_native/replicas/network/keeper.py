@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 CHECK_SECS = 3.0
 #: Seconds until the servers are asked again after an error.
 _RETRY_SECS = 1.0
+#: Seconds without an answer after which the map may be out of date. A server confirms it every 5 s,
+#: and this outlasts an election and a change of server.
+_STALE_SECS = 30.0
 #: Seconds that a round may take, and that the end of this process waits for one.
 _APPLY_SECS, _END_SECS = 120.0, 20.0
 
@@ -57,6 +60,8 @@ class Keeper:
     def __init__(self, session: Session, driver: ProcessDriver, hub: Hub) -> None:
         self._session, self._driver, self._hub = session, driver, hub
         self._map: NetworkMap | None = None
+        self._confirmed_at, self._poll_error = time.monotonic(), ""
+        self._stale_faults: dict[int, str] = {}
         self._needed: dict[str, dict[str, str]] = {}
         #: What the last round was given, and what came of it.
         self._tried: Wanted | None = None
@@ -70,7 +75,7 @@ class Keeper:
     @property
     def faults(self) -> dict[int, str]:
         """What does not work for a replica, by its fence."""
-        return self._outcome.faults | self._outcome.refusals
+        return self._stale_faults | self._outcome.faults | self._outcome.refusals
 
     @property
     def held_ports(self) -> set[int]:
@@ -120,8 +125,11 @@ class Keeper:
                     page = await client.replica_material(0, {"network_map": (digest, len(text))})
             except ZLayerError as error:
                 _log.debug("keeping the last map of the private networks", why=str(error))
+                # Asking for the whole map gets an answer at once, when there is one again.
+                text, self._poll_error = b"", str(error)
                 await asyncio.sleep(_RETRY_SECS)
                 continue
+            self._confirmed_at, self._poll_error = time.monotonic(), ""
             if page:
                 head, _, part = page.partition(b"\n")
                 new_digest, length = map(int, head.split())
@@ -154,17 +162,22 @@ class Keeper:
         try:
             self._outcome = await self._call(work)
         except Exception as error:
-            concerned = [*fences, *network_map["ingresses"]]
-            self._outcome = Outcome(faults=dict.fromkeys(concerned, text_of(error)))
+            self._outcome = Outcome(faults=_fault_for_all(network_map, text_of(error)))
             if self.faults != before:
                 log_if_unexpected(error)
-        self._tried = wanted
+        self._tried, self._stale_faults = wanted, self._faults_if_stale(network_map)
         self._round_ended.set()
         self._round_ended.clear()
         for why in {*self.faults.values()} - {*before.values()}:
             _log.warning("a private network has a fault", why=why)
         if self.faults != before or not (is_check or fences):
             self._driver.changed.set()
+
+    def _faults_if_stale(self, network_map: NetworkMap) -> dict[int, str]:
+        if time.monotonic() - self._confirmed_at < _STALE_SECS:
+            return {}
+        why = self._poll_error or "its server does not answer"
+        return _fault_for_all(network_map, f"the node's network rules may be out of date: {why}")
 
     def _alive(self) -> dict[int, int | None]:
         pids = self._driver.main_pids()
@@ -173,3 +186,8 @@ class Keeper:
     async def _call(self, work: Callable[[], _T], secs: float = _APPLY_SECS) -> _T:
         bulkhead = Bulkhead("", claims=[f"hub {self._driver.folder}"])
         return await bulkhead.call("changing the private networks", work, secs=secs)
+
+
+def _fault_for_all(network_map: NetworkMap, why: str) -> dict[int, str]:
+    fences = [replica["fence"] for replica in network_map["replicas"]]
+    return dict.fromkeys([*fences, *network_map["ingresses"]], why)

@@ -11,9 +11,11 @@ use tonic::Status;
 use zlayer_core::network_map::{Neighbourhood, NetworkMap};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
+use zlayer_raft::ProposeError;
 use zlayer_wire::v1::NetworkMapRequest;
 
 use super::caller::Caller;
+use crate::call_refusal;
 use crate::requests::ServiceSelection;
 use crate::server::services::state::Services;
 
@@ -31,7 +33,7 @@ const REST: (Duration, Duration) = (Duration::from_millis(5), Duration::from_mil
 /// Return a page of the caller's map, in the form that `NetworkMapRequest` describes; nothing if it has not changed in time.
 ///
 /// # Errors
-/// This server has no leader.
+/// This server has no leader, or has not got the endpoints from it in time.
 pub(super) async fn answer(
     caller: &Caller,
     services: &Services,
@@ -39,17 +41,30 @@ pub(super) async fn answer(
 ) -> Result<Vec<u8>, Status> {
     // A server that lags would take the worker back to an older map.
     caller.fresh().await?;
-    let page = timeout(WAIT_LIMIT, changed_page(services, caller.node_id(), request));
-    Ok(caller.until_end(page).await?.unwrap_or_default())
+    let mut is_known = false;
+    let page = changed_page(services, caller.node_id(), request, &mut is_known);
+    match caller.until_end(timeout(WAIT_LIMIT, page)).await? {
+        Ok(page) => Ok(page),
+        Err(_) if is_known => Ok(Vec::new()),
+        Err(_) => Err(call_refusal::of_error(&ProposeError::NoLeader.into())),
+    }
 }
 
-async fn changed_page(services: &Services, node: NodeId, request: NetworkMapRequest) -> Vec<u8> {
+/// Wait for a page that the worker lacks. Meanwhile, `is_known` says whether this server can compute the map.
+async fn changed_page(
+    services: &Services,
+    node: NodeId,
+    request: NetworkMapRequest,
+    is_known: &mut bool,
+) -> Vec<u8> {
     let mut events = services.common.log.watch();
     let mut feed = None;
     loop {
         events.borrow_and_update();
         let begin = Instant::now();
-        if let Some(page) = look(services, node, &mut feed).and_then(|map| page(&map, request)) {
+        let map = look(services, node, &mut feed);
+        *is_known = map.is_some();
+        if let Some(page) = map.and_then(|map| page(&map, request)) {
             return page;
         }
         sleep((begin.elapsed() * SHARE).clamp(REST.0, REST.1)).await;
