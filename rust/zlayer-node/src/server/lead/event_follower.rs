@@ -233,5 +233,7 @@ impl EventFollower {
             self.sessions.leases.load_node(node);
             self.set_draining(node, draining);
         }
+        // A lease may have expired unseen, and the leader then forgot that worker's report.
+        self.sessions.worker_reports.reset();
     }
 }

@@ -108,10 +108,11 @@ impl WorkerReports {
         self.notify.notified().await;
     }
 
-    /// Send everything again: another server leads.
+    /// Send everything again: the leader may lack it.
     pub(crate) fn reset(&self) {
         let mut inner = self.inner();
         inner.unsent = inner.newest.keys().copied().collect();
+        self.notify.notify_one();
     }
 
     /// Take the next reports for the leader.
