@@ -94,8 +94,12 @@ def _build(commit: str, venv: Path, cargo_target: Path, profile: str) -> None:
         "PATH": f"{venv / 'bin'}{os.pathsep}{os.environ['PATH']}",
         "CARGO_TARGET_DIR": str(cargo_target),
         "MATURIN_PEP517_ARGS": f"--profile {profile}",
+        # The releases' own settings differ. With the same ones, they share their dependencies.
+        "CARGO_PROFILE_DEV_OPT_LEVEL": "0",
+        "CARGO_PROFILE_DEV_DEBUG": "false",
+        "CARGO_INCREMENTAL": "0",
     }
-    pip = [str(venv / "bin" / "python"), "-m", "pip", "install", "--quiet"]
+    pip = [str(venv / "bin" / "python"), "-m", "pip", "install", "--quiet", "--no-compile"]
     for args in (
         ["--require-hashes", "-r", "requirements/dev.lock"],
         ["--no-deps", "--no-build-isolation", "--editable", "."],
