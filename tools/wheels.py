@@ -16,6 +16,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import time
 from argparse import ArgumentParser
 from dataclasses import dataclass
 from pathlib import Path
@@ -92,12 +93,14 @@ def _unpacked_sdist() -> Path:
     with tarfile.open(sdist) as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Since Python 3.11.4.
         archive.extractall(work / "source")  # noqa: S202 - it was built just now
-    # An sdist has one old time for all files: cargo would keep what it built from earlier ones.
-    for path in (work / "source").rglob("*"):
-        path.touch()
+    (source,) = (work / "source").iterdir()
+    # An sdist has one old time for all files. With the checkout's, cargo builds what has changed.
+    for path in source.rglob("*"):
+        original = _ROOT / path.relative_to(source)
+        changed = original.stat().st_mtime_ns if original.exists() else time.time_ns()
+        os.utime(path, ns=(changed, changed))
     _DIST.mkdir(exist_ok=True)
     shutil.copy2(sdist, _DIST)
-    (source,) = (work / "source").iterdir()
     return source
 
 
