@@ -271,3 +271,21 @@ def test_a_released_worker_gets_no_service_with_later_keys_until_its_upgrade(tmp
         worker.kill()
         worker = cluster.start_worker("old", None)
         eventually(lambda: nodes_of("probed") == ["old"], within=PATIENCE, what=worker.text)
+
+
+def test_a_released_worker_never_runs_a_private_service_in_its_own_network(tmp_path: Path):
+    with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
+        cluster.start_server(TODAY.zlayerd)
+        worker = cluster.start_worker("old", cluster.token(), program=release("d1e3f06e").zlayerd)
+        path, service = "/api/v1/services/db", {"exec": ["sleep", "1000"]}
+
+        def replicas() -> list[tuple[int, str]]:
+            return [(item["version"], item["state"]) for item in cluster.get(path)["replicas"]]
+
+        cluster.client.put(path, json=service).raise_for_status()
+        eventually(lambda: replicas() == [(1, "healthy")], within=PATIENCE, what=worker.text)
+        private = service | {"sandbox": True, "network": "shop"}
+        cluster.client.put(path, json=private).raise_for_status()
+        why = cluster.cli("service", "ps", "db", "--why")
+        assert "worker too old: wants feature level 7, has 6" in why
+        assert replicas() == [(1, "healthy")]
