@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use crate::event_record::{EventKind, EventRecord};
 use crate::job::HISTORY_LEVEL;
-use crate::liveness::LivenessLimits;
 use crate::node_names::NodeNames;
 use crate::placement::{Fleet, Node, ServiceId};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
@@ -24,7 +23,7 @@ use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
 use super::incidents::Incidents;
 use super::report::ReplicaStatus;
-use super::stalls::Stalls;
+use super::stalls::{Stalls, reconnect_spread_ms};
 use super::steady::Steady;
 
 /// Events read from the control state at once. Chosen.
@@ -122,10 +121,7 @@ impl FleetState {
     pub(super) fn load(&mut self, state: &State, now: MonoMs) {
         if self.seen == 0 {
             self.awaited = state.nodes().map(|node| (node.id, (now, state.last_fence()))).collect();
-            // No fewer than a majority of the servers were up.
-            let majority = state.servers().filter(|server| !server.removed).count() / 2 + 1;
-            let share = (self.awaited.len() / majority) as u64;
-            self.spread_ms = LivenessLimits::default().reconnect_spread_ms(share, u64::MAX);
+            self.spread_ms = reconnect_spread_ms(state);
         }
         self.fleet = Fleet::default();
         self.load_incidents(state, self.seen == 0);

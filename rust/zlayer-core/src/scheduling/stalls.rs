@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::report::NodeReport;
 use crate::incident::{STALL_MS, Stall};
+use crate::liveness::LivenessLimits;
 use crate::record::{Liveness, NodeId};
 use crate::state::State;
 use crate::time::MonoMs;
@@ -70,12 +71,14 @@ impl Stalls {
         let (at, index) = self.checked.replace((now, state.applied_index())).unwrap_or((now, 0));
         let lags = |node| is_behind(state, node, carried_out.get(&node).copied().unwrap_or(0));
         self.behind.retain(|node, _| lags(*node));
+        // A worker that has lost its server stays Ready while it waits for its turn to reconnect. Time counts in whole checks.
+        let limit_ms = STALL_MS + reconnect_spread_ms(state) / CHECK_MS * CHECK_MS;
         let mut overdue = Vec::new();
         for (node, waited_ms) in &mut self.behind {
             // Assignments do not reach a worker that is out of contact.
             let is_ready = state.node(*node).is_some_and(|node| node.liveness == Liveness::Ready);
             *waited_ms = if is_ready { *waited_ms + now.since(at).min(COUNTED_MS_MAX) } else { 0 };
-            if *waited_ms >= STALL_MS && !self.stalled.contains_key(node) {
+            if *waited_ms >= limit_ms && !self.stalled.contains_key(node) {
                 overdue.push(*node);
             }
         }
@@ -105,6 +108,13 @@ impl Stalls {
         };
         self.changed.insert(node);
     }
+}
+
+/// Return the longest time over which the workers of a lost server spread their reconnects, milliseconds.
+pub(super) fn reconnect_spread_ms(state: &State) -> u64 {
+    // No fewer than a majority of the servers were up.
+    let majority = state.servers().filter(|server| !server.removed).count() / 2 + 1;
+    LivenessLimits::default().reconnect_spread_ms((state.node_count() / majority) as u64, u64::MAX)
 }
 
 /// Whether a node's worker starts processes. A program that embeds one may hold the GIL for as long as it likes.

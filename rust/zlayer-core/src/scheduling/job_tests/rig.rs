@@ -97,7 +97,7 @@ impl Rig {
             name: String::new(),
             expires_ms: UnixMs(3_600_000),
             role: TokenRole::Worker,
-            uses_max: 100,
+            uses_max: 10_000,
             labels: Labels::new(),
             labels_allowed: Vec::new(),
             grants: Vec::new(),

@@ -80,6 +80,21 @@ fn a_worker_is_stalled_from_30_s_after_an_assignment_until_it_takes_it_up() {
 }
 
 #[test]
+fn a_worker_of_a_large_fleet_has_time_to_reconnect_before_it_is_stalled() {
+    let (mut rig, _) = frozen(7, &[4]);
+    rig.checks_state = false;
+    // So many reconnect within 4 s.
+    for _ in 0..2_000 {
+        rig.add_node(1, Some(7));
+    }
+    rig.workers.clear();
+    rig.pass(33_000);
+    assert_eq!(stall(&rig), None);
+    rig.pass(4_000);
+    assert_eq!(stall(&rig), Some(Stall::Daemon));
+}
+
+#[test]
 fn a_stalled_worker_degrades_the_cluster() {
     let (rig, mut survey) = (Rig::new(&[1], 0), Survey::new(&[]));
     let facts =
