@@ -118,7 +118,8 @@ def _build(source: Path, platform: Platform, profile: str) -> Path:
     run("rustup", "target", "add", platform.target)
     linked_for = platform.target + platform.zig_version
     guard = [sys.executable, "tools/build_backend.py", profile]
-    run(*guard, "cargo", "zigbuild", "--target", linked_for)
+    # maturin calls zig by another path. In one folder, each would rebuild the other's dependencies.
+    run(*guard, "cargo", "zigbuild", "--target", linked_for, "--target-dir", f"{target_dir}/guard")
     run(
         *("maturin", "build", "--zig", "--locked", "--profile", profile, "--out", out),
         *("--target", platform.target, "--compatibility", platform.tag),
