@@ -59,6 +59,8 @@ pub struct Reservations {
     pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
     /// By job and run.
     pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
+    /// Nodes on which only their holder may start, until lanes that are stopping there have ended.
+    pub(crate) clearing: BTreeSet<NodeId>,
     /// Fences of lanes whose room is needed: they get no further task.
     pub yielding: BTreeSet<u64>,
     /// Fences of lanes that are stopped for a higher priority.

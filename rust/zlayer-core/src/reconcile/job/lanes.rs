@@ -83,7 +83,8 @@ impl<'a> RunPlan<'a> {
         avoid.extend(reserved.keys().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
         let mut grants = self.fleet.place(id, demand, wanted, &avoid);
         for (node, share) in reserved {
-            if self.fleet.is_passed_over(node, demand) {
+            if self.fleet.is_passed_over(node, demand) || view.reservations.clearing.contains(&node)
+            {
                 continue;
             }
             for _ in 0..share.min(wanted - grants.len() as u32) {

@@ -48,6 +48,39 @@ fn a_stream_of_small_jobs_does_not_starve_a_gang() {
     rig.finish("small-29", 10_000);
 }
 
+/// Make a node of four cores whose lanes are slow to stop, with a large run that waits among small ones.
+fn crowded(stop_ms: u64, large: &Spec) -> Rig {
+    let mut rig = Rig::new(&[4], 300);
+    rig.workers.values_mut().for_each(|worker| worker.stop_ms = stop_ms);
+    for number in 0..20 {
+        rig.apply(&format!("small-{number}"), job(1, array(1)));
+        if number == 1 {
+            rig.pass(500);
+            rig.apply("large", large.clone());
+        }
+    }
+    rig
+}
+
+#[test]
+fn small_jobs_that_are_slow_to_stop_do_not_starve_a_large_run() {
+    for large in [job(3, array(1)), job(1, gang(3))] {
+        let mut rig = crowded(1_000, &large);
+        rig.finish("small-19", 30_000);
+        rig.finish("large", 5_000);
+        assert!(rig.starts_of("large")[0].at < rig.starts_of("small-6")[0].at);
+    }
+}
+
+#[test]
+fn lanes_that_never_end_do_not_keep_small_jobs_from_the_rest_of_their_node() {
+    let mut rig = crowded(3_600_000, &job(3, array(1)));
+    rig.pass(20_000);
+    assert!(rig.started("small-2").is_empty());
+    rig.pass(15_000);
+    assert_eq!(rig.started("small-2"), [0]);
+}
+
 #[test]
 fn small_jobs_use_what_a_waiting_run_does_not_need() {
     let mut rig = Rig::new(&[5], 0);

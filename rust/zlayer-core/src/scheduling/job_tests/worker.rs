@@ -35,6 +35,7 @@ struct RunningLane {
     /// The task that runs, and when it ends.
     running: Option<(TaskOutcome, u64)>,
     outcomes: Vec<TaskOutcome>,
+    stopping_since: Option<u64>,
     has_ended: bool,
 }
 
@@ -47,6 +48,8 @@ pub(super) struct Worker {
     pub(super) takes_stop_for_success: bool,
     /// It reports the outputs and the checkpoint of each attempt. Their hash is the lane's fence, and their size the task's index.
     pub(super) stores: bool,
+    /// Time that a lane takes to stop.
+    pub(super) stop_ms: u64,
     /// What it reports of its disk.
     pub(super) volumes: Vec<DiskVolume>,
 }
@@ -112,7 +115,8 @@ impl Worker {
                 let end = if is_fooled { TaskEnd::Succeeded } else { TaskEnd::Interrupted };
                 own.outcomes.push(TaskOutcome { end, ..task });
             }
-            own.has_ended |= item.stopping;
+            own.has_ended |=
+                item.stopping && now >= *own.stopping_since.get_or_insert(now) + self.stop_ms;
             for outcome in
                 own.outcomes.iter_mut().filter(|one| self.stores && one.end != TaskEnd::Returned)
             {

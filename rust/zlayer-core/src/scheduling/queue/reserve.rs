@@ -14,6 +14,7 @@ use super::round::{HeldLane, Round, Waiter, held_lanes};
 use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::record::NodeId;
+use crate::rollout::Stage;
 use crate::sharing::{Account, Allowances, Turns};
 
 /// Demands that are remembered as not fitting, and waiting runs for which any lane closes. Chosen: each is compared with many.
@@ -24,6 +25,9 @@ const SHORT_TASK_MICROS: u64 = 300_000;
 
 /// A run with this many new lanes gets one more at each turn. Chosen: each search passes over the nodes that the run has.
 const LANES_PER_STEP: u32 = 16;
+
+/// Longest time for which a stopping lane keeps later runs off its node, milliseconds. One that hangs must not idle the node.
+const CLEARING_MS: u64 = 30_000;
 
 /// The entry of an account that is next.
 struct Current<'a> {
@@ -90,6 +94,7 @@ impl Round<'_> {
         for level in self.queue.levels.values() {
             filling.fill(level);
         }
+        filling.note_clearing(&lanes);
         let Filling { waiters, mut reservations, mut concerned, .. } = filling;
         concerned.extend(self.preempt(&lanes, &waiters, &mut reservations));
         (reservations, concerned)
@@ -302,6 +307,31 @@ impl<'a> Filling<'a> {
             self.concerned.insert(name.clone());
         }
         granted
+    }
+
+    /// Find the nodes on which a later run would start in the room of a larger one, because a stopping lane still has its own.
+    /// If each small run began before the last had ended, that room would never be free all at once.
+    fn note_clearing(&mut self, lanes: &[HeldLane<'_>]) {
+        let Round { view, now, .. } = self.round;
+        let unstarted = self.waiters.iter().filter(|waiter| waiter.queued.is_unstarted());
+        let unstarted: BTreeMap<_, _> =
+            unstarted.map(|waiter| (waiter.position, waiter.queued)).collect();
+        for HeldLane { service, spec, grant, fence, .. } in
+            lanes.iter().filter(|lane| lane.stopping)
+        {
+            let first = self.reservations.holders.get(&grant.node);
+            let Some(first) = first.and_then(|(position, _)| unstarted.get(position)) else {
+                continue;
+            };
+            let stage = fence.and_then(|fence| view.replicas.get(&fence)).map(|seen| seen.stage);
+            let lingers =
+                matches!(stage, Some(Stage::Stopping { since }) if now.since(since) > CLEARING_MS);
+            let is_smaller = first.needed > 1 || !spec.place.covers(&first.demand);
+            if is_smaller && !lingers && !self.fleet.squeeze_in(service.id, &spec.place, grant.node)
+            {
+                self.reservations.clearing.insert(grant.node);
+            }
+        }
     }
 
     fn note_hopeless(&mut self, queued: &'a Queued) {
