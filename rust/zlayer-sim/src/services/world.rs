@@ -206,6 +206,7 @@ impl ServiceWorld {
             state: self.journal.state(),
             hosts: &self.hosts,
             planner: self.leader.as_ref().map(|leader| &leader.planner),
+            proposals: self.leader.as_ref().map(|leader| &leader.proposals),
             quiet_since: self.quiet_since,
         };
         for invariant in &mut self.invariants {

@@ -38,7 +38,11 @@ impl Invariant for Floor {
 
     fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
         for node in moment.hosts.keys() {
-            self.given_at.insert((*node, moment.cpu_given(*node)), moment.now);
+            // Room is taken from the decision on, and is free only once the log has that.
+            let proposals = moment.proposals.into_iter().flatten();
+            let starts = proposals.flat_map(|proposal| &proposal.decision.change.start);
+            let starting = starts.filter(|new| new.grant.node == *node).count() as u32;
+            self.given_at.insert((*node, moment.cpu_given(*node) + starting * LARGE), moment.now);
             if moment.state.node(*node).is_some_and(is_forced) {
                 self.forced_at.insert(*node, moment.now);
             }

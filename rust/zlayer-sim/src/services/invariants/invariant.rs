@@ -1,6 +1,6 @@
 //! What an invariant is, and what it sees.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
@@ -12,6 +12,7 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use super::super::host::Host;
 use super::super::jobs::TaskFact;
 use crate::Ms;
+use crate::services::leader::Proposal;
 
 /// Time after a node's return in which the leader may still decide as if it was lost.
 const BACK_MS: Ms = 5_000;
@@ -25,6 +26,8 @@ pub(in crate::services) struct Moment<'a> {
     pub(in crate::services) state: &'a State,
     pub(in crate::services) hosts: &'a BTreeMap<NodeId, Host>,
     pub(in crate::services) planner: Option<&'a Planner>,
+    /// The leader's decisions that are on their way into the log.
+    pub(in crate::services) proposals: Option<&'a VecDeque<Proposal>>,
     /// Time since which nothing has failed and nobody has asked for anything.
     pub(in crate::services) quiet_since: Option<Ms>,
 }

@@ -508,6 +508,7 @@ impl StaticWorld {
     ) -> Checked {
         let Some(lowest) = self.nodes.values().next() else { return Ok(()) };
         let moment = Moment {
+            proposals: None,
             now: self.now,
             state: lowest.journal.state(),
             hosts: &self.hosts,
