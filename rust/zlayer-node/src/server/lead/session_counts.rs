@@ -17,7 +17,7 @@ pub(super) fn note_servers(sessions: &Sessions) {
     let count = sessions.common.state.with_state(|state| {
         state.servers().filter(|server| !server.removed && !server.worker_addr.is_empty()).count()
     });
-    sessions.leases.engine.beats().set_servers(count as u64);
+    sessions.leases.engine.set_servers(count as u64);
 }
 
 /// Return what should move within the next second: among this server, which leads, and those that answer it, have the log and

@@ -295,8 +295,8 @@ impl Ticker {
     }
 
     fn begin(&mut self, id: LeaderId) {
-        self.sessions.leases.engine.begin_leadership(load_events(&self.sessions));
         note_servers(&self.sessions);
+        self.sessions.leases.engine.begin_leadership(load_events(&self.sessions));
         self.sessions.leases.locks.begin(self.sessions.common.clock.now());
         self.state = LeadershipState::Leader(id);
         self.settled_at = self.ticks + SETTLED_SECONDS * TICKS_PER_SECOND;

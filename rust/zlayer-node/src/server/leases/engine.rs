@@ -4,7 +4,7 @@
 //! [`BeatPath`]. Only the leader's engine decides. Each leadership begins with a new engine, counted by its
 //! generation; leases and effects of an earlier generation are void.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
@@ -47,6 +47,8 @@ pub(crate) struct SharedLiveness {
     limits: LivenessLimits,
     liveness: Mutex<LivenessEngine>,
     current: ArcSwap<Current>,
+    /// Number of servers that share the workers. It outlasts an engine, so that a new leader's first answers go by it too.
+    servers: AtomicU64,
     is_leader: AtomicBool,
     /// The present generation, for tasks that end with it; `None` while this server is not the leader.
     generations: watch::Sender<Option<Generation>>,
@@ -73,6 +75,7 @@ impl SharedLiveness {
             limits,
             liveness: Mutex::new(liveness),
             current: ArcSwap::from_pointee(Current { generation: 1, beats }),
+            servers: AtomicU64::new(1),
             is_leader: AtomicBool::new(true),
             generations: watch::channel(Some(1)).0,
             is_confirmed: Box::new(|| true),
@@ -85,6 +88,12 @@ impl SharedLiveness {
     /// The present engine's path of beats.
     pub(crate) fn beats(&self) -> Arc<BeatPath> {
         Arc::clone(&self.current.load().beats)
+    }
+
+    /// Set the number of servers that share the workers, for this engine and later ones.
+    pub(crate) fn set_servers(&self, servers: u64) {
+        self.servers.store(servers, Ordering::Relaxed);
+        self.beats().set_servers(servers);
     }
 
     /// The shortest lease that a leader gives.
@@ -174,6 +183,7 @@ impl SharedLiveness {
     /// Replace the engine by a new one of the next generation.
     fn replace(&self, liveness: &mut LivenessEngine) -> Generation {
         let (new, beats) = LivenessEngine::new(self.ttl, self.limits);
+        beats.set_servers(self.servers.load(Ordering::Relaxed));
         *liveness = new;
         let generation = self.current.load().generation + 1;
         self.current.store(Arc::new(Current { generation, beats }));
@@ -340,6 +350,18 @@ mod tests {
     use zlayer_core::record::Liveness;
 
     use super::*;
+
+    #[test]
+    fn the_first_answer_of_a_new_leader_has_the_reconnect_spread_of_one_server() {
+        let (ttl, limits) = (AdaptiveTtlConfig::default(), LivenessLimits::default());
+        let (engine, _effects) = SharedLiveness::new(Clock::new(), ttl, limits);
+        engine.set_servers(7);
+        let (liveness, epoch) = (Liveness::Ready, 1);
+        let loaded = |node| Event::Loaded { node, liveness, epoch, incarnation: 7, ttl_ms: 70_000 };
+        engine.begin_leadership((1_000..4_500).map(loaded));
+        let (_, ack) = engine.open(1_000, SessionId(1), 7).unwrap();
+        assert_eq!(ack.reconnect_spread_ms, 1_000, "500 workers, at 500 a second");
+    }
 
     #[test]
     fn a_leader_that_no_quorum_confirms_hands_out_nothing() {
