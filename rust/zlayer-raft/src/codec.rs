@@ -116,9 +116,10 @@ fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     match bytes.split_first() {
         Some((&FORMAT, body)) => rmp_serde::from_slice(body).map_err(|error| error.to_string()),
-        Some((other, _)) => {
-            Err(format!("unsupported format {other}; this version reads format {FORMAT}"))
-        }
+        Some((other, _)) => Err(format!(
+            "unsupported format {other}; this version reads format {FORMAT} in this mode. \
+             If mode raft or worker-tier, or a later release, wrote it, go back to that or use a new data_dir"
+        )),
         None => Err("it is empty".into()),
     }
 }
