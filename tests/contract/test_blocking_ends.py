@@ -97,7 +97,7 @@ try:
 except KeyboardInterrupt:
     pass
 signal.setitimer(signal.ITIMER_REAL, 0)
-assert [thread.name for thread in threading.enumerate()] == ["MainThread"]
+assert (names := [thread.name for thread in threading.enumerate()]) == ["MainThread"], names
 assert not (names := list(core_threads())), names
 with blocking.Cluster.open(config) as cluster:  # Nothing holds its folder.
     cluster.wait_ready(30)
@@ -124,6 +124,35 @@ asyncio.run(main())
 assert not (names := list(core_threads())), names
 with blocking.Cluster.open(config) as cluster:
     cluster.wait_ready(30)
+"""
+    run(body, tmp_path)
+
+
+@pytest.mark.parametrize("is_cancelled_again", [False, True])
+def test_a_close_during_the_checks_of_the_machine_leaves_no_thread(tmp_path, is_cancelled_again):
+    body = f"""
+from zlayer_native.node.cluster import self_session
+from zlayer_native.replicas.isolation.bulkhead import Bulkhead
+is_checking = asyncio.Event()
+async def find_offer(*_):
+    await Bulkhead("").call("checking", os.getpid)
+    is_checking.set()
+    await asyncio.Event().wait()
+self_session.find_offer = find_offer
+async def hold():
+    async with zl.Cluster.open(config):
+        await asyncio.Event().wait()
+async def main():
+    holding = asyncio.create_task(hold())
+    await is_checking.wait()
+    holding.cancel()
+    while {is_cancelled_again} and (others := asyncio.all_tasks() - {{asyncio.current_task()}}):
+        for task in others:
+            task.cancel()
+        await asyncio.sleep(0)
+    await asyncio.wait([holding])
+asyncio.run(main())
+assert "zlayer-files" not in [thread.name for thread in threading.enumerate()]
 """
     run(body, tmp_path)
 

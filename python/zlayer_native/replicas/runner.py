@@ -32,7 +32,7 @@ from zlayer_native.model.generated.session import (
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import name_of, volume_slots
 from zlayer_native.replicas.driver import CannotStart, Driver, boot_ms
-from zlayer_native.replicas.isolation.bulkhead import end_threads, slow_activities
+from zlayer_native.replicas.isolation.bulkhead import slow_activities
 from zlayer_native.replicas.isolation.faults import NODE, printable
 from zlayer_native.replicas.isolation.operations import Operations
 from zlayer_native.replicas.lanes import is_any_awaited
@@ -259,7 +259,6 @@ class ServiceRunner:
         if self._networks is not None:
             await self._networks.close()
         await self._driver.close()
-        await end_threads()
 
     async def _try_step(self) -> bool:
         """Take a step; return whether another one is due though nothing changes."""

@@ -20,6 +20,7 @@ from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.replicas.guard import GuardClient, end_guard
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.runner import ServiceRunner
 
@@ -51,6 +52,7 @@ class Worker(Session):
     async def end(self) -> None:
         await self.pause()
         await self.runner.close()
+        await end_threads()
         self.reports.clear()
 
     def plan(self, running: list[int]) -> Any:

@@ -18,6 +18,7 @@ from zlayer_native.replicas.compat import find_leftovers
 from zlayer_native.replicas.guard import end_guard
 from zlayer_native.replicas.guarded import leftovers
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.workdir import delete_tree
 
@@ -40,6 +41,7 @@ class Worker(Session):
         self._task.cancel()
         await asyncio.wait({self._task})
         await self.runner.close()
+        await end_threads()
 
     def state(self) -> Any:
         return {**super().state(), "state": "connected", "ttl_ms": 0}

@@ -26,6 +26,7 @@ from zlayer_native.replicas.driver import boot_ms
 from zlayer_native.replicas.guard import GuardClient
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.guarded.guard_spec import guard_spec
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.runner import ServiceRunner
 
 
@@ -56,6 +57,7 @@ class Run:
         for runner in list(self._tasks):
             await self.end(runner)
             await runner.close()
+            await end_threads()
 
 
 @pytest.fixture
@@ -400,6 +402,7 @@ async def test_a_restart_has_the_present_address_also_after_an_adoption(runs: Ru
         await until(line, lambda line=line: line in seen.read_text())
         await runs.end(runner)
         await runner.close()
+        await end_threads()
 
 
 async def test_only_a_replica_that_listens_on_a_lost_address_is_restarted(

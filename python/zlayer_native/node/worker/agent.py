@@ -52,6 +52,7 @@ from zlayer_native.node.worker.state import Phase, WorkerState
 from zlayer_native.node.worker.token_source import TokenSource
 from zlayer_native.replicas.attached.attached_driver import AttachedDriver
 from zlayer_native.replicas.containers.support import find_support, keep_testing
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.network.support import NetworkOffer, find_offer
 from zlayer_native.replicas.process_runner import process_runner
 from zlayer_native.replicas.runner import ServiceRunner
@@ -215,9 +216,11 @@ class Agent:
 
     async def _run_session(self) -> None:
         lock = InstanceLock(self._settings.identity_dir)
-        with contextlib.ExitStack() as exits:
+        async with contextlib.AsyncExitStack() as exits:
             exits.callback(lock.release)
             exits.callback(self._guard_folder.release)
+            if self._settings.services is not None:
+                exits.push_async_callback(end_threads)
             if self._uses_guard and not self._guard_folder.claim():
                 self._settings = replace(self._settings, services=None)
             self.member = await self._enrol_and_test()

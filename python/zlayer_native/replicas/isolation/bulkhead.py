@@ -31,7 +31,7 @@ THREADS_PER_KIND = 128
 _QUICK_MAX, _QUICK_SECS = 2, 0.05
 #: Seconds after which a replica's status says what it waits for.
 _SHOWN_AFTER_SECS = 3.0
-#: Seconds that a runner's end waits for calls.
+#: Seconds that a node's end waits for calls.
 _CLOSE_SECS = 2.0
 
 _T = TypeVar("_T")
@@ -142,14 +142,23 @@ def slow_activities() -> dict[int, str]:
 
 
 async def end_threads() -> None:
-    """Give this loop's calls a moment to end, and leave no thread but those that hang."""
+    """Give this loop's calls a moment to end, and leave no thread but those that hang.
+
+    A cancellation takes effect afterwards: a loop that closes cancels its tasks more than once.
+    """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + _CLOSE_SECS
+    cancellation = None
     while True:
-        await asyncio.sleep(0.005)  # One call may follow another.
+        try:
+            await asyncio.sleep(0.005)  # One call may follow another.
+        except asyncio.CancelledError as error:
+            cancellation = error
         if not _running.get(loop) or loop.time() >= deadline:
             break
     spare_threads.end_idle()
+    if cancellation is not None:
+        raise cancellation
 
 
 def _limit(subject: Hashable, count: int) -> asyncio.Semaphore:

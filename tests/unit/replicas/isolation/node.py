@@ -18,6 +18,7 @@ from tests.patience import PATIENCE
 from tests.unit.replicas.fake_session import Session, replica
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_to_spec
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.process_runner import process_runner
 
 _ARCHIVE = tar(("text", "first"))
@@ -50,6 +51,7 @@ class Node(Session):
         if stops_replicas:
             await self.runner.stop(0)
         await self.runner.close()
+        await end_threads()
 
     # --- the session ---------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ import pytest
 from tests.packages import tar, wheel
 from tests.unit.replicas.fake_session import Session, replica
 from zlayer_native.errors import ArtifactError
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.process_runner import process_runner
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -78,6 +79,7 @@ async def node(monkeypatch):
         await asyncio.wait({task})
         await found.runner.stop(0)
         await found.runner.close()
+        await end_threads()
 
 
 async def test_a_replica_starts_in_its_own_copy_and_keeps_the_folder_of_its_slot(node):

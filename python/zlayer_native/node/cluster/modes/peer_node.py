@@ -22,6 +22,7 @@ from zlayer_native.node.config import Config
 from zlayer_native.node.config.private_paths import private_paths
 from zlayer_native.node.config.service_settings import service_settings
 from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.settings import runnable
 
 _STOP_SECS = 5.0
@@ -92,6 +93,7 @@ async def start_peer_node(
             # There is no other node that could take over what runs here.
             services = dataclasses.replace(services, stop_secs=0.0)
         replicas = config.data_dir.absolute() / "services"
+        exits.push_async_callback(end_threads)
         exits.push_async_callback(_stop_if_removed, core, replicas, node_id)
         keeping = threading.Event()
         works.append(
