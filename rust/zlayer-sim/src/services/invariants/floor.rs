@@ -63,7 +63,9 @@ impl Invariant for Floor {
         if let Some(known) = moment.state.service(&service.name) {
             let is_settled = matches!(known.rollout.phase, Phase::Done | Phase::RolledBack);
             let before = self.replicas_before.get(&service.id).filter(|_| !is_settled);
-            let fewest = replica_count(known).min(before.copied().unwrap_or(u32::MAX));
+            let begins_update = service.rollout.to != known.rollout.to;
+            let left = if begins_update { nodes_left(moment, known) } else { 0 };
+            let fewest = (replica_count(known) - left).min(before.copied().unwrap_or(u32::MAX));
             self.replicas_before.insert(service.id, fewest);
         }
         self.check(moment, service, step)?;
@@ -137,6 +139,15 @@ impl Floor {
 /// Return the number of replicas that a service is meant to have. A `per_node` service declares none.
 fn replica_count(service: &ServiceRecord) -> u32 {
     if service.wanted == 0 { service.slots.len() as u32 } else { service.wanted }
+}
+
+/// Return the number of nodes that drains have taken from a `per_node` service, and where its replicas have yet to end.
+fn nodes_left(moment: &Moment<'_>, service: &ServiceRecord) -> u32 {
+    let has_left = |replica: &ReplicaRecord| {
+        replica.stopping && moment.state.node(replica.grant.node).is_some_and(|node| node.draining)
+    };
+    let left = service.slots.values().filter(|slot| slot.replicas.iter().all(has_left));
+    if service.wanted == 0 { left.count() as u32 } else { 0 }
 }
 
 fn is_forced(node: &NodeRecord) -> bool {
