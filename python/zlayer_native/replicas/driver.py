@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import KeysView, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zlayer_native.errors import ZLayerError
@@ -62,6 +62,9 @@ class Driver(Protocol):
 
     changed: asyncio.Event
     faults: Faults
+
+    def fences(self) -> KeysView[int]:
+        """Return the keys of `statuses`, which is much cheaper."""
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:
         """Return the status of each replica that is not forgotten, by fence."""

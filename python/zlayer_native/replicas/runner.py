@@ -163,7 +163,7 @@ class ServiceRunner:
                 self._streams.serve(self._session.open_stream(request))
 
     def _assignment(self, fence: int) -> NewReplica | None:
-        plan = self._session.plan(sorted(self._driver.statuses().keys() - {fence}))
+        plan = self._session.plan(sorted(self._driver.fences() - {fence}))
         return next((one for one in (plan["start"] if plan else ()) if one["fence"] == fence), None)
 
     async def send_logs(self, asked: LogsAsked) -> None:
@@ -273,7 +273,7 @@ class ServiceRunner:
         # Such a start may end at any time after the plan is made.
         busy = {*self._operations.fences}
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
-        plan = self._session.plan(sorted({*self._driver.statuses(), *ended}))
+        plan = self._session.plan(sorted({*self._driver.fences(), *ended}))
         losses = self._guard_losses
         if self._networks is not None:
             await self._networks.follow(is_needed=bool(plan and plan.get("uses_networks")))
@@ -330,7 +330,7 @@ class ServiceRunner:
 
     async def _cancel_starts(self, wanted: set[int]) -> None:
         if unwanted := self._starts_under_way().keys() - wanted:
-            for fence in unwanted - self._driver.statuses().keys():
+            for fence in unwanted - self._driver.fences():
                 self._operations.cancel(fence)
             await self._operations.settle()
 
@@ -343,8 +343,8 @@ class ServiceRunner:
         return self._preparer.prepare_successors(plan.get("successors", ()))
 
     async def _stop_unwanted(self, plan: Plan, assigned: set[int]) -> None:
-        statuses = self._driver.statuses()
-        self._stopping &= statuses.keys()
+        statuses = self._driver.statuses() if plan["stop"] else {}
+        self._stopping &= self._driver.fences()
         delayed = self._delays.delayed(plan, statuses)
         causes = {stop["fence"]: stop["cause"] for stop in plan.get("stop_causes", ())}
         busy = {lane["fence"] for lane in plan.get("lanes", ()) if lane["lane"]["tasks"]}
@@ -356,6 +356,8 @@ class ServiceRunner:
                 stop = partial(self._stop, fence, names.get(fence), cause, has_tasks=fence in busy)
                 self._operations.begin(fence, "stopping it", stop)
         await self._operations.settle()
+        if self._driver.fences() <= assigned:
+            return
         for fence, status in self._driver.statuses().items():
             if status["state"] == "ended" and fence not in assigned:
                 self._operations.begin(fence, "removing it", partial(self._driver.forget, fence))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import KeysView, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
@@ -43,6 +43,9 @@ class AttachedDriver:
         self._replicas: dict[int, AttachedReplica] = {}
         #: Time of `boot_ms` up to which the worker holds its lease, or held it.
         self._lease_until = 0
+
+    def fences(self) -> KeysView[int]:  # noqa: D102 - see Driver
+        return self._replicas.keys()
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
         return {fence: replica.status() for fence, replica in self._replicas.items()}

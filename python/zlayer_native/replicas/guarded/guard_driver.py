@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import functools
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import KeysView, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -117,6 +117,9 @@ class GuardDriver:
             folder, session, self.kept, outputs_bytes, wake, self._note, faults=self.faults
         )
 
+    def fences(self) -> KeysView[int]:  # noqa: D102 - see Driver
+        return self._states.keys()
+
     def statuses(self) -> Mapping[int, ReplicaStatus]:  # noqa: D102 - see Driver
         self.outcomes()  # Begins to store the outputs of tasks that have just ended.
         return {
@@ -169,6 +172,7 @@ class GuardDriver:
             await self._reopen_folders()
         await self.kept.adopt(self.live_names)
         self._leftovers.begin()
+        self.outcomes()  # Outputs are stored even if the step makes no report.
 
     async def _reopen_folders(self) -> None:
         """A service manager may have closed the data folder again. A volume in it may hang."""
