@@ -75,6 +75,8 @@ pub struct FleetState {
     awaited: BTreeMap<NodeId, (MonoMs, u64)>,
     /// Time over which the workers of the last leader spread their dials, milliseconds.
     spread_ms: u64,
+    /// Highest fence when this leader took over. It does not know the past of the replicas up to there.
+    pub(crate) inherited_fence: u64,
     /// Nodes whose workers may neither get assignments nor report, though they hold a lease: they are Suspect.
     suspect: BTreeSet<NodeId>,
     /// Nodes that have not reported since they became Suspect, each with the time of its return.
@@ -122,6 +124,7 @@ impl FleetState {
         if self.seen == 0 {
             self.awaited = state.nodes().map(|node| (node.id, (now, state.last_fence()))).collect();
             self.spread_ms = reconnect_spread_ms(state);
+            self.inherited_fence = state.last_fence();
         }
         self.fleet = Fleet::default();
         self.load_incidents(state, self.seen == 0);

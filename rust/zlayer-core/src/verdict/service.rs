@@ -181,6 +181,13 @@ impl ServiceFacts {
                 }
                 best = best.min(standing);
             }
+            let is_first_start = || {
+                !is_used(slot)
+                    && !record
+                        .replicas
+                        .iter()
+                        .any(|replica| may_have_served(fleet, service, replica))
+            };
             match best {
                 Standing::Serving => self.serving += 1,
                 Standing::Unsure => {
@@ -188,7 +195,7 @@ impl ServiceFacts {
                     self.unheard = self.unheard.or(unheard);
                 }
                 Standing::Failing | Standing::Lost => self.broken += 1,
-                Standing::Starting if !is_used(slot) => self.fresh += 1,
+                Standing::Starting if is_first_start() => self.fresh += 1,
                 Standing::Starting | Standing::Absent => {}
             }
         }
@@ -375,6 +382,13 @@ fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: 
         }
         Stage::Starting => Standing::Starting,
     }
+}
+
+/// Whether a replica may have served under an earlier leader. After a reboot, its worker reports it like a new one.
+fn may_have_served(fleet: &FleetState, service: &ServiceRecord, replica: &ReplicaRecord) -> bool {
+    let rollout = &service.rollout;
+    let is_being_rolled_out = rollout.phase == Phase::Rolling && replica.version == rollout.to;
+    replica.fence <= fleet.inherited_fence && !is_being_rolled_out
 }
 
 /// Whether the last report on a replica may no longer be true. It holds through a restart that the worker has announced.

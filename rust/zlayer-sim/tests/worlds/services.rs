@@ -9,7 +9,7 @@ fn run(seed: u64) -> ServiceSummary {
 
 #[test]
 fn every_invariant_holds_in_every_world() {
-    let all: Vec<_> = (1..=120).chain([824, 2_204]).map(run).collect();
+    let all: Vec<_> = (1..=120).chain([824, 2_204, 3_663]).map(run).collect();
     let mean = |of: fn(&ServiceSummary) -> u64| all.iter().map(of).sum::<u64>() / all.len() as u64;
     assert!(mean(|world| world.decisions) > 100);
     assert!(mean(|world| world.started) > 100);

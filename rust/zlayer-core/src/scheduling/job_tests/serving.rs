@@ -2,8 +2,8 @@
 
 use super::rig::{Rig, quick_service};
 use crate::record::{Liveness, Reason};
-use crate::scheduling::NodeReport;
-use crate::service::ServiceRecord;
+use crate::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
+use crate::service::{ServiceRecord, ServiceVerb};
 use crate::verdict::{HealthState, ServiceFacts};
 
 fn facts(rig: &mut Rig) -> ServiceFacts {
@@ -25,6 +25,27 @@ fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
         assert_eq!(silent.done_in_ms.is_some(), restarting);
         rig.lose(1_000);
         assert_eq!(facts(&mut rig).all_serving(), 0);
+    }
+}
+
+#[test]
+fn a_new_leader_does_not_take_a_start_after_a_reboot_for_the_first() {
+    for (served_ms, expected) in
+        [(400, (HealthState::Down, true)), (0, (HealthState::Updating, false))]
+    {
+        let mut rig = Rig::at_level(7, &[1], 0);
+        let spec = Box::new(quick_service(1));
+        rig.ask("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
+        rig.pass(served_ms);
+        rig.fail_over(true);
+        let fence = rig.state.last_fence();
+        let status =
+            ReplicaStatus { state: ReplicaState::Starting, ..ReplicaStatus::healthy(fence) };
+        let report = NodeReport { replicas: vec![status], ..rig.report_of(1_000) };
+        let now = rig.follow();
+        rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
+        let verdict = facts(&mut rig).verdict();
+        assert_eq!((verdict.health, verdict.alarm), expected);
     }
 }
 
