@@ -64,7 +64,7 @@ class Driver(Protocol):
     faults: Faults
 
     def fences(self) -> KeysView[int]:
-        """Return the keys of `statuses`, which is much cheaper."""
+        """Return the keys of `statuses`, without computing any status."""
 
     def statuses(self) -> Mapping[int, ReplicaStatus]:
         """Return the status of each replica that is not forgotten, by fence."""
