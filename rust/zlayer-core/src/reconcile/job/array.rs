@@ -226,7 +226,10 @@ impl<'a> RunPlan<'a> {
         // Each decision picks the same one, until its task has ended.
         match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.place().1)) {
             Some((at, _)) if age_ms >= former * REPLACE_EVERY_MS => {
-                self.close(&open.remove(at));
+                let mut lane = open.remove(at);
+                // A slow worker would give back its only task before starting it, and the idle lane would get that task again.
+                lane.can_recall &= lane.tasks > 1;
+                self.close(&lane);
                 true
             }
             _ => false,

@@ -154,3 +154,25 @@ fn a_worker_that_is_too_old_gets_no_task() {
     assert_eq!(rig.finish("work", 500).state(), RunState::Succeeded);
     assert!(rig.starts.iter().all(|start| start.node == new));
 }
+
+#[test]
+fn retries_end_on_a_worker_that_is_slower_than_the_leader() {
+    let (mut rig, mut spec) = (Rig::new(&[1], 0), job(1, JobSpec { retries: 2, ..array(6) }));
+    // All tasks fail in the first lane. The second must then close for some retries, while it could still run others.
+    spec.restart.delay_ms = 2_000;
+    rig.program = Box::new(|start| match start.attempt {
+        1 => (0, TaskEnd::Exit(1)),
+        2 => (5_000, TaskEnd::Exit(1)),
+        _ => (0, TaskEnd::Succeeded),
+    });
+    for _ in 0..600 {
+        let workers = std::mem::take(&mut rig.workers);
+        // Any request makes the leader look at the job again.
+        rig.apply("work", spec.clone());
+        rig.pass(100);
+        rig.workers = workers;
+        rig.tick();
+    }
+    assert_eq!(rig.run("work").succeeded, 6);
+    rig.assert_fences_rise();
+}
