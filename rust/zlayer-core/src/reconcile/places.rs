@@ -61,6 +61,7 @@ impl<'a> Places<'a> {
                 Some(node) => self.find_on(node, version, &demand, &avoid, &seeker, own),
                 None if self.awaits_home(&seeker, &demand, &avoid, &gone) => {
                     self.change.pending.push(slot);
+                    self.change.awaiting_home += 1;
                     self.change.rollout.defer(slot, self.plan.now);
                 }
                 None => seekers.push(seeker),

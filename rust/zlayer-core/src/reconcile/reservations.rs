@@ -48,6 +48,8 @@ pub(crate) struct Claim {
     pub(crate) lanes: u32,
     /// The node of each of them that does not wait for quota.
     pub(crate) nodes: Vec<NodeId>,
+    /// Those of `nodes` where another lane still has the room, while what is free there belongs to a larger run.
+    pub(crate) occupied: Vec<NodeId>,
 }
 
 /// What those that wait will get, once the lanes that come later in the queue have finished their tasks.
@@ -59,8 +61,6 @@ pub struct Reservations {
     pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
     /// By job and run.
     pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
-    /// Nodes on which only their holder may start, until lanes that are stopping there have ended.
-    pub(crate) clearing: BTreeSet<NodeId>,
     /// Fences of lanes whose room is needed: they get no further task.
     pub yielding: BTreeSet<u64>,
     /// Fences of lanes that are stopped for a higher priority.
@@ -87,6 +87,15 @@ impl Reservations {
             self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.nodes) {
             shares.entry(*node).and_modify(|share| *share += 1);
+        }
+        shares
+    }
+
+    /// Return the part of [`Self::shares`] that no other lane has to leave first.
+    pub(crate) fn free_shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
+        let mut shares = self.shares(position);
+        for node in self.claim(position).into_iter().flat_map(|claim| &claim.occupied) {
+            shares.entry(*node).and_modify(|share| *share = share.saturating_sub(1));
         }
         shares
     }

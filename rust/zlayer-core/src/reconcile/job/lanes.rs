@@ -72,7 +72,8 @@ impl<'a> RunPlan<'a> {
         let position = QueuePosition::of(self.service, self.number);
         let is_bound = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
         let wanted = wanted.min(self.allowance(position, is_bound));
-        let reserved = if is_bound { view.reservations.shares(position) } else { BTreeMap::new() };
+        let reserved =
+            if is_bound { view.reservations.free_shares(position) } else { BTreeMap::new() };
         let mut own: BTreeMap<NodeId, Avoid> = view.avoid.clone();
         for node in failed_on {
             let avoid = own.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
@@ -83,8 +84,7 @@ impl<'a> RunPlan<'a> {
         avoid.extend(reserved.keys().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
         let mut grants = self.fleet.place(id, demand, wanted, &avoid);
         for (node, share) in reserved {
-            if self.fleet.is_passed_over(node, demand) || view.reservations.clearing.contains(&node)
-            {
+            if self.fleet.is_passed_over(node, demand) {
                 continue;
             }
             for _ in 0..share.min(wanted - grants.len() as u32) {

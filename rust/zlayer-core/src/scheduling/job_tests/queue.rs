@@ -1,7 +1,9 @@
 //! Who gets room first.
 
-use super::rig::{Rig, array, gang, job};
+use super::rig::{Rig, array, gang, job, quick_service};
 use crate::job::{JobSpec, RunState, TaskEnd};
+use crate::rollout::Order;
+use crate::scheduling::next_reconcile::ROOM_LOOK_MS;
 use crate::service::Spec;
 
 #[test]
@@ -94,6 +96,63 @@ fn small_jobs_use_what_a_waiting_run_does_not_need() {
     assert_eq!(rig.started("small"), [0], "one core is left beside the gang");
     assert_eq!(rig.finish("small", 1_000).state(), RunState::Succeeded);
     assert_eq!(rig.run("train").state(), RunState::Queued);
+}
+
+/// Make a gang wait for the node of `brief`. Its other node has two cores to spare: `last` has one, and `next` wants both.
+fn with_contested_rest(preemptible: bool) -> Rig {
+    let mut rig = Rig::new(&[3], 0);
+    rig.program = Box::new(|start| {
+        (if start.job == "brief" { 3_000 } else { 3_600_000 }, TaskEnd::Succeeded)
+    });
+    rig.apply("brief", job(3, JobSpec { priority: -1, ..array(1) }));
+    rig.add_node(5, Some(5));
+    rig.apply("last", job(1, JobSpec { priority: -1, preemptible, ..array(1) }));
+    rig.pass(100);
+    rig.apply("train", job(3, gang(2)));
+    rig.apply("next", job(1, array(2)));
+    rig.pass(1_000);
+    rig
+}
+
+#[test]
+fn a_run_that_waits_for_a_yielding_lane_does_not_start_in_the_room_of_a_gang() {
+    let mut rig = with_contested_rest(false);
+    assert_eq!(rig.started("next"), [0]);
+    rig.pass(3_000);
+    assert_eq!(rig.started("train"), [0, 1]);
+}
+
+#[test]
+fn nobody_waits_for_a_yielding_lane_that_the_gang_can_preempt() {
+    let mut rig = with_contested_rest(true);
+    assert_eq!(rig.started("next"), [0, 1]);
+    rig.pass(12_000);
+    assert_eq!(rig.started("train"), [0, 1]);
+}
+
+#[test]
+fn a_replica_that_is_replaced_on_its_own_node_leaves_a_gang_its_reservation() {
+    let (mut rig, mut database) = (Rig::new(&[1], 3_600_000), quick_service(1));
+    database.update.order = Order::StopFirst;
+    rig.roll_out("database", 1, database.clone());
+    rig.add_node(2, Some(5));
+    rig.add_node(2, Some(5));
+    rig.apply("bulk", job(2, JobSpec { priority: -1, ..array(1) }));
+    rig.apply("train", job(2, gang(2)));
+    database.env.insert("TAG".into(), "next".into());
+    rig.apply("database", database);
+    for _ in 0..20 {
+        rig.tick();
+        // The reservations are decided again before each commit.
+        rig.now += ROOM_LOOK_MS;
+        rig.follow();
+        let holders = rig.planner.fleet().view.reservations.holders.values();
+        assert_eq!(holders.map(|(_, name)| name).collect::<Vec<_>>(), ["train", "train"]);
+    }
+    let replicas = rig.state.service("database").unwrap().replicas();
+    let places: Vec<_> =
+        replicas.map(|(_, replica)| (replica.version, replica.grant.node)).collect();
+    assert_eq!(places, [(2, 1_000)]);
 }
 
 #[test]

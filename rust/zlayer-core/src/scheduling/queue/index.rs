@@ -49,7 +49,9 @@ impl Queue {
             } else if memory.pending > 0 || spec.place.has_resources() && !service.slots.is_empty()
             {
                 let is_free = spec.kind == Kind::Service && !spec.is_pinned();
-                (service.replicas().count(), memory.pending as u32, is_free && memory.pending > 0)
+                // A second place for these could cost a gang all the room that it has gathered.
+                let missing = memory.pending.saturating_sub(change.awaiting_home);
+                (service.replicas().count(), missing as u32, is_free && missing > 0)
             } else {
                 continue;
             };

@@ -5,8 +5,10 @@
 //! * `index` has all that runs or waits, as of the last decision about each, in a `line` for each account.
 //! * `reserve` decides for whom room and quota are kept, and which lanes have to close.
 //! * `preempt` decides which tasks are stopped for that.
+//! * `clearing` keeps later runs out of the room that a large one has gathered.
 //! * `listing` shows the queue in the same order.
 
+mod clearing;
 mod index;
 mod line;
 mod listing;

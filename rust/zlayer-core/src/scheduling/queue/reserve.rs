@@ -9,12 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::clearing::Place;
 use super::line::{Line, Queued, Rest};
 use super::round::{HeldLane, Round, Waiter, held_lanes};
 use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::record::NodeId;
-use crate::rollout::Stage;
 use crate::sharing::{Account, Allowances, Turns};
 
 /// Demands that are remembered as not fitting, and waiting runs for which any lane closes. Chosen: each is compared with many.
@@ -25,9 +25,6 @@ const SHORT_TASK_MICROS: u64 = 300_000;
 
 /// A run with this many new lanes gets one more at each turn. Chosen: each search passes over the nodes that the run has.
 const LANES_PER_STEP: u32 = 16;
-
-/// Longest time for which a stopping lane keeps later runs off its node, milliseconds. One that hangs must not idle the node.
-const CLEARING_MS: u64 = 30_000;
 
 /// The entry of an account that is next.
 struct Current<'a> {
@@ -64,6 +61,10 @@ struct Filling<'a> {
     waiters: Vec<Waiter<'a>>,
     /// The indexes of those that wait for their first lane, and what they lack.
     newcomers: Vec<(usize, Lack)>,
+    /// The room that the waiters have got, in their order.
+    places: Vec<Place<'a>>,
+    /// Lanes whose room has gone to a waiter.
+    displaced: Vec<HeldLane<'a>>,
     reservations: Reservations,
     concerned: BTreeSet<String>,
 }
@@ -80,6 +81,8 @@ impl Round<'_> {
             hopeless: Vec::new(),
             waiters: Vec::new(),
             newcomers: Vec::new(),
+            places: Vec::new(),
+            displaced: Vec::new(),
             reservations: Reservations::default(),
             concerned: BTreeSet::new(),
         };
@@ -94,8 +97,10 @@ impl Round<'_> {
         for level in self.queue.levels.values() {
             filling.fill(level);
         }
-        filling.note_clearing(&lanes);
-        let Filling { waiters, mut reservations, mut concerned, .. } = filling;
+        let Filling { fleet, waiters, places, displaced, mut reservations, mut concerned, .. } =
+            filling;
+        let leaving = displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
+        self.note_occupied(fleet, leaving, &waiters, places, &mut reservations);
         concerned.extend(self.preempt(&lanes, &waiters, &mut reservations));
         (reservations, concerned)
     }
@@ -224,10 +229,12 @@ impl<'a> Filling<'a> {
     }
 
     /// Put a lane back where it is; return whether room and quota are left for it.
-    fn keep(&mut self, HeldLane { service, spec, holder, grant, .. }: &HeldLane<'_>) -> bool {
+    fn keep(&mut self, lane: &HeldLane<'a>) -> bool {
+        let HeldLane { service, spec, holder, grant, .. } = lane;
         if !self.reservations.holders.contains_key(&grant.node) {
             self.fleet.hold(service.id, &spec.place, grant);
         } else if !self.fleet.squeeze_in(service.id, &spec.place, grant.node) {
+            self.displaced.push(lane.clone());
             return false;
         }
         let is_allowed = self.quotas.places(*holder, &spec.place) > 0;
@@ -289,6 +296,7 @@ impl<'a> Filling<'a> {
         self.quotas.hold(holder, demand, granted);
         self.unused.hold(holder, demand, placed);
         self.reservations.add(position, name, granted, grants.iter().map(|grant| grant.node));
+        self.places.extend(grants.into_iter().map(|grant| Place { position, demand, grant }));
         if allowed < u32::MAX {
             let first = self.reservations.quota_holders.entry(holder.project.to_owned());
             first.or_insert_with(|| (position, name.clone()));
@@ -307,31 +315,6 @@ impl<'a> Filling<'a> {
             self.concerned.insert(name.clone());
         }
         granted
-    }
-
-    /// Find the nodes on which a later run would start in the room of a larger one, because a stopping lane still has its own.
-    /// If each small run began before the last had ended, that room would never be free all at once.
-    fn note_clearing(&mut self, lanes: &[HeldLane<'_>]) {
-        let Round { view, now, .. } = self.round;
-        let unstarted = self.waiters.iter().filter(|waiter| waiter.queued.is_unstarted());
-        let unstarted: BTreeMap<_, _> =
-            unstarted.map(|waiter| (waiter.position, waiter.queued)).collect();
-        for HeldLane { service, spec, grant, fence, .. } in
-            lanes.iter().filter(|lane| lane.stopping)
-        {
-            let first = self.reservations.holders.get(&grant.node);
-            let Some(first) = first.and_then(|(position, _)| unstarted.get(position)) else {
-                continue;
-            };
-            let stage = fence.and_then(|fence| view.replicas.get(&fence)).map(|seen| seen.stage);
-            let lingers =
-                matches!(stage, Some(Stage::Stopping { since }) if now.since(since) > CLEARING_MS);
-            let is_smaller = first.needed > 1 || !spec.place.covers(&first.demand);
-            if is_smaller && !lingers && !self.fleet.squeeze_in(service.id, &spec.place, grant.node)
-            {
-                self.reservations.clearing.insert(grant.node);
-            }
-        }
     }
 
     fn note_hopeless(&mut self, queued: &'a Queued) {

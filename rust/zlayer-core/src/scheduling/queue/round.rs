@@ -31,6 +31,7 @@ pub(in crate::scheduling) struct Round<'a> {
 }
 
 /// A lane for which the fleet holds room.
+#[derive(Clone)]
 pub(super) struct HeldLane<'a> {
     pub(super) service: &'a ServiceRecord,
     pub(super) spec: &'a Spec,

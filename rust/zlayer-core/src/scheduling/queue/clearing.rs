@@ -1,0 +1,80 @@
+//! Keeps later runs out of the room that a large run has gathered.
+//!
+//! A later run may have a reservation on the same node, for the room of a lane that has yet to end. If it started at once, it would
+//! use the large run's room meanwhile. With a stream of such runs, that room would never be free all at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::round::{HeldLane, Round, Waiter};
+use crate::placement::{Allocation, Demand, Fleet};
+use crate::reconcile::{QueuePosition, Reservations};
+use crate::rollout::Stage;
+
+/// Longest time for which later runs wait for a stopping lane, milliseconds. One that hangs must not idle the node.
+const CLEARING_MS: u64 = 30_000;
+
+/// The room that is reserved for one lane or replica.
+pub(super) struct Place<'a> {
+    pub(super) position: QueuePosition,
+    pub(super) demand: &'a Demand,
+    pub(super) grant: Allocation,
+}
+
+impl Round<'_> {
+    /// Mark the places that `leaving` lanes still occupy. `fleet` holds all places, and the lanes that stay.
+    pub(super) fn note_occupied<'a>(
+        self,
+        mut fleet: Fleet,
+        leaving: impl Iterator<Item = &'a HeldLane<'a>>,
+        waiters: &[Waiter<'_>],
+        mut places: Vec<Place<'_>>,
+        Reservations { holders, claims, .. }: &mut Reservations,
+    ) {
+        let unstarted = waiters.iter().filter(|waiter| waiter.queued.is_unstarted());
+        let unstarted: BTreeMap<_, _> = unstarted.map(|waiter| (waiter.position, waiter)).collect();
+        let first_on = |node| holders.get(&node).and_then(|(position, _)| unstarted.get(position));
+        let leaving: Vec<_> = leaving
+            .filter(|lane| {
+                first_on(lane.grant.node).is_some_and(|first| self.keeps_room(lane, first))
+            })
+            .collect();
+        let nodes: BTreeSet<_> = leaving.iter().map(|lane| lane.grant.node).collect();
+        places.retain(|Place { position, grant, .. }| {
+            nodes.contains(&grant.node)
+                && first_on(grant.node).is_some_and(|first| first.position != *position)
+        });
+        for Place { position, demand, grant } in &places {
+            fleet.release(position.service, demand, grant);
+        }
+        // The large run has to wait anyway for those that do not fit beside it.
+        for HeldLane { service, spec, grant, .. } in leaving {
+            fleet.squeeze_in(service.id, &spec.place, grant.node);
+        }
+        for Place { position, demand, grant } in places {
+            if !fleet.squeeze_in(position.service, demand, grant.node)
+                && let Some(claim) = claims.get_mut(&(position.service, position.run))
+            {
+                claim.occupied.push(grant.node);
+            }
+        }
+    }
+
+    /// Whether later runs have to wait for the end of a lane, on a node that is reserved for `first`.
+    fn keeps_room(self, lane: &HeldLane<'_>, first: &Waiter<'_>) -> bool {
+        if first.queued.needed == 1 && lane.spec.place.covers(&first.queued.demand) {
+            return false;
+        }
+        if !lane.stopping {
+            // A later run sees free room, so it would wait for this lane instead of preempting it.
+            let is_above = |low| first.position.priority().is_none_or(|own| own > low);
+            return !lane
+                .spec
+                .job
+                .as_ref()
+                .is_some_and(|job| job.preemptible && is_above(job.priority));
+        }
+        let stage =
+            lane.fence.and_then(|fence| self.view.replicas.get(&fence)).map(|seen| seen.stage);
+        !matches!(stage, Some(Stage::Stopping { since }) if self.now.since(since) > CLEARING_MS)
+    }
+}
