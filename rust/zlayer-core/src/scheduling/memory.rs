@@ -22,6 +22,8 @@ pub struct ServiceMemory {
     pub last_failure: Option<String>,
     /// A decision is on its way into the log.
     pub in_flight: bool,
+    /// A request has had to wait for one, and is expected back before this time.
+    pub(super) asked_until: MonoMs,
     /// What its needs add to the entry that is being decided.
     pub(super) needs: Vec<NeedsStep>,
     /// Starts that are placed, and wait for the next entries.

@@ -42,7 +42,8 @@ pub struct Planner {
     growing: BTreeSet<String>,
     /// Those of them that have a time for their next look.
     timed: Agenda<MonoMs>,
-    /// Large services that have news from reports, or wait for reports, until their pause is over.
+    /// Large services that have news from reports, or wait for reports, until their pause is over. Also jobs that wait for a
+    /// request.
     paused: Agenda<MonoMs>,
     /// Finished jobs, which only wait for their runs to expire, in the cluster's time.
     resting: Agenda<UnixMs>,

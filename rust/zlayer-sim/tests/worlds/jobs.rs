@@ -8,7 +8,7 @@ fn run(seed: u64) -> ServiceSummary {
 
 /// In the first world, a service is updated while a gang waits for its reserved room. In the second, a task is retried after
 /// a restore.
-const HARD_SEEDS: [u64; 6] = [30, 80, 523, 616, 624, 818];
+const HARD_SEEDS: [u64; 7] = [30, 80, 523, 616, 624, 791, 818];
 
 #[test]
 fn every_invariant_holds_in_every_world() {

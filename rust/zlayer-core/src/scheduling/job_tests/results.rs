@@ -49,7 +49,7 @@ fn trained() -> Rig {
     rig
 }
 
-fn may_create(rig: &Rig, spec: Spec) -> bool {
+fn may_create(rig: &mut Rig, spec: Spec) -> bool {
     let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
     let (name, actor, if_revision) = ("train".into(), "ada".into(), Some(0));
     let request = ServiceRequest {
@@ -98,11 +98,11 @@ fn outputs_keep_a_command_until_some_time_after_they_were_fetched() {
 #[test]
 fn its_name_is_free_after_the_plain_time_and_the_kept_run_stays_beside_the_new_one() {
     let mut rig = trained();
-    assert!(!may_create(&rig, command()));
+    assert!(!may_create(&mut rig, command()));
     rig.pass(PLAIN_MS);
-    assert!(may_create(&rig, command()));
+    assert!(may_create(&mut rig, command()));
     let of_earlier_release = job(1, JobSpec { temporary: true, ..array(1) });
-    assert!(!may_create(&rig, of_earlier_release));
+    assert!(!may_create(&mut rig, of_earlier_release));
     rig.apply("train", command());
     assert_eq!(rig.finish("train", 1_000).version, 2);
     rig.pass(2 * PLAIN_MS);

@@ -243,7 +243,7 @@ impl Rig {
         let now = self.follow();
         let draft = self.planner.draft(&self.state, &request, now).map_err(|why| match why {
             Undecided::Refused(refusal) => refusal.to_string(),
-            Undecided::Busy => panic!("busy"),
+            Undecided::Busy => "busy".to_owned(),
         })?;
         self.proposed.extend(self.planner.decide(draft, now));
         Ok(())

@@ -262,3 +262,32 @@ fn a_change_of_overlap_keeps_the_instant_that_is_due() {
     rig.apply("cron", job(1, each_second(Overlap::Queue)));
     assert_eq!((rig.run("cron").scheduled_ms, rig.run("cron").version), (Some(UnixMs(2_000)), 2));
 }
+
+/// Start a job that has new outcomes after every commit, and try once to cancel it.
+fn busy_job_that_was_asked() -> Rig {
+    let mut rig = Rig::new(&[1], 0);
+    rig.apply("sweep", job(1, array(100_000)));
+    rig.pass(200);
+    assert_eq!(rig.propose("sweep", CANCEL), Err("busy".into()));
+    rig
+}
+
+const CANCEL: ServiceVerb = ServiceVerb::Job(JobVerb::Cancel { run: None });
+
+#[test]
+fn a_request_that_found_a_job_busy_comes_before_its_next_outcomes() {
+    let mut rig = busy_job_that_was_asked();
+    rig.pass(60);
+    rig.propose("sweep", CANCEL).unwrap();
+    assert_eq!(rig.finish("sweep", 100).state(), RunState::Cancelled);
+}
+
+#[test]
+fn a_job_goes_on_if_that_request_does_not_come_back() {
+    let mut rig = busy_job_that_was_asked();
+    rig.pass(100);
+    let before = rig.run("sweep").succeeded;
+    assert!(rig.planner.next_reconcile_at().is_some_and(|at| at.0 <= rig.now + 100));
+    rig.pass(140);
+    assert!(rig.run("sweep").succeeded > before);
+}

@@ -19,18 +19,26 @@ use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, Se
 use crate::state::{State, service_refusal};
 use crate::time::MonoMs;
 
+/// Time for which the planner leaves a job to a request that found it busy, milliseconds. Chosen: several tries of a request.
+const REQUEST_TURN_MS: u64 = 200;
+
 impl Planner {
     /// Return the service as it is once a request is carried out.
     ///
     /// # Errors
     /// [`Undecided`], of both kinds.
     pub fn draft(
-        &self,
+        &mut self,
         state: &State,
         request: &ServiceRequest,
         now: MonoMs,
     ) -> Result<Draft, Undecided> {
-        if self.must_load || self.is_in_flight(&request.name) {
+        if let Some(memory) = self.services.get_mut(&request.name).filter(|memory| memory.in_flight)
+        {
+            memory.asked_until = now.plus(REQUEST_TURN_MS);
+            return Err(Undecided::Busy);
+        }
+        if self.must_load {
             return Err(Undecided::Busy);
         }
         let request = project_rules::admitted(state, request).map_err(Undecided::Refused)?;

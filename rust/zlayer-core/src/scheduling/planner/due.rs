@@ -118,6 +118,13 @@ impl Planner {
             self.resting.set(&name, None);
             return 0;
         };
+        // A job can have news after every commit, for hours. A service does not wait: others would take the room that it has freed.
+        let asked_until = self.services.get(&name).map(|memory| memory.asked_until);
+        if service.job.is_some() && asked_until > Some(now) {
+            self.paused.set(&name, asked_until);
+            self.due.insert(name);
+            return 0;
+        }
         if !self.fleet.knows(service, now) {
             let pause_ms = pause_ms(service, 0);
             if pause_ms == 0 {

@@ -113,6 +113,7 @@ impl Planner {
     ) -> Option<Decision> {
         let (time, is_time_open) = (self.time(now), self.is_time_open);
         let memory = self.services.entry(service.name.clone()).or_default();
+        memory.asked_until = MonoMs(0);
         if request.as_ref().is_some_and(|request| !request.dry_run) {
             // Whoever asks may have mended the job or the node.
             (memory.failures, memory.last_failure) = (Failures::default(), None);

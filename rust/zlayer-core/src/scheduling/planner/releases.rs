@@ -31,7 +31,7 @@ impl Planner {
     /// # Errors
     /// [`Undecided`], of both kinds.
     pub fn decide_application(
-        &self,
+        &mut self,
         state: &State,
         request: &ApplicationRequest,
         now: MonoMs,
@@ -93,7 +93,7 @@ impl Planner {
 
     /// Check one declaration of a release in a state that has those before it.
     fn admit_part(
-        &self,
+        &mut self,
         state: &State,
         request: &ApplicationRequest,
         (declaration, note): (&Declaration, &VersionNote),
