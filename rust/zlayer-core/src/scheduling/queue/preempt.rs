@@ -59,6 +59,9 @@ impl Round<'_> {
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
         let last = lowest.and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
         let Some(last) = last else { return concerned };
+        if self.is_home_awaited() {
+            victims.clear();
+        }
         let mut served = Vec::new();
         let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
         lanes.iter().filter(|lane| lane.stopping).for_each(|lane| trial.release(&[lane]));
@@ -90,6 +93,15 @@ impl Round<'_> {
         }
         reservations.close_nodes_of(&served);
         concerned
+    }
+
+    /// Whether a service is about to take back room that it has just freed. It reserves none of that, so a trial would count on it.
+    fn is_home_awaited(self) -> bool {
+        let mut services = self.queue.entries().take_while(|(_, queued)| queued.run == 0);
+        services.any(|(_, queued)| {
+            let memory = self.memories.get(&*queued.name);
+            memory.is_some_and(|memory| memory.pending > queued.missing as usize)
+        })
     }
 
     /// Return what may be preempted, in the order in which it is.
