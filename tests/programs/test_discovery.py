@@ -118,8 +118,6 @@ def site(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
 
 def check_views(site: Site) -> None:
     """All views agree, keep a node through an announced restart, and lose one that is killed."""
-    # DNS watches the service, so this reads a table that follows `service ps` by a moment.
-    eventually(lambda: len(site.endpoints()) == 3, within=WITHIN, what="all are endpoints")
     endpoints = site.endpoints()
     assert {one.split(":")[0] for one in endpoints} == set(_ADDRESSES.values())
     eventually(lambda: site.by_dns() == endpoints, within=WITHIN, what="DNS has them")

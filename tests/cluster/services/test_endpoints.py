@@ -60,6 +60,17 @@ async def test_every_server_tells_the_endpoints_that_the_replicas_were_given(mod
                     break
         assert sum(str(one).startswith("[fd00::7]:") for one in found) == addresses.count("fd00::7")
 
+        # Each server now keeps a copy of the service. A read still shows what was acknowledged.
+        for cluster in clusters:
+            await last.services.stop("web")
+            assert await cluster.services.endpoints("web", "http") == ()
+            await last.services.start("web")
+            async with asyncio.timeout(60):
+                while (await last.services.get("web")).serving < len(clusters):
+                    await asyncio.sleep(0.01)
+            found = await cluster.services.endpoints("web", "http")
+            assert len(found) == len(clusters)
+
         watch = last.services.watch_endpoints("web", "http")
         assert await anext(watch) == found
         # A server's copy of the services may lag, but it never denies one that was acknowledged.

@@ -779,7 +779,7 @@ class SelectedNewsQuery(TypedDict):
     """What a follower wants of the leader's table of services."""
 
     after: NotRequired[TablePosition | None]
-    """How far it has read; none to read nothing, while another request of the follower waits."""
+    """How far it has read; none to ask only where the table ends, once it is up to date."""
     selection: ServiceSelection
     """The services that the table must have."""
 

@@ -100,7 +100,7 @@ pub struct ServiceWatchQuery {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SelectedNewsQuery {
-    /// How far it has read; none to read nothing, while another request of the follower waits.
+    /// How far it has read; none to ask only where the table ends, once it is up to date.
     pub after: Option<TablePosition>,
     /// The services that the table must have.
     pub selection: ServiceSelection,

@@ -91,7 +91,7 @@ impl FeedFiller {
             let (selected, unchecked) = feed.begin_look(leader, state);
             let (changed, is_all) =
                 planner.changed(state, leader, clock.now(), &selected, &unchecked);
-            feed.lead(leader, changed, is_all);
+            feed.lead(leader, begin, changed, is_all);
         });
         // A panic was logged, and the next round is another try.
         let _ = updated.await;

@@ -20,10 +20,10 @@ use zlayer_core::state::State;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
 
 use super::handle::handle_request;
-use super::static_requests;
+use super::{service_watch, static_requests};
 use crate::options::MemberOptions;
 use crate::peers::PeerTransport;
-use crate::requests::{AdminError, AdminRequest, AdminResponse, TablePosition};
+use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::admin::health;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
@@ -120,11 +120,7 @@ impl Forwarder {
             return Box::pin(node_replicas::from_feed(&self.admin.services, query)).await;
         }
         if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = request {
-            if query.after == TablePosition::default() {
-                // The copy of a server that is cut off may be of any age.
-                self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
-            }
-            return news::service_watch(&self.admin.services, query).await;
+            return Box::pin(service_watch::answer(self, &self.admin.services, query)).await;
         }
         self.route(request).await
     }
@@ -164,7 +160,7 @@ impl Forwarder {
     }
 
     /// Bring a request to the server that carries it out.
-    async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
+    pub(super) async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         if let Some(cluster) = &self.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
         }

@@ -9,6 +9,7 @@ pub(super) mod handle;
 pub(super) mod leader_relay;
 pub(super) mod peer_rpc;
 pub(super) mod report_relay;
+mod service_watch;
 pub(super) mod software_relay;
 mod static_reports;
 pub(super) mod static_requests;

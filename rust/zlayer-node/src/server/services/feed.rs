@@ -32,7 +32,7 @@ pub(crate) struct ServiceFeed {
     inner: Mutex<Inner>,
     /// Changes whenever there may be news, or somebody new wants some.
     changes: watch::Sender<u64>,
-    /// Changes whenever more services are selected.
+    /// Changes whenever more services are selected, or somebody waits for a look of the leader.
     growth: watch::Sender<()>,
 }
 
@@ -45,6 +45,10 @@ struct Inner {
     filled_by: Option<LeaderId>,
     /// The table is as new as the cluster's, but for the last moment.
     is_current: bool,
+    /// When this server began the last look that it has finished as the leader.
+    looked: Option<Instant>,
+    /// The end of the leader's table when this server last had all of it.
+    reached: TablePosition,
     /// When it was last requested.
     asked: Option<Instant>,
     /// What readers have asked for in this period and the one before.
@@ -110,6 +114,32 @@ impl ServiceFeed {
             Arc::make_mut(&mut inner.selected).add(&inner.renewed);
             inner.has_grown = true;
             self.growth.send_replace(());
+        }
+    }
+
+    /// Wait for a look of this leader that begins after the call, and return the end of the table. There is none while workers
+    /// have yet to tell a new leader what they run.
+    pub(crate) async fn refreshed(&self, leader: LeaderId) -> Option<TablePosition> {
+        let asked = Instant::now();
+        self.growth.send_replace(());
+        self.until(|inner| inner.looked >= Some(asked)).await;
+        let inner = self.inner();
+        (inner.leads == Some(leader)).then_some(inner.reached)
+    }
+
+    /// Wait until this server has the leader's table up to a position.
+    pub(crate) async fn reach(&self, end: TablePosition) {
+        self.until(|Inner { reached, .. }| {
+            reached.table == end.table && reached.change >= end.change
+        })
+        .await;
+    }
+
+    async fn until(&self, is_done: impl Fn(&Inner) -> bool) {
+        let mut changes = self.subscribe_request();
+        while !is_done(&self.inner()) {
+            // The sender lives as long as the server.
+            let _ = changes.changed().await;
         }
     }
 
@@ -213,8 +243,14 @@ impl ServiceFeed {
         (Arc::clone(&inner.selected), unchecked)
     }
 
-    /// Take over services as this server has them, which leads. `is_all`: of all others the table is right.
-    pub(crate) fn lead(&self, leader: LeaderId, services: ChangedServices, is_all: bool) {
+    /// Take over the services of this leader's look, which began at `begin`. `is_all`: of all others the table is right.
+    pub(crate) fn lead(
+        &self,
+        leader: LeaderId,
+        begin: Instant,
+        services: ChangedServices,
+        is_all: bool,
+    ) {
         let mut inner = self.inner();
         for (name, items) in services {
             match items {
@@ -222,6 +258,7 @@ impl ServiceFeed {
                 None => inner.table.set((name, NOTICE), None),
             }
         }
+        (inner.looked, inner.reached) = (Some(begin), inner.table.end());
         if is_all {
             (inner.leads, inner.is_current) = (Some(leader), true);
         }
@@ -252,7 +289,7 @@ impl ServiceFeed {
                 inner.table.keep_only(&begun);
             }
             inner.table.partial.clear();
-            inner.is_current = true;
+            (inner.is_current, inner.reached) = (true, page.position);
         }
         drop(inner);
         self.notify();

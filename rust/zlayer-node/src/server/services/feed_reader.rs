@@ -52,7 +52,7 @@ pub(crate) enum Shown {
 /// What somebody watches, and how far it has read.
 #[derive(Debug)]
 pub(crate) struct FeedReader {
-    pub(super) selection: ServiceSelection,
+    pub(crate) selection: ServiceSelection,
     /// The period of the feed in which it last asked for its selection.
     pub(super) period: Option<u64>,
     shown: Shown,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use zlayer_core::command::Outcome;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::service::ServiceRecord;
@@ -19,6 +19,10 @@ use crate::requests::{
 
 /// Longest wait for changes of services before an answer without any. Chosen: below the time limit of requests to the leader.
 const NEWS_LIMIT: Duration = Duration::from_secs(10);
+
+/// Longest time for which a new watch waits for the leader's newest state. Then it begins with what its server has. Chosen: several
+/// looks of a busy leader.
+pub(crate) const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Changes of services in one answer. Derived: with the longest names and texts below the largest message between servers.
 const NEWS_MAX: usize = 5_000;
@@ -46,20 +50,31 @@ pub(crate) async fn selected_news(
     SelectedNewsQuery { after, selection }: SelectedNewsQuery,
 ) -> Result<AdminResponse, AdminError> {
     let Some(after) = after else {
-        leader_or_error(services)?;
+        let leader = leader_or_error(services)?;
         services.feed.select(&selection);
-        return Ok(Outcome::Done.into());
+        return Ok(match timeout(CATCH_UP_LIMIT, services.feed.refreshed(leader)).await {
+            Ok(Some(end)) => AdminResponse::document(&end),
+            Ok(None) | Err(_) => Outcome::Done.into(),
+        });
     };
     let reader = FeedReader::new(selection, Shown::Everything, after);
     let page = wait(services, reader, NEWS_MAX, || leader_or_error(services).map(Some)).await?;
     Ok(AdminResponse::document(&page))
 }
 
-/// Wait for changes of some services since a position, on any server.
+/// Wait for a reader's next changes, on any server.
 pub(crate) async fn service_watch(
     services: &Services,
-    ServiceWatchQuery { after, names, project, port, names_only }: ServiceWatchQuery,
+    reader: FeedReader,
 ) -> Result<AdminResponse, AdminError> {
+    Ok(AdminResponse::document(&next_page(services, reader, NEWS_MAX).await?))
+}
+
+/// Make the reader for a watch.
+pub(crate) fn reader_of(
+    services: &Services,
+    ServiceWatchQuery { after, names, project, port, names_only }: ServiceWatchQuery,
+) -> FeedReader {
     let (mut selection, shown) = if names_only {
         (ServiceSelection::default(), Shown::Names)
     } else if names.is_empty() {
@@ -73,8 +88,7 @@ pub(crate) async fn service_watch(
             ServiceSelection::named(found.map(|service| service.name.as_str()))
         });
     }
-    let page = next_page(services, FeedReader::new(selection, shown, after), NEWS_MAX).await?;
-    Ok(AdminResponse::document(&page))
+    FeedReader::new(selection, shown, after)
 }
 
 /// Whether any kept version has a port of this name.

@@ -132,6 +132,11 @@ impl ServiceTable {
         }
     }
 
+    /// Return the position after the newest change.
+    pub(crate) fn end(&self) -> TablePosition {
+        TablePosition { table: self.id, change: self.newest, begin: 0 }
+    }
+
     /// Whether a reader at this position has to begin anew.
     pub(crate) fn is_reset(&self, after: TablePosition) -> bool {
         after.table != self.id || after.change.max(after.begin) < self.complete_after
@@ -147,8 +152,7 @@ impl ServiceTable {
             fence: 0,
             item: None,
         });
-        let position = TablePosition { table: self.id, change: self.newest, begin: 0 };
-        TablePage { changes: changes.collect(), position, reset, more: false }
+        TablePage { changes: changes.collect(), position: self.end(), reset, more: false }
     }
 
     /// Read on from a position: at most `limit` of the items that are `wanted`.

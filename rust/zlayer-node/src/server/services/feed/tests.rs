@@ -2,11 +2,16 @@
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+use std::pin::pin;
+
+use futures_util::FutureExt;
+
 use super::super::feed_reader::Shown;
 use super::super::table::{Item, ServiceSummary};
 use super::*;
 
 const ALL: &[&str] = &["db", "red..web", "web"];
+const LEADER: LeaderId = LeaderId { term: 1, node: 1 };
 
 impl Declared for &[&str] {
     fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
@@ -16,8 +21,7 @@ impl Declared for &[&str] {
 
 /// Make a pass as the leader does. Each service that exists has three items.
 fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
-    let leader = LeaderId { term: 1, node: 1 };
-    let (selected, unchecked) = feed.begin_look(leader, &declared);
+    let (selected, unchecked) = feed.begin_look(LEADER, &declared);
     let item =
         Item::Service(ServiceSummary { version: 1, wanted: 2, ready: 2, phase: "done".into() });
     let names = unchecked.into_iter().chain(changed.iter().copied().map(Arc::from));
@@ -27,7 +31,7 @@ fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
             selected.contains(&name).then(|| fences.map(|fence| (fence, item.clone())).collect());
         (name, items)
     });
-    feed.lead(leader, services.collect(), true);
+    feed.lead(LEADER, Instant::now(), services.collect(), true);
 }
 
 fn reader(names: &[&str], shown: Shown) -> FeedReader {
@@ -95,6 +99,36 @@ fn a_follower_shows_neither_a_part_of_a_service_nor_the_gap_in_a_new_leaders_tab
         copy(&leader, &follower, &mut copied, 2);
         assert_eq!(read(&follower, &mut web, ALL), Some((3, 0)));
     }
+}
+
+#[test]
+fn a_new_watch_waits_for_a_later_look_and_for_all_of_its_changes() {
+    let (leader, follower) = (leading(&["web"]), ServiceFeed::default());
+    let (mut copied, growth) = (Copied::default(), leader.growth());
+    copy(&leader, &follower, &mut copied, 100);
+    let earlier = Instant::now() - Duration::from_millis(1);
+    let mut refreshed = pin!(leader.refreshed(LEADER));
+    assert_eq!(refreshed.as_mut().now_or_never(), None);
+    assert!(growth.has_changed().unwrap(), "the leader is woken");
+    leader.lead(LEADER, earlier, Vec::new(), true);
+    assert_eq!(refreshed.as_mut().now_or_never(), None);
+    look(&leader, &[], &["web"]);
+    let end = refreshed.now_or_never().flatten().unwrap();
+    assert_eq!(leader.reach(end).now_or_never(), Some(()));
+    for _ in 0..2 {
+        assert_eq!(follower.reach(end).now_or_never(), None);
+        copy(&leader, &follower, &mut copied, 2);
+    }
+    assert_eq!(follower.reach(end).now_or_never(), Some(()));
+}
+
+#[test]
+fn a_new_watch_does_not_wait_for_the_reports_that_a_new_leader_lacks() {
+    let leader = ServiceFeed::default();
+    let mut refreshed = pin!(leader.refreshed(LEADER));
+    assert_eq!(refreshed.as_mut().now_or_never(), None);
+    leader.lead(LEADER, Instant::now(), Vec::new(), false);
+    assert_eq!(refreshed.now_or_never(), Some(None));
 }
 
 #[test]
