@@ -181,13 +181,9 @@ impl ServiceFacts {
                 }
                 best = best.min(standing);
             }
-            let is_first_start = || {
-                !is_used(slot)
-                    && !record
-                        .replicas
-                        .iter()
-                        .any(|replica| may_have_served(fleet, service, replica))
-            };
+            // An inherited replica may have served. After a reboot, its worker reports it like a new one.
+            let is_new = |replica: &ReplicaRecord| replica.fence > fleet.inherited_fence;
+            let is_first_start = || !is_used(slot) && record.replicas.iter().all(is_new);
             match best {
                 Standing::Serving => self.serving += 1,
                 Standing::Unsure => {
@@ -382,13 +378,6 @@ fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: 
         }
         Stage::Starting => Standing::Starting,
     }
-}
-
-/// Whether a replica may have served under an earlier leader. After a reboot, its worker reports it like a new one.
-fn may_have_served(fleet: &FleetState, service: &ServiceRecord, replica: &ReplicaRecord) -> bool {
-    let rollout = &service.rollout;
-    let is_being_rolled_out = rollout.phase == Phase::Rolling && replica.version == rollout.to;
-    replica.fence <= fleet.inherited_fence && !is_being_rolled_out
 }
 
 /// Whether the last report on a replica may no longer be true. It holds through a restart that the worker has announced.

@@ -30,13 +30,14 @@ fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
 
 #[test]
 fn a_new_leader_does_not_take_a_start_after_a_reboot_for_the_first() {
-    for (served_ms, expected) in
-        [(400, (HealthState::Down, true)), (0, (HealthState::Updating, false))]
-    {
+    // With the longer time, the first rollout has not ended.
+    for healthy_for_ms in [0, 10_000] {
         let mut rig = Rig::at_level(7, &[1], 0);
-        let spec = Box::new(quick_service(1));
+        let mut spec = Box::new(quick_service(1));
+        spec.update.healthy_for_ms = healthy_for_ms;
         rig.ask("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
-        rig.pass(served_ms);
+        rig.pass(400);
+        assert_eq!(facts(&mut rig).serving, 1);
         rig.fail_over(true);
         let fence = rig.state.last_fence();
         let status =
@@ -45,7 +46,7 @@ fn a_new_leader_does_not_take_a_start_after_a_reboot_for_the_first() {
         let now = rig.follow();
         rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
         let verdict = facts(&mut rig).verdict();
-        assert_eq!((verdict.health, verdict.alarm), expected);
+        assert_eq!((verdict.health, verdict.alarm), (HealthState::Down, true));
     }
 }
 
