@@ -33,8 +33,8 @@ pub struct Change {
     pub lost: BTreeMap<NodeId, u64>,
     /// Slots that want a replica for which no node has room, or the slot itself has none yet.
     pub pending: Vec<u32>,
-    /// How many of those wait only for the room that this change frees on their own node.
-    pub awaiting_home: usize,
+    /// The node of each of those that waits only for its own predecessor's room there.
+    pub awaited_homes: Vec<NodeId>,
     /// Nodes on which a replica is stopped that did not become healthy in time, or that keeps exiting.
     pub timed_out: Vec<NodeId>,
     /// Fence of a replica whose failure counts against the version.
@@ -75,7 +75,7 @@ impl Change {
             give_up: Vec::new(),
             lost: BTreeMap::new(),
             pending: Vec::new(),
-            awaiting_home: 0,
+            awaited_homes: Vec::new(),
             timed_out: Vec::new(),
             culprit: None,
             rollout: service.rollout.clone(),

@@ -61,7 +61,7 @@ impl<'a> Places<'a> {
                 Some(node) => self.find_on(node, version, &demand, &avoid, &seeker, own),
                 None if self.awaits_home(&seeker, &demand, &avoid, &gone) => {
                     self.change.pending.push(slot);
-                    self.change.awaiting_home += 1;
+                    self.change.awaited_homes.extend(home);
                     self.change.rollout.defer(slot, self.plan.now);
                 }
                 None => seekers.push(seeker),
@@ -202,6 +202,7 @@ impl<'a> Places<'a> {
         let may_end =
             !own.is_empty() && own.iter().all(|leaving| leaving.departure != Departure::Unknown);
         if may_end && self.fleet.fits_after(id, demand, node, avoid, own) {
+            self.change.awaited_homes.push(node);
             self.stop_predecessor(seeker);
         }
     }

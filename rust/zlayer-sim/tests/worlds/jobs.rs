@@ -6,8 +6,7 @@ fn run(seed: u64) -> ServiceSummary {
     ServiceWorld::with_jobs(seed, None).run().unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// In the first world, a service is updated while a gang waits for its reserved room. In the second, a task is retried after
-/// a restore.
+/// Seeds that have found faults. Any new decision changes their worlds, so they do not replace the core's tests of those faults.
 const HARD_SEEDS: [u64; 7] = [30, 80, 523, 616, 624, 791, 818];
 
 #[test]

@@ -1,9 +1,10 @@
 //! Quotas, preemption, usage, and what the queue shows.
 
 use super::reasons::shortage;
-use super::rig::{Rig, array, gang, job};
+use super::rig::{Rig, array, gang, job, quick_service};
 use crate::command::Command;
 use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use crate::placement::Affinity;
 use crate::project::{ProjectRecord, Quota};
 use crate::rollout::Phase;
 use crate::scheduling::MIN_RUN_MS;
@@ -107,6 +108,27 @@ fn only_as_much_is_preempted_as_is_needed_and_it_costs_no_retry() {
         assert_eq!(rig.started("red..low"), [0, 1, 2, 2, 3, 3]);
         assert!(rig.starts.iter().all(|start| start.attempt == 1));
     }
+}
+
+/// Restart a service on a node that a run could have only if the service left. Return the starts of the task beside it.
+fn starts_beside_a_restart(affinity: Affinity) -> Vec<u32> {
+    let (mut rig, mut database) = (busy(&[2]), quick_service(1));
+    database.place.affinity = affinity;
+    rig.roll_out("database", 1, database);
+    rig.apply("low", preemptible(array(1)));
+    rig.apply("urgent", urgent(2));
+    rig.pass(2 * MIN_RUN_MS);
+    rig.ask("database", ServiceVerb::Restart).unwrap();
+    rig.pass(3_000);
+    let rollout = &rig.state.service("database").unwrap().rollout;
+    assert_eq!((rollout.phase, rollout.target()), (Phase::Done, 2));
+    rig.started("low")
+}
+
+#[test]
+fn nothing_is_preempted_for_room_that_a_service_is_about_to_take_back() {
+    let starts = [Affinity::default(), Affinity::Pin].map(starts_beside_a_restart);
+    assert_eq!(starts, [[0], [0]]);
 }
 
 #[test]

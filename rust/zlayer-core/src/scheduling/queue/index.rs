@@ -50,7 +50,8 @@ impl Queue {
             {
                 let is_free = spec.kind == Kind::Service && !spec.is_pinned();
                 // A second place for these could cost a gang all the room that it has gathered.
-                let missing = memory.pending.saturating_sub(change.awaiting_home);
+                let at_home = if is_free { change.awaited_homes.len() } else { 0 };
+                let missing = memory.pending.saturating_sub(at_home);
                 (service.replicas().count(), missing as u32, is_free && missing > 0)
             } else {
                 continue;
@@ -68,6 +69,7 @@ impl Queue {
                 account: account.clone(),
                 is_gang: job.is_some_and(|job| job.gang),
                 has_turn,
+                awaited_homes: change.awaited_homes.clone(),
             };
             let priority = job.map(|job| Reverse(job.priority));
             let key = (age, Arc::clone(&name));

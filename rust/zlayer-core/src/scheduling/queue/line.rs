@@ -5,6 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::placement::Demand;
+use crate::record::NodeId;
 use crate::sharing::{Account, Age};
 
 /// Groups of a line; entries with further demands are looked at one by one. Chosen: the steps of a large workflow.
@@ -36,6 +37,8 @@ pub struct Queued {
     pub(super) is_gang: bool,
     /// Room can be reserved for it.
     pub(super) has_turn: bool,
+    /// Nodes on which its replicas will take the room of their predecessors. They reserve none.
+    pub(super) awaited_homes: Vec<NodeId>,
 }
 
 impl Queued {
@@ -149,8 +152,19 @@ mod tests {
         let demand = Demand { cpu_millicores, ..Demand::default() };
         let account = Account { project: String::new(), owner: String::new() };
         let (run, missing, needed, is_gang) = (1, 1, 1, false);
-        let queued =
-            Queued { name, run, demand, held, missing, needed, age, account, is_gang, has_turn };
+        let queued = Queued {
+            name,
+            run,
+            demand,
+            held,
+            missing,
+            needed,
+            age,
+            account,
+            is_gang,
+            has_turn,
+            awaited_homes: Vec::new(),
+        };
         line.insert(key(number), queued);
     }
 

@@ -59,12 +59,7 @@ impl Round<'_> {
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
         let last = lowest.and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
         let Some(last) = last else { return concerned };
-        if self.is_home_awaited() {
-            victims.clear();
-        }
-        let mut served = Vec::new();
-        let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
-        lanes.iter().filter(|lane| lane.stopping).for_each(|lane| trial.release(&[lane]));
+        let (mut trial, mut served) = (self.trial(lanes), Vec::new());
         for waiter in waiters[..=last].iter().filter(|one| self.is_ready(one)).take(SEARCHES_MAX) {
             let (mut attempt, mut taken) = (Attempt::new(waiter, reservations), 0);
             while !attempt.fill(&mut trial)
@@ -95,13 +90,19 @@ impl Round<'_> {
         concerned
     }
 
-    /// Whether a service is about to take back room that it has just freed. It reserves none of that, so a trial would count on it.
-    fn is_home_awaited(self) -> bool {
-        let mut services = self.queue.entries().take_while(|(_, queued)| queued.run == 0);
-        services.any(|(_, queued)| {
-            let memory = self.memories.get(&*queued.name);
-            memory.is_some_and(|memory| memory.pending > queued.missing as usize)
-        })
+    /// Begin a trial. Services take back the room that they have just freed, and the lanes that are stopping end.
+    fn trial(self, lanes: &[HeldLane<'_>]) -> Trial {
+        let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
+        for (account, queued) in self.queue.entries().take_while(|(_, queued)| queued.run == 0) {
+            let (_, service, _) = queued.age;
+            for home in &queued.awaited_homes {
+                if trial.fleet.place_on(service, &queued.demand, *home, &BTreeMap::new()).is_ok() {
+                    trial.quotas.hold(account.holder(), &queued.demand, 1);
+                }
+            }
+        }
+        lanes.iter().filter(|lane| lane.stopping).for_each(|lane| trial.release(&[lane]));
+        trial
     }
 
     /// Return what may be preempted, in the order in which it is.
