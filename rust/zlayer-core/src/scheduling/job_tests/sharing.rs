@@ -132,6 +132,21 @@ fn nothing_is_preempted_for_room_that_a_service_is_about_to_take_back() {
 }
 
 #[test]
+fn nothing_is_preempted_for_a_run_that_would_lose_the_node_to_one_that_gets_the_quota() {
+    let mut rig = busy(&[4]);
+    limit(&mut rig, "red", 4);
+    rig.apply("firm", job(1, array(1)));
+    rig.apply("red..low", preemptible(array(1)));
+    rig.apply("red..large", job(4, JobSpec { priority: 2, ..array(1) }));
+    rig.apply("urgent", urgent(3));
+    rig.pass(2 * MIN_RUN_MS);
+    assert_eq!((replicas(&rig, "red..low"), rig.started("red..low")), (1, vec![0]));
+    rig.tell("firm", JobVerb::Remove).unwrap();
+    rig.pass(3_000);
+    assert_eq!(rig.started("red..large"), [0]);
+}
+
+#[test]
 fn a_gang_is_preempted_whole_but_not_for_a_run_that_would_not_fit() {
     let mut rig = busy(&[3]);
     rig.apply("firm", job(1, array(1)));

@@ -67,11 +67,7 @@ impl Round<'_> {
         if !lane.stopping {
             // A later run sees free room, so it would wait for this lane instead of preempting it.
             let is_above = |low| first.position.priority().is_none_or(|own| own > low);
-            return !lane
-                .spec
-                .job
-                .as_ref()
-                .is_some_and(|job| job.preemptible && is_above(job.priority));
+            return !lane.preemptible_above().is_some_and(is_above);
         }
         let stage =
             lane.fence.and_then(|fence| self.view.replicas.get(&fence)).map(|seen| seen.stage);

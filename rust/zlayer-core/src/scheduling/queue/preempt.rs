@@ -53,9 +53,8 @@ impl Round<'_> {
             waiter.position.priority().is_some_and(|own| own > low || is_lax && own == low)
         };
         // The room of lanes that earlier rounds have preempted stays reserved until all of them have ended.
-        let stopping =
-            lanes.iter().filter(|lane| lane.stopping).filter_map(|lane| lane.spec.job.as_deref());
-        let ending = stopping.filter(|job| job.preemptible).map(|job| job.priority).min();
+        let stopping = lanes.iter().filter(|lane| lane.stopping);
+        let ending = stopping.filter_map(HeldLane::preemptible_above).min();
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
         let last = lowest.and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
         let Some(last) = last else { return concerned };

@@ -7,6 +7,7 @@
 //! A reservation stays on its node for as long as it fits there. If it followed the best node, any change of a service could move
 //! it, and the room that lanes have left for it would go back to them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::clearing::Place;
@@ -53,7 +54,7 @@ struct Filling<'a> {
     turns: Turns<'a>,
     fleet: Fleet,
     quotas: Allowances,
-    /// The quotas as they are, but for lanes that are stopping, and with the reservations so far.
+    /// The quotas as they are, but for lanes that are stopping or that this priority can preempt, and with the reservations so far.
     unused: Allowances,
     /// A long queue mostly asks for the same again and again.
     hopeless: Vec<&'a Queued>,
@@ -94,9 +95,7 @@ impl Round<'_> {
                 filling.unused.release(*holder, &spec.place, 1);
             }
         }
-        for level in self.queue.levels.values() {
-            filling.fill(level);
-        }
+        filling.fill_levels(&lanes);
         let Filling { fleet, waiters, places, displaced, mut reservations, mut concerned, .. } =
             filling;
         let leaving = displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
@@ -107,6 +106,28 @@ impl Round<'_> {
 }
 
 impl<'a> Filling<'a> {
+    /// Give turns to the services, then to each priority. A run does not wait for quota that it can get by preemption.
+    fn fill_levels(&mut self, lanes: &[HeldLane<'_>]) {
+        let levels = &self.round.queue.levels;
+        if let Some(services) = levels.get(&None) {
+            self.fill(services);
+        }
+        let running = lanes.iter().filter(|lane| !lane.stopping);
+        let mut preemptible: Vec<_> =
+            running.filter_map(|lane| Some((lane.preemptible_above()?, lane))).collect();
+        preemptible.sort_by_key(|(priority, _)| *priority);
+        for (_, lane) in &preemptible {
+            self.unused.release(lane.holder, &lane.spec.place, 1);
+        }
+        for (priority, level) in levels {
+            let Some(Reverse(priority)) = *priority else { continue };
+            while let Some((_, lane)) = preemptible.pop_if(|(own, _)| *own >= priority) {
+                self.unused.hold(lane.holder, &lane.spec.place, 1);
+            }
+            self.fill(level);
+        }
+    }
+
     /// Give turns to the accounts of one priority, until none has a use for another.
     fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
         let mut lines = BTreeMap::new();

@@ -43,6 +43,13 @@ pub(super) struct HeldLane<'a> {
     pub(super) stopping: bool,
 }
 
+impl HeldLane<'_> {
+    /// Return its priority, if higher ones may preempt it.
+    pub(super) fn preemptible_above(&self) -> Option<i32> {
+        self.spec.job.as_ref().filter(|job| job.preemptible).map(|job| job.priority)
+    }
+}
+
 /// A run or a service that asks for room.
 #[derive(Clone)]
 pub(super) struct Waiter<'a> {
