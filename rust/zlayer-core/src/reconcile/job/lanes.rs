@@ -72,8 +72,7 @@ impl<'a> RunPlan<'a> {
         let position = QueuePosition::of(self.service, self.number);
         let is_bound = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
         let wanted = wanted.min(self.allowance(position, is_bound));
-        let reserved =
-            if is_bound { view.reservations.free_shares(position) } else { BTreeMap::new() };
+        let reserved = if is_bound { self.shares_left(position) } else { BTreeMap::new() };
         let mut own: BTreeMap<NodeId, Avoid> = view.avoid.clone();
         for node in failed_on {
             let avoid = own.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
@@ -92,6 +91,16 @@ impl<'a> RunPlan<'a> {
             }
         }
         grants
+    }
+
+    /// Return how many more lanes this change may start on each node that is reserved for somebody ahead.
+    fn shares_left(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
+        let mut shares = self.around.view.reservations.free_shares(position);
+        let started = self.step.lanes.iter().zip(&self.change.start);
+        for (_, new) in started.filter(|(lane, _)| lane.run == self.number) {
+            shares.entry(new.grant.node).and_modify(|share| *share = share.saturating_sub(1));
+        }
+        shares
     }
 
     /// Return how many more lanes the quota allows, and with `is_bound` the run's turn in the queue.

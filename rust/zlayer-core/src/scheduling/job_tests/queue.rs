@@ -131,6 +131,25 @@ fn nobody_waits_for_a_yielding_lane_that_the_gang_can_preempt() {
 }
 
 #[test]
+fn a_retry_and_a_new_task_do_not_both_take_the_one_core_that_a_gang_leaves() {
+    let mut rig = Rig::at_level(7, &[3], 0);
+    rig.program =
+        Box::new(|start| (if start.job == "urgent" { 100 } else { 3_600_000 }, TaskEnd::Succeeded));
+    rig.apply("long", job(3, JobSpec { priority: -1, ..array(1) }));
+    rig.add_node(5, Some(7));
+    rig.apply("last", job(1, JobSpec { priority: -1, ..array(1) }));
+    rig.pass(100);
+    rig.apply("train", job(3, gang(2)));
+    rig.apply("sweep", job(1, JobSpec { preemptible: true, ..array(5) }));
+    rig.pass(100);
+    assert_eq!(rig.started("sweep"), [0]);
+    rig.apply("urgent", job(4, JobSpec { priority: 1, ..array(1) }));
+    rig.finish("urgent", 15_000);
+    rig.pass(3_000);
+    assert_eq!(rig.started("sweep"), [0, 0]);
+}
+
+#[test]
 fn a_replica_that_is_replaced_on_its_own_node_leaves_a_gang_its_reservation() {
     let (mut rig, mut database) = (Rig::new(&[1], 3_600_000), quick_service(1));
     database.update.order = Order::StopFirst;
