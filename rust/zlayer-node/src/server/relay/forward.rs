@@ -120,7 +120,8 @@ impl Forwarder {
             return Box::pin(node_replicas::from_feed(&self.admin.services, query)).await;
         }
         if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = request {
-            return Box::pin(service_watch::answer(self, &self.admin.services, query)).await;
+            let ask_leader = |request| self.route(ControlRequest::Admin(request));
+            return Box::pin(service_watch::answer(&self.admin.services, query, ask_leader)).await;
         }
         self.route(request).await
     }
@@ -160,7 +161,7 @@ impl Forwarder {
     }
 
     /// Bring a request to the server that carries it out.
-    pub(super) async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
+    async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         if let Some(cluster) = &self.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
         }
