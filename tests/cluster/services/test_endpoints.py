@@ -65,9 +65,7 @@ async def test_every_server_tells_the_endpoints_that_the_replicas_were_given(mod
             await last.services.stop("web")
             assert await cluster.services.endpoints("web", "http") == ()
             await last.services.start("web")
-            async with asyncio.timeout(60):
-                while (await last.services.get("web")).serving < len(clusters):
-                    await asyncio.sleep(0.01)
+            await last.services.wait("web", timeout=60)
             found = await cluster.services.endpoints("web", "http")
             assert len(found) == len(clusters)
 
