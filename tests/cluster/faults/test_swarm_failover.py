@@ -153,12 +153,14 @@ def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspec
                 what="all workers are at the other servers",
             )
             wait_whole(running, swarm, workers, within=RECONNECT)
+            restarted_at = now()
             running.restart(lost)
             trail.advance()
             before = len(trail.events)
-            assert connections(lost) < workers // 10
 
             def is_even() -> bool:
+                # One worker moves per second, from before the server answers HTTP requests.
+                assert connections(lost) < workers // 10 + (now() - restarted_at)
                 counts = [connections(server) for server in running.all]
                 # Clients and the like have connections, too.
                 return max(counts) - min(counts) <= 12
