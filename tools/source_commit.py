@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -24,9 +25,10 @@ def write_commit() -> None:
     """Write the commit where `zlayerd version` finds it."""
     path = _ROOT / "python" / "zlayer_native" / "_bin" / "commit"
     path.parent.mkdir(exist_ok=True)
-    # Replaced whole: a daemon of this checkout may be starting.
-    path.with_suffix(".new").write_text(source_commit(_ROOT))
-    path.with_suffix(".new").replace(path)
+    # Replaced whole: a daemon of this checkout may be starting, or another build running.
+    fresh = path.with_suffix(f".{os.getpid()}.new")
+    fresh.write_text(source_commit(_ROOT))
+    fresh.replace(path)
 
 
 if __name__ == "__main__":
