@@ -65,7 +65,12 @@ async def test_every_server_tells_the_endpoints_that_the_replicas_were_given(mod
             await last.services.stop("web")
             assert await cluster.services.endpoints("web", "http") == ()
             await last.services.start("web")
-            await last.services.wait("web", timeout=60)
+            # Polled, because `services.wait` may return late enough to hide a copy that lags.
+            serving = 0
+            async with asyncio.timeout(60):
+                while serving < len(clusters):
+                    await asyncio.sleep(0.01)
+                    serving = (await last.services.get("web")).serving
             found = await cluster.services.endpoints("web", "http")
             assert len(found) == len(clusters)
 
