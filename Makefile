@@ -83,13 +83,13 @@ test-conda-setup: $(VENV)/.run-installed ## Put conda-forge's newest Python into
 	$(BIN)/uv pip install --quiet --python target/conda/bin/python --only-binary :all: -r pyproject.toml
 	echo "$(CURDIR)/python" > "$$(target/conda/bin/python -c 'import site; print(site.getsitepackages()[0])')/zlayer_native.pth"
 
-# Only the slow tests of docs/guides/engines.md and docs/slurm-steps.md need these.
+# Only the slow tests of docs/guides/engines.md and docs/guides/slurm.md need these.
 .PHONY: test-engines-setup
 test-engines-setup: target/engines/.installed ## Put PyTorch, Lightning, Dask, Ray and two MPIs into environments of their own; it takes 5 GiB
 	@tools/conda_program.sh mpichversion mpich
 	@tools/conda_program.sh ompi_info openmpi
 
-# Only the slow tests of docs/slurm.md need these.
+# Only the slow tests of docs/guides/slurm.md need these.
 .PHONY: test-slurm-setup
 test-slurm-setup: target/recipes/.installed target/nextflow/.installed ## Unpack Debian's Slurm, and put JupyterLab and the tools that call Slurm into an environment of their own
 	@tools/unpack_slurm.sh
@@ -282,7 +282,7 @@ openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the 
 
 .PHONY: guides
 guides: test-setup ## Run the commands of the tutorial again, and write down what they print
-	$(BIN)/python -m tests.examples.record docs/tutorial.md
+	$(BIN)/python -m tests.examples.record docs/tutorials/failures.md
 
 .PHONY: ui-picture
 ui-picture: test-setup ## Take the README's screenshot of the dashboard again

@@ -336,8 +336,7 @@ def _missing(how: str) -> str:
 #: What stands between the markers of each page.
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("README.md"): [headline],
-    Path("docs/performance.md"): [summary, heartbeats],
-    Path("docs/capacity.md"): [scale],
+    Path("docs/performance.md"): [summary, heartbeats, scale],
     Path("benches/results/README.md"): [
         further,
         paced,

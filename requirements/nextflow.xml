@@ -1,4 +1,4 @@
-<!-- Nextflow and its libraries, for the tests of docs/slurm-commands.md. -->
+<!-- Nextflow and its libraries, for the tests of docs/guides/slurm-tools.md. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>zlayer</groupId>

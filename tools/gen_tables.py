@@ -12,8 +12,8 @@ from pathlib import Path
 from references import compose_keys, file_keys, limits, slurm_options
 
 ROOT = Path(__file__).resolve().parent.parent
-_KEYS, _LIMITS = ROOT / "docs/reference/file-keys.md", ROOT / "docs/limits.md"
-_SLURM, _COMPOSE = ROOT / "docs/slurm.md", ROOT / "docs/compose.md"
+_KEYS, _LIMITS = ROOT / "docs/reference/file-keys.md", ROOT / "docs/reference/limits.md"
+_SLURM, _COMPOSE = ROOT / "docs/reference/sbatch.md", ROOT / "docs/reference/compose.md"
 
 
 def main() -> int:

@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. docs/guides/monitoring.md says what to do about each, under its name.
 # A job stands for one cluster, and its name begins with "zlayer".
-# The series named *_health are the cluster's own verdicts, which docs/health.md defines.
+# The series named *_health are the cluster's own verdicts, which docs/reference/health.md defines.
 groups:
   - name: zlayer
     rules:

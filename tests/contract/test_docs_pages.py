@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import ast
 import json
 import re
 import tomllib
@@ -29,6 +30,7 @@ PAGES = [
         "docs/decisions",
         "docs/guides",
         "docs/reference",
+        "docs/tutorials",
         "rust/zlayer-guard",
         "tests",
     )
@@ -48,3 +50,16 @@ def test_the_navigation_has_every_page() -> None:
     # One list links to the decisions.
     pages = {page for page in PAGES if page.parent.name != "decisions" or page.stem == "README"}
     assert pages == LISTED - REFERENCES
+
+
+@pytest.mark.parametrize("module", ["life.py", "peer_modes.py", "worker_tier.py"])
+def test_the_manual_has_the_words_that_slow_tests_quote(module: str) -> None:
+    tree = ast.parse((ROOT / "tests/cluster/life" / module).read_text())
+    quotes = [
+        ast.literal_eval(call.args[0])
+        for call in ast.walk(tree)
+        if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(".quote")
+    ]
+    assert quotes
+    manual = " ".join(word for page in PAGES for word in page.read_text().split())
+    assert [quote for quote in quotes if quote not in manual] == []

@@ -1,7 +1,7 @@
 """Runs the console blocks of pages, and writes down what their commands print today.
 
-`python -m tests.examples.record docs/tutorial.md`, or `make guides`. Only what a page shows is
-renewed; what a state takes some seconds for is waited for by what the page has.
+`python -m tests.examples.record docs/tutorials/failures.md`, or `make guides`. Only the output
+that a page already shows is renewed. A command that reads is repeated until it prints that output.
 """
 
 from __future__ import annotations

@@ -87,6 +87,8 @@ SITUATIONS = {
             # That nothing answers on loopback proves nothing.
             {"/backup/": "lost/", "--same-cluster": "--same-cluster --even-if-reachable"},
         ),
+    ],
+    "docs/reference/backups.md": [
         Situation([*_join(2), _LOSE_ALL, "mv s1 lost; cp -a lost s1"], _GOES_ON),
     ],
     "docs/guides/certificates.md": [
@@ -99,16 +101,16 @@ SITUATIONS = {
     "docs/guides/servers.md": [
         Situation([*_join(2), *_join(3), "kill -9 $!"], [_voters(2)], {"remove": "remove --yes"}),
         Situation(_join(2), [_voters(2)]),
+    ],
+    "docs/guides/without-systemd.md": [
+        Situation(
+            [_WORKER_TOKEN], [_HAS_WORKER], {"/etc/zlayer/token": "worker.token --data-dir w &"}
+        ),
         Situation([_SERVER_TOKEN], [_voters(2)], {"--raft 10.0.0.4:3671": f"{_place(2)} &"}),
         Situation(
             [*_join(2), "kill $!; wait $!"],
             [_voters(2), "zlayerd raft peers | grep 127.0.0.1:3691", "zlayerd kv put new yes"],
             {"--raft 10.0.0.7:3671": f"{_place(2).replace(':3681', ':3691')} &"},
-        ),
-    ],
-    "docs/guides/set-up.md": [
-        Situation(
-            [_WORKER_TOKEN], [_HAS_WORKER], {"/etc/zlayer/token": "worker.token --data-dir w &"}
         ),
     ],
     "docs/guides/upgrades.md": [

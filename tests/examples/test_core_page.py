@@ -1,4 +1,4 @@
-"""The code of `docs/core.md` prints what its comments say, and its fields are the classes'."""
+"""The code of `docs/reference/core.md` prints what its comments say, and its fields are right."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 import zlayer_native as zl
 from tests.examples.cells import python_blocks, run_cell
 
-PAGE = Path(__file__).parents[2] / "docs/core.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/core.md"
 
 
 async def test_the_examples_print_their_comments(

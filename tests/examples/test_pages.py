@@ -23,9 +23,9 @@ PAGES = {
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
 }
 #: Its commands need GPUs: `cluster/jobs/test_queue.py` runs them.
-_WITH_GPUS = "docs/queue.md"
+_WITH_GPUS = "docs/guides/queue.md"
 #: Its commands need a host of their own: `cluster/network/test_page.py` runs them.
-_WITH_NETWORKS = "docs/network.md"
+_WITH_NETWORKS = "docs/guides/network.md"
 #: Lines of a page that may stand above its first example.
 _INTRODUCTION_LINES_MAX = 12
 
@@ -56,14 +56,19 @@ def test_each_block_is_run_or_says_why_not(name: str) -> None:
             assert not as_root, "put `<!-- not run: REASON -->` above what root types"
 
 
-def _listed_under(row: str) -> list[str]:
-    """The pages in one row of the manual's table of contents."""
-    (line,) = re.findall(rf"^\| {row} \|.*", PAGES["docs/README.md"], re.MULTILINE)
-    return [f"docs/{page}" for page in re.findall(r"\]\(([^)#]+)", line)]
+def _listed_under(heading: str) -> list[str]:
+    """The pages in one section of the manual's index."""
+    (section,) = re.findall(rf"^## {heading}\n\n((?:\* .*\n)+)", PAGES["docs/README.md"], re.M)
+    return [f"docs/{page}" for page in re.findall(r"\]\(([^)#]+)", section)]
 
 
 @pytest.mark.parametrize(
-    "name", [*_listed_under("Run programs"), *_listed_under("Share a cluster")]
+    "name",
+    [
+        *_listed_under("Run programs"),
+        *_listed_under("Share a cluster"),
+        "docs/reference/replicas.md",
+    ],
 )
 def test_a_page_starts_with_a_tested_example(name: str) -> None:
     introduction, _, rest = PAGES[name].partition("```")

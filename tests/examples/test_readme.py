@@ -1,4 +1,4 @@
-"""The Python code of the README and of the Python guide does what it says."""
+"""The Python code of the README and of the Python guides does what it says."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
 (WORKER,) = python_blocks(README)
 # `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
-_, _, CLIENT, _, _, EMBEDDED, SERVICES = python_blocks(ROOT / "docs" / "guides" / "python.md")
+_, _, CLIENT, _, _ = python_blocks(ROOT / "docs/guides/python.md")
+EMBEDDED, SERVICES = python_blocks(ROOT / "docs/guides/embedding.md")
 
 
 class Printed(list[tuple[Any, ...]]):

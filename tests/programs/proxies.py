@@ -15,13 +15,15 @@ from pathlib import Path
 from tests.harness import ZLAYERD, Cluster, Process
 from tests.ports import free_port
 
-_GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "discovery.md"
+_DOCS = Path(__file__).parents[2] / "docs"
+_PAGES = (_DOCS / "guides/discovery.md", _DOCS / "reference/discovery.md")
 _CLIENTS = 8
 
 
 def block(language: str, having: str = "") -> str:
-    """The guide's first block of code in a language that has these words."""
-    blocks = re.findall(rf"```{language}\n(.*?)```", _GUIDE.read_text(), re.DOTALL)
+    """The manual's first block of code in a language that has these words."""
+    manual = "".join(page.read_text() for page in _PAGES)
+    blocks = re.findall(rf"```{language}\n(.*?)```", manual, re.DOTALL)
     return next(text for text in blocks if having in text)
 
 

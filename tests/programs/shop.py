@@ -1,4 +1,4 @@
-"""The three machines of docs/tutorial-application.md, and a registry and visitors on a fourth."""
+"""The three machines of docs/tutorials/web-team.md, and a registry and visitors on a fourth."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.cluster.support.namespaces import Network, address
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 
-PAGE = "tutorial-application.md"
+PAGE = "tutorials/web-team.md"
 FILES = Path(__file__).parents[2] / "examples" / "application"
 DOWNLOADS = Path(__file__).parents[2] / "target" / "programs"
 _HOST = "shop.example.com"

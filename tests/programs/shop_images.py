@@ -1,4 +1,4 @@
-"""The images of docs/tutorial-application.md, made of this machine's programs."""
+"""The images of docs/tutorials/web-team.md, made of this machine's programs."""
 
 from __future__ import annotations
 

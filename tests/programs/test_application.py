@@ -1,4 +1,4 @@
-"""Follows docs/tutorial-application.md with the page's own commands, under load and with faults."""
+"""Follows docs/tutorials/web-team.md with the page's own commands, under load and with faults."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ def test_it_has_all_that_the_package_expects_of_every_build():
 
 
 def test_the_research_tutorial_and_a_job_with_requirements(tmp_path: Path):
-    page = blocks((ROOT / "docs" / "tutorial-research.md").read_text())
+    page = blocks((ROOT / "docs/tutorials/research.md").read_text())
     with Shell(tmp_path) as shell:
         program = f'#!/bin/sh\nexec {PYTHON} -m zlayer_native.cli "$@"\n'
         (tmp_path / "bin" / "zlayerd").write_text(program)

@@ -25,7 +25,7 @@ from zlayer_native.pytest_plugin import TemporaryCluster
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
 WAIT = 180
-PAGE = (Path(__file__).parents[2] / "docs" / "dask.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/guides/dask.md").read_text()
 FIRST, SECOND = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 # Tests reach no index.
 INSTALLED = f"requirements=None, python={sys.executable!r}"

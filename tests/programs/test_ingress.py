@@ -1,4 +1,4 @@
-"""Traefik, run from the file of `zlayerd ingress print`: docs/routes.md."""
+"""Traefik, run from the file of `zlayerd ingress print`: docs/guides/routes.md."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()
 
 
 def test_the_manuals_middlewares_and_a_trusted_balancer(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs/routes.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/guides/routes.md").read_text()
     (text,) = re.findall(r"```yaml\n(# middlewares\.yaml\n.*?)```", page, re.DOTALL)
     (tmp_path / "middlewares.yaml").write_text(text)
     hashed = base64.b64encode(hashlib.sha1(b"sesame").digest()).decode()

@@ -25,8 +25,8 @@ pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can run a replica as postgres"),
 ]
 
-PAGE = (Path(__file__).parents[2] / "docs/guides/secrets.md").read_text()
-PREPARE, CHANGE = re.findall(r"```sh\n(.*?)```", PAGE.split("## Change a database")[1], re.DOTALL)
+PAGE = (Path(__file__).parents[2] / "docs/guides/database-password.md").read_text()
+PREPARE, CHANGE = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 DATABASE = """
 initdb --no-sync --auth=trust -D $VOLUME_DATA
 printf 'local all postgres trust\\nlocal all all scram-sha-256\\n' >$VOLUME_DATA/pg_hba.conf

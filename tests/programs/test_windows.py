@@ -93,7 +93,7 @@ def test_pip_installs_a_checkout_without_rust(tmp_path: Path):
 
 def test_the_research_tutorial(tmp_path: Path):
     """Only the lines that start daemons run on Linux."""
-    page = blocks((ROOT / "docs" / "tutorial-research.md").read_text())
+    page = blocks((ROOT / "docs/tutorials/research.md").read_text())
     with Shell(tmp_path, XDG_CONFIG_HOME=f"Z:{tmp_path / 'config'}") as shell:
         (tmp_path / "bin" / "zlayerd").write_text(
             "#!/bin/bash\n"

@@ -1,4 +1,4 @@
-"""The tables of `docs/compose.md`, from the keys that `zlayerd import` knows."""
+"""The tables of `docs/reference/compose.md`, from the keys that `zlayerd import` knows."""
 
 from __future__ import annotations
 

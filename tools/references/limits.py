@@ -1,4 +1,4 @@
-"""The numbers of `docs/limits.md`, from the constants that enforce them.
+"""The numbers of `docs/reference/limits.md`, from the constants that enforce them.
 
 A comment directly after a number names its constant: `64 KiB<!--VALUE_BYTES_MAX-->`. Where
 constants of that name differ, the end of a file's path comes first: `<!--files.rs:ITEMS_MAX-->`.
@@ -36,7 +36,7 @@ def updated(page: str, root: Path) -> str:
         unit, comment, file, name = marked.groups()
         found = {path: value for path, value in constants[name] if path.match(file or "*")}
         if len(values := set(found.values())) != 1:
-            raise SystemExit(f"docs/limits.md: {comment} must name one value, but names {found}")
+            raise SystemExit(f"limits.md: {comment} must name one value, but names {found}")
         return (_size(values.pop()) if unit else f"{values.pop():,}") + comment
 
     return _MARKED.sub(current, page)

@@ -1,4 +1,4 @@
-"""The table of `docs/slurm.md`, from the options that `zlayerd sbatch` reads."""
+"""The table of `docs/reference/sbatch.md`, from the options that `zlayerd sbatch` reads."""
 
 from __future__ import annotations
 

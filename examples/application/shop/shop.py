@@ -1,4 +1,4 @@
-"""The shop of docs/tutorial-application.md: an API, a migration and a worker. It has no login."""
+"""The shop of docs/tutorials/web-team.md: an API, a migration and a worker. It has no login."""
 
 import json
 import os

@@ -17,7 +17,7 @@ from zlayer_native.system.processes import exits
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
 
 
-#: What users of Slurm and Compose type, and its name here. docs/coming-from.md has more.
+#: What users of Slurm and Compose type, and its name here. docs/reference/coming-from.md has more.
 _VERBS_ELSEWHERE = {
     "srun": "run",
     "squeue": "queue",

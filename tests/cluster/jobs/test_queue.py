@@ -23,7 +23,7 @@ from zlayer_native import blocking
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
-PAGE = Path(__file__).parents[3] / "docs/queue.md"
+PAGE = Path(__file__).parents[3] / "docs/guides/queue.md"
 QUEUE = "/api/v1/queue"
 
 

@@ -41,7 +41,7 @@ class Section:
 
 def refused_commands(mode: str) -> set[str]:
     """The commands that the table in `modes.md` lists as refused in a mode."""
-    table = Section("modes.md", "Operating each mode").text.partition("| refused in |")[2]
+    table = Section("reference/modes.md", "Operating each mode").text.partition("| refused in |")[2]
     rows = [line.split("|")[1:3] for line in table.splitlines()[2:] if line.startswith("|")]
     cells = [commands for commands, modes in rows if f"`{mode}`" in modes]
     return set(re.findall(r"`([^`]+)`", " ".join(cells)))

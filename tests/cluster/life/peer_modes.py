@@ -109,7 +109,7 @@ class SingleNode(_WithKeysFile):
         assert "on a single node, switch to another mode first" in done.stderr
 
     def kill_the_leader(self) -> None:
-        Section("modes.md").quote("the cluster is down until it is back")
+        Section("reference/modes.md").quote("the cluster is down until it is back")
         server = self.server
         with self.undisturbed():
             server.stop(signal.SIGKILL)
@@ -131,7 +131,7 @@ class SingleNode(_WithKeysFile):
         self.restore_on(self.servers[0])
 
     def shrink(self) -> None:
-        Section("modes.md", "Operating each mode").quote("A single node can't shrink")
+        Section("reference/modes.md", "Operating each mode").quote("A single node can't shrink")
         with self.undisturbed():
             assert "the only one" in self.desk.attempt("zlayerd node remove 1 --yes").stderr
 

@@ -27,9 +27,10 @@ class WorkerTier(Life):
         member = self.server
         member.follow(guide.commands(0))
         member.copy("server.token", new)
-        guide.quote("delete the file afterwards")
+        guide.quote("delete both copies of the file afterwards")
         member.path("server.token").unlink()
-        (join,) = guide.commands(2)
+        guide = Section("guides/without-systemd.md", "Further servers")
+        (join,) = guide.commands(0)
         workers = guide.quote("--workers 10.0.0.4:3670")  # Host names don't resolve here.
         join, workers = (each.replace(".4:", f".{new.number}:") for each in (join, workers))
         join = join.replace("--server 10.0.0.1:", f"--server 10.0.0.{member.number}:")
@@ -56,7 +57,7 @@ class WorkerTier(Life):
         self._wait_voters()
 
     def _add_worker(self, new: Machine) -> None:
-        guide = Section("guides/set-up.md", "Workers")
+        guide = Section("guides/without-systemd.md", "Workers")
         self.server.follow(guide.commands(0))
         self.server.copy("workers.token", new, "/etc/zlayer/token")
         new.follow(guide.commands(1))
@@ -67,7 +68,7 @@ class WorkerTier(Life):
         for number in (1, 6, 7):
             self.machines[number].build = self.first_build
         first = self.machines[1]
-        first.write(*Section("guides/set-up.md", "A server").file())
+        first.write(*Section("guides/without-systemd.md", "A server").file())
         first.start(_SERVER)
         self.servers = [first]
         self.leader()
@@ -107,7 +108,7 @@ class WorkerTier(Life):
         first = self.machines[1]
         self.desk.copy("backup.zlb", first)
         shutil.copytree(self.desk.path("backup/cluster"), first.path("backup/cluster"))
-        first.write(*Section("guides/set-up.md", "A server").file())
+        first.write(*Section("guides/without-systemd.md", "A server").file())
         guide = Section("guides/backups.md", "Restore the same cluster")
         guide.quote("start it with that server's configuration")
         before = self.witness.all()
@@ -119,7 +120,7 @@ class WorkerTier(Life):
                 first.run(line.removeprefix("runuser -u zlayer -- "))
         self.servers = [first]
         self._wait_voters()
-        guide.quote("Replicas stay on their nodes and restart once")
+        guide.quote("all replicas restart once")
         self.wait(lambda: not before.keys() & self.witness.all().keys(), "the replicas restart")
         for number in (2, 3):
             self.machines[number].wipe()
@@ -131,7 +132,7 @@ class WorkerTier(Life):
             self._remove_server(removed)
             assert removed.wait_exit() == 5
         worker = self.holder()
-        drain = Section("guides/drain.md").commands()[0]
+        drain = Section("guides/drain.md").commands()[1]
         self.server.run(drain.replace("w1", worker.name))
         worker.stop()
         self.server.run(f"zlayerd node remove {worker.name}")

@@ -1,4 +1,4 @@
-"""The commands of docs/network.md work, in mode single-node on a host of their own."""
+"""The commands of docs/guides/network.md work, in mode single-node on a host of their own."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ START = [
 
 def test_its_example_prints_what_it_shows(tmp_path: Path) -> None:
     require(by="test-programs-setup", crun="crun", curl="curl")
-    (example,) = blocks((ROOT / "docs/network.md").read_text())
+    (example,) = blocks((ROOT / "docs/guides/network.md").read_text())
     with Network(1) as network, network.inside(1):
         try:
             with Shell(tmp_path) as shell:

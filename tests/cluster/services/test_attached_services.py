@@ -18,7 +18,7 @@ from tests.ports import free_ports_for_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
-PAGE = Path(__file__).parents[3] / "docs/services.md"
+PAGE = Path(__file__).parents[3] / "docs/guides/attached-services.md"
 
 
 class Program:
@@ -171,8 +171,7 @@ def test_a_program_that_asks_no_more_gets_nothing(running: Cluster) -> None:
 
 
 def test_the_program_of_the_page_runs(running: Cluster) -> None:
-    section = PAGE.read_text().partition("## Attached services")[2]
-    service, program = re.findall(r"```(?:yaml|python)\n(.*?)```", section, re.DOTALL)[:2]
+    service, program = re.findall(r"```(?:yaml|python)\n(.*?)```", PAGE.read_text(), re.DOTALL)
     declared = running.root / "embedder.yaml"
     declared.write_text(f"{service}update: {{parallel: 6, healthy_for: 0s}}\n")
     for written, here in (

@@ -1,4 +1,4 @@
-"""Volumes that services and jobs share, on real workers: docs/volumes.md."""
+"""Volumes that services and jobs share, on real workers: docs/guides/volumes.md."""
 
 from __future__ import annotations
 

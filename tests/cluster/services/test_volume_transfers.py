@@ -1,4 +1,4 @@
-"""Export, import and move of volumes between real workers: docs/volumes.md."""
+"""Export, import and move of volumes between real workers: docs/guides/volumes.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volumes on real workers: docs/volumes.md."""
+"""Volumes on real workers: docs/guides/volumes.md."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 _PROGRAMS = Path(__file__).with_name("frameworks")
 _TORCHRUN, _LIGHTNING = re.findall(
-    r"```bash\n(#!.*?)```", (ROOT / "docs/slurm-steps.md").read_text(), re.DOTALL
+    r"```bash\n(#!.*?)```", (ROOT / "docs/guides/slurm.md").read_text(), re.DOTALL
 )
 
 

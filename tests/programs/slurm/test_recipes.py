@@ -1,4 +1,4 @@
-"""The tools of docs/slurm-commands.md with their own Slurm back ends, and JupyterLab."""
+"""The tools of docs/guides/slurm-tools.md with their own Slurm back ends, and JupyterLab."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ TOOLS = Path(__file__).with_name("tools")
 def block(page: str, word: str) -> str:
     """Returns the page's only block of shell or Python that has the word."""
     blocks = re.findall(
-        r"```(?:sh|python)\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL
+        r"```(?:sh|python)\n(.*?)```", (ROOT / "docs/guides" / page).read_text(), re.DOTALL
     )
     (found,) = (one for one in blocks if word in one)
     return found
 
 
-JUPYTER, FORWARD = block("slurm.md", "jupyter lab"), block("slurm.md", "port-forward")
+JUPYTER, FORWARD = block("jupyter.md", "jupyter lab"), block("jupyter.md", "port-forward")
 SNAKEMAKE = (
-    block("slurm-commands.md", "snakemake").strip() + " --slurm-init-seconds-before-status-checks 2"
+    block("slurm-tools.md", "snakemake").strip() + " --slurm-init-seconds-before-status-checks 2"
 )
 #: As the manual of 0.3.0 had it.
 SNAKEMAKE_PROFILE = "snakemake --profile profile"
@@ -71,7 +71,7 @@ def api(cluster: TemporaryCluster) -> Iterator[blocking.RemoteConnection]:
 
 
 def test_submitit_runs_the_array_of_the_manual(shell: Shell) -> None:
-    Path("sweep.py").write_text(block("slurm-commands.md", "submitit"))
+    Path("sweep.py").write_text(block("slurm-tools.md", "submitit"))
     assert shell("python sweep.py") == ["[8, 27, 64]"]
     shell.wait_for("sacct -nXP --name cubes -o State", ["COMPLETED"] * 3)
 

@@ -42,7 +42,7 @@ def test_every_command_has_examples_that_it_takes(name: str) -> None:
 
 
 def test_the_commands_for_users_of_other_tools_exist_with_their_options() -> None:
-    page = (Path(__file__).parents[3] / "docs/coming-from.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/coming-from.md").read_text()
     lines = re.findall(r"`zlayerd ([^`]+)`", page)
     assert len(lines) > 20
     check_usage(lines)

@@ -8,7 +8,7 @@ from tests.unit.cli.running import Zlayerd
 from zlayer_native.system.processes import exits
 from zlayer_native.system.processes.exits import MEANINGS
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "operations.md"
+DOCUMENT = Path(__file__).parents[3] / "docs/reference/operations.md"
 
 
 def test_every_code_has_one_meaning_in_the_help_and_the_document(alone: Zlayerd) -> None:

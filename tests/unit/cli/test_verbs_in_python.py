@@ -97,6 +97,6 @@ def test_every_verb_has_its_method_or_a_reason():
 
 
 def test_the_manual_names_what_the_rules_do_not_cover():
-    page = (Path(__file__).parents[3] / "docs/guides/python.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/python.md").read_text()
     named = {*re.findall(r"`([\w. -]+)`", page)}
     assert {*GROUPS.values(), *OTHERS.values(), *WITHOUT_METHOD} - named == set()

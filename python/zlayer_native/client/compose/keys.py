@@ -1,4 +1,4 @@
-"""What becomes of each key of a Compose service. The notes and docs/compose.md come from here."""
+"""What becomes of each key of a Compose service, for the notes and docs/reference/compose.md."""
 
 from __future__ import annotations
 

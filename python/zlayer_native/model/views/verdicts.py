@@ -1,4 +1,4 @@
-"""The verdict in an answer of the core, which alone decides it; see docs/health.md."""
+"""The verdict in an answer of the core, which alone decides it; see docs/reference/health.md."""
 
 from __future__ import annotations
 

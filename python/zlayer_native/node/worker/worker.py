@@ -136,7 +136,7 @@ class Worker(WorkerCoordination):
         It is called once for each replica, with an `Assignment`, and must return when its
         `stopping` is set. A plain function is called in a thread of its own, a coroutine function
         on the event loop of `async with`, or of the worker's own thread with `with`.
-        docs/services.md describes what happens when it returns, raises or is stopped.
+        docs/guides/attached-services.md says what happens when it returns, raises or is stopped.
 
         Args:
             name: name of the service, which is declared with `attached: true`.

@@ -1,1 +1,1 @@
-"""Private networks on this node: docs/network.md. The core decides, and these carry it out."""
+"""Private networks on this node: docs/reference/network.md. They carry out the core's map."""

@@ -16,7 +16,7 @@ QUORUM_AT_RISK = 8
 CORE_STOPPED = 70
 INTERRUPTED = 130
 
-#: What each code means: the help, the man pages and `docs/operations.md` have these words.
+#: What each code means, in the words of the help, the man pages and docs/reference/operations.md.
 MEANINGS = {
     OK: "ok",
     ERROR: "any other error",

@@ -15,7 +15,7 @@ from zlayer_native.model.jobs.spec import _fields, job_declaration_of, job_to_sp
 from zlayer_native.model.services import read_services
 from zlayer_native.model.services.advice import advise
 
-PAGE = (Path(__file__).parents[4] / "docs/jobs.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/guides/jobs.md").read_text()
 HEAD = "name: a\nkind: job\nexec: [a]\n"
 
 

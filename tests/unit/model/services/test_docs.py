@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from zlayer_native.model.reporting.registry import model_at
 from zlayer_native.model.services import Service, read_services
 
-PAGE = (Path(__file__).parents[4] / "docs/services.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/guides/services.md").read_text()
 KEYS = (Path(__file__).parents[4] / "docs/reference/file-keys.md").read_text()
 
 

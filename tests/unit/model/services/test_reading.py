@@ -11,7 +11,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.services import parse_service, read_services, reading
 
 FULL = """\
-# The example of docs/services.md.
+# The example of docs/guides/services.md.
 name: embedder
 replicas: 6
 exec: ["python", "-m", "embedder", "--port", 8080]
