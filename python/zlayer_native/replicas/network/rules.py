@@ -140,7 +140,8 @@ def host_rules(
 ) -> str:
     """Return the file that replaces our table on the host, which has the name of its `link`.
 
-    `guarded` are the links that forward packets only for our sake.
+    `guarded` are the links that forward packets only for our sake. The host must not become a
+    router for them, but their bridged traffic is not ours to filter.
     """
     host, hub = node["host"], node["hub"]
 
@@ -158,6 +159,11 @@ def host_rules(
         f'oifname "{link}" ct direction reply accept',
         f'oifname "{link}" ct status dnat accept',
         f'oifname "{link}" drop',
+        # With br_netfilter, what a bridge passes between its own ports comes here too.
+        *_with_set(
+            'meta iifkind "bridge" iifname . oifname {} accept',
+            [f'"{name}" . "{name}"' for name in guarded],
+        ),
         *_with_set(f'iifname {{}} oifname != "{PREFIX}*" drop', [f'"{name}"' for name in guarded]),
     ]
     early = [f"{_match(port)} ct mark set {EARLY_FLOW}" for port in published if port.get("udp")]

@@ -181,6 +181,40 @@ def test_a_later_denial_wins_and_the_host_becomes_no_router(machines):
     assert node.run("cat /proc/sys/net/ipv4/conf/eth0/forwarding") == "1\n"
 
 
+def test_a_bridge_of_the_host_still_passes_the_traffic_of_its_guests(machines):
+    node, outsider = machines
+    guest = node.host.with_name(f"guest-{node.host.name}")
+    filters_bridges = kernel.sysctl("bridge/bridge-nf-call-iptables")
+    if not filters_bridges.exists():
+        pytest.skip("needs br_netfilter")
+    kernel.make_namespace(guest)
+    try:
+        node.run(
+            f"ip link add br0 up type bridge; ip address flush eth0; ip link set eth0 master br0;"
+            f" ip address add {node.address}/24 dev br0; echo 1 >{filters_bridges};"
+            f" ip link add tap0 up master br0 type veth peer name eth0 netns {guest.name}"
+        )
+        with kernel.inside(guest):
+            kernel.ip("address add 192.0.2.7/24 dev eth0", "link set eth0 up")
+        node.apply([1], {"shop": [1]}, published=[published(8080)])
+        assert visit(outsider.host, ("192.0.2.7", 80), guest) == outsider.address
+        assert visit(guest, (outsider.address, 80), outsider.host) == "192.0.2.7"
+        assert visit(guest, (node.address, 8080), node.replica(1)) == "192.0.2.7"
+        # Behind a link of its own, the guest would need the host as a router.
+        node.run("ip link set tap0 nomaster; ip address add 198.51.100.1/24 dev tap0")
+        with kernel.inside(guest):
+            kernel.ip("address add 198.51.100.7/24 dev eth0")
+        outsider.run(f"ip route add 198.51.100.0/24 via {node.address}")
+        with (
+            bound(guest, 53, SOCK_DGRAM) as receiver,
+            bound(outsider.host, 0, SOCK_DGRAM) as sender,
+        ):
+            sender.sendto(b"routed", ("198.51.100.7", 53))
+            assert not has_mail(receiver)
+    finally:
+        kernel.remove_namespace(guest)
+
+
 def test_a_port_of_the_host_is_not_taken_over_and_a_published_one_is_held(machines):
     node, outsider = machines
     with bound(node.host, 2222) as sshd, bound(outsider.host) as client:
