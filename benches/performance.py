@@ -247,9 +247,9 @@ def scale(_: Charts) -> str:
         return _missing("make bench-scale")
     report, others = result["report"], (newest("scale-baseline"), newest("scale-unwatched"))
     baseline, unwatched = (one["report"] if one else None for one in others)
-    lines = ["| what | result | target | met |", "|---|---|---|---|"]
+    lines = ["| what | result |", "|---|---|"]
     lines += [
-        f"| {row.what} | {row.seen} | {row.target} | {'yes' if row.is_met else 'no'} |"
+        f"| {row.what} | {row.seen} |"
         for row in (*scale_rows(report, baseline), *watcher_rows(report, unwatched))
         if row.is_met is not None or report["stopped_waiting_for"]
     ]

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -23,7 +24,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
-(WORKER,) = python_blocks(README)
+WORKER, CORE = python_blocks(README)
 # `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
 _, _, CLIENT, _, _ = python_blocks(ROOT / "docs/guides/python.md")
 EMBEDDED, SERVICES = python_blocks(ROOT / "docs/guides/embedding.md")
@@ -75,6 +76,13 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     end_guards(tmp_path)
 
 
+def test_the_core_prints_what_the_comments_say(capsys: pytest.CaptureFixture[str]) -> None:
+    expected = re.findall(r"print\(.*\)  # (.*)", CORE)
+    assert expected
+    asyncio.run(run_cell(CORE, {"zl": zl}))
+    assert capsys.readouterr().out.splitlines() == expected
+
+
 def test_a_worker_holds_a_lock(running: Cluster) -> None:
     token = running.token(args=["--allow", "lock:jobs/"])
     fences: list[int] = []
@@ -118,7 +126,7 @@ async def test_processes_agree_and_run_services(others: list[zl.Cluster], folder
     second = others[0]
     (web,) = (
         command.printed
-        for block in blocks(README.read_text())
+        for block in blocks((ROOT / "docs/guides/services.md").read_text())
         for command in block.commands
         if command.text == "cat web.yaml\n"
     )
