@@ -9,7 +9,7 @@ pub type FeatureLevel = u32;
 pub const MIN: FeatureLevel = 1;
 
 /// Highest level that this version speaks.
-pub const MAX: FeatureLevel = 7;
+pub const MAX: FeatureLevel = 8;
 
 /// Level of a worker that announces none.
 pub const UNANNOUNCED_WORKER: FeatureLevel = 3;
