@@ -13,15 +13,23 @@ from typing import Any
 #: What each crate of ours may use of ours.
 ARROWS: dict[str, set[str]] = {
     "base2histogram": set(),
-    "zlayer-core": set(),
+    "zlayer-lease": set(),
+    "zlayer-core": {"zlayer-lease"},
+    "zlayer-scheduler": {"zlayer-core"},
     "zlayer-wal": set(),
     "zlayer-raft": {"zlayer-core", "zlayer-wal"},
     "zlayer-wire": {"zlayer-core"},
-    "zlayer-node": {"zlayer-raft", "zlayer-wire", "zlayer-core"},
-    "zlayer-sim": {"zlayer-raft", "zlayer-core", "zlayer-wal"},
-    "zlayer-load": {"zlayer-node", "zlayer-wire", "zlayer-core"},
+    "zlayer-node": {
+        "zlayer-raft",
+        "zlayer-wire",
+        "zlayer-scheduler",
+        "zlayer-core",
+        "zlayer-lease",
+    },
+    "zlayer-sim": {"zlayer-raft", "zlayer-scheduler", "zlayer-core", "zlayer-lease", "zlayer-wal"},
+    "zlayer-load": {"zlayer-node", "zlayer-wire", "zlayer-scheduler", "zlayer-core"},
     "zlayer-peer-load": {"zlayer-load", "zlayer-node", "zlayer-wire"},
-    "zlayer-py": {"zlayer-node", "zlayer-load", "zlayer-core", "zlayer-raft"},
+    "zlayer-py": {"zlayer-node", "zlayer-load", "zlayer-core", "zlayer-lease", "zlayer-raft"},
     "zlayer-guard": set(),
     "zlayer-protogen": set(),
 }

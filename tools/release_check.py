@@ -93,7 +93,14 @@ _PLATFORMS = ("manylinux-x86_64", "manylinux-aarch64", "musllinux-x86_64", "musl
 
 _CARGO_FILES = ("Cargo.lock", "*Cargo.toml")
 #: The simulator also compiles the guard's rules.
-_OF_SIMULATOR = (*_CARGO_FILES, "rust/zlayer-core/*", "rust/zlayer-sim/*", "rust/zlayer-guard/*")
+_OF_SIMULATOR = (
+    *_CARGO_FILES,
+    "rust/zlayer-lease/*",
+    "rust/zlayer-core/*",
+    "rust/zlayer-scheduler/*",
+    "rust/zlayer-sim/*",
+    "rust/zlayer-guard/*",
+)
 #: No part depends on these, unless `inputs` says so.
 _PROSE = ("*.md", "docs/*.png", "docs/*.svg", "docs/zensical.toml", "benches/results/*")
 _OF_THE_GATE = (".ci/*", ".github/*", "tests/tiers.txt", "rust/*/tests/*", "rust/*/tests.rs")

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use zlayer_core::container_support::ContainerSupport;
-use zlayer_core::network_support::NetworkSupport;
-use zlayer_core::placement::{
-    Allocation, Availability, Demand, Fleet, Node, PortDemand, PortRange, ServiceId,
-};
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::PortRange;
 use zlayer_core::record::{Labels, Liveness, NodeId};
+use zlayer_core::resources::{Allocation, Demand, PortDemand, ServiceId};
+use zlayer_scheduler::placement::{Availability, Fleet, Node};
 
 use crate::clock::thread_cpu_ms;
 use crate::options::PlacementOptions;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api_token::ApiTokenRecord;
+use crate::access::api_token::ApiTokenRecord;
+use crate::record::secret::SecretRecord;
 use crate::record::{DrainRecord, NodeId};
-use crate::secret::SecretRecord;
 use crate::service::{ServiceRecord, ServiceVolumes, Spec};
 use crate::time::UnixMs;
 

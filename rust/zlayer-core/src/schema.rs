@@ -23,5 +23,5 @@ macro_rules! json_type {
 }
 
 json_type!("integer": crate::time::UnixMs);
-json_type!("string": crate::grant::Grant, crate::record::Value, crate::selector::Selector);
+json_type!("string": crate::access::grant::Grant, crate::record::Value, crate::selector::Selector);
 json_type!("object": crate::desired::DesiredState, crate::service::ServiceStep);

@@ -1,6 +1,6 @@
 //! The lease table at a million leases, beside what one would write with the standard library.
 //!
-//! `cargo bench -p zlayer-core --bench lease`. Ratios within one run are what to quote.
+//! `cargo bench -p zlayer-lease --bench lease`. Ratios within one run are what to quote.
 
 #![allow(missing_docs)] // `criterion_group!` makes a function without one.
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed benchmark.
@@ -14,8 +14,8 @@ use criterion::measurement::WallTime;
 use criterion::{
     BatchSize, BenchmarkGroup, Criterion, Throughput, criterion_group, criterion_main,
 };
-use zlayer_core::lease::{LeaseHandle, LeaseTable};
-use zlayer_core::time::MonoMs;
+use zlayer_lease::lease::{LeaseHandle, LeaseTable};
+use zlayer_lease::time::MonoMs;
 
 const LEASES: usize = 1_000_000;
 const WINDOW_MS: u64 = 30_000;

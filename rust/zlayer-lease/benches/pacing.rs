@@ -1,6 +1,6 @@
 //! What one beat costs in the pacer, and a whole fleet that reconnects at once.
 //!
-//! `cargo bench -p zlayer-core --bench pacing`.
+//! `cargo bench -p zlayer-lease --bench pacing`.
 
 #![allow(missing_docs)] // `criterion_group!` makes a function without one.
 
@@ -8,9 +8,9 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use zlayer_core::pacing::Pacer;
-use zlayer_core::time::MonoMs;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::pacing::Pacer;
+use zlayer_lease::time::MonoMs;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 /// All workers of a fleet connect at `now`; their slots are returned.
 fn connected(pacer: &mut Pacer, now: MonoMs, workers: u64) -> Vec<MonoMs> {

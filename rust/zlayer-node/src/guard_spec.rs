@@ -2,7 +2,7 @@
 //! on the machine: the account, the folders, the variables, and the command with those filled in.
 
 use serde_json::{Map, Value, json};
-use zlayer_core::placement::Demand;
+use zlayer_core::resources::Demand;
 use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 
 /// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.

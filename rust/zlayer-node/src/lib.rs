@@ -74,5 +74,5 @@ pub use requests::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};
 pub use server::{ServerNode, Within};
-pub use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 pub use zlayer_raft::{ControlLog, MembershipError, ProposeError, backup, recover};
+pub use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::feature_level::{FeatureLevel, LevelRange};
-use zlayer_core::labels::is_dns_label;
+use zlayer_core::names::labels::is_dns_label;
 use zlayer_core::record::Labels;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use crate::error::NodeError;
 use crate::handshakes::HandshakeLimits;

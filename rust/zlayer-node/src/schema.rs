@@ -5,13 +5,13 @@
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
-use zlayer_core::ca_rotation::CaWaiting;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::Inventory;
-use zlayer_core::scheduling::NodeReport;
+use zlayer_core::record::ca_rotation::CaWaiting;
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::EventsQuery;
 use zlayer_raft::backup::BackupHeader;
+use zlayer_scheduler::scheduling::NodeReport;
 
 use crate::answers::{
     claims, client, coordination, logs, material, members, nodes, secrets, service_watch, services,
@@ -52,7 +52,7 @@ impl Schemas {
             .gives::<session::StateView>()
             .gives::<session::PlanView>();
         all.module("network_map", "The private networks as one node sees them.")
-            .gives::<zlayer_core::network_map::NetworkMap>();
+            .gives::<zlayer_scheduler::network_map::NetworkMap>();
         all.module("coordination", "Locks and values.")
             .takes::<LockRequest>()
             .takes::<zlayer_core::command::HeldLock>()
@@ -83,7 +83,7 @@ impl Schemas {
             .gives::<crate::answers::jobs::JobDetails>()
             .gives::<crate::answers::jobs::JobView>();
         all.module("applications", "Requests about applications, and their answers.")
-            .takes::<zlayer_core::scheduling::ApplicationRequest>()
+            .takes::<zlayer_scheduler::scheduling::ApplicationRequest>()
             .takes::<requests::ApplicationsQuery>()
             .takes::<requests::ApplicationQuery>()
             .takes::<requests::SourcesQuery>()
@@ -131,16 +131,16 @@ impl Schemas {
         self.module("admin", "Administrative requests to the servers, and their answers.")
             .takes::<requests::AdminRequest>()
             .gives::<members::MembersView>()
-            .gives::<zlayer_core::verdict::ClusterHealth>()
+            .gives::<zlayer_scheduler::verdict::ClusterHealth>()
             .gives::<crate::answers::disks::DisksView>()
-            .gives::<zlayer_core::scheduling::DrainPreview>()
+            .gives::<zlayer_scheduler::scheduling::DrainPreview>()
             .gives::<members::Transferred>()
             .gives::<members::WallClock>()
             .gives::<crate::answers::artifacts::ArtifactFile>()
             .gives::<crate::answers::artifacts::ArtifactsInUse>()
             .gives::<members::BackupTrust>()
             .gives::<crate::BackupWork>()
-            .takes::<zlayer_core::secret::SecretRecord>()
+            .takes::<zlayer_core::record::secret::SecretRecord>()
             .gives::<coordination::LocksRenewed>()
             .gives::<BackupHeader>();
         self.module("client", "Options, requests and watches of a client, and their answers.")

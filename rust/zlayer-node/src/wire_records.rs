@@ -3,17 +3,17 @@
 use std::net::IpAddr;
 
 use zlayer_core::assignment::Assignment;
-use zlayer_core::container_support::ContainerSupport;
-use zlayer_core::incident::GuardDeath;
-use zlayer_core::labels::is_label_value;
-use zlayer_core::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
-use zlayer_core::placement::{Allocation, DeviceGrant};
+use zlayer_core::events::incident::GuardDeath;
+use zlayer_core::names::labels::is_label_value;
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
 use zlayer_core::record::{Device, Inventory, PortRange};
+use zlayer_core::resources::{Allocation, DeviceGrant};
 use zlayer_core::rollout::Preparation;
 use zlayer_core::service::StopCause;
 use zlayer_wire::v1;
 
-use zlayer_core::scheduling::{
+use zlayer_scheduler::scheduling::{
     DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
 };
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use zlayer_core::job::{
     GangMember, LEFT_NAMES_MAX, Lane, LeftFiles, Output, TaskEnd, TaskOutcome, TaskRange, Usage,
 };
-use zlayer_core::scheduling::DETAIL_MAX;
 use zlayer_core::service::is_sha256;
+use zlayer_scheduler::scheduling::DETAIL_MAX;
 use zlayer_wire::{Message, v1};
 
 /// Bytes of the outcomes in a report at most. Chosen: some 1,500 ranges; the others follow once these are recorded.

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::{import_exception, prelude::*};
-use zlayer_core::lease;
 use zlayer_core::selector::SelectorError;
-use zlayer_core::ttl::TtlConfigError;
+use zlayer_lease::lease;
+use zlayer_lease::ttl::TtlConfigError;
 use zlayer_node::{AdminError, MembershipError, ProposeError};
 use zlayer_raft::{StandaloneError, WalError};
 

@@ -1,7 +1,7 @@
 //! Grants, as the API checks them. Twin of `_bridge/grants.py`.
 
 use pyo3::prelude::*;
-use zlayer_core::grant::{Grant, GrantError, allows};
+use zlayer_core::access::grant::{Grant, GrantError, allows};
 
 use crate::errors::CoreError;
 

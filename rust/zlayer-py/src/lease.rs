@@ -6,9 +6,9 @@ use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
-use zlayer_core::lease::{LeaseHandle, LeaseSlots, LeaseTable as Table};
 use zlayer_core::time::MonoMs;
-use zlayer_core::ttl::AdaptiveTtlConfig as Config;
+use zlayer_lease::lease::{LeaseHandle, LeaseSlots, LeaseTable as Table};
+use zlayer_lease::ttl::AdaptiveTtlConfig as Config;
 
 use crate::errors::{lease_error, ttl_error};
 

@@ -5,8 +5,8 @@ use std::os::fd::IntoRawFd;
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
+use zlayer_core::access::scope::Scope;
 use zlayer_core::command::HeldLock;
-use zlayer_core::scope::Scope;
 use zlayer_core::state::EventsQuery;
 use zlayer_node::{
     LockRequest, NodesQuery, ServerNode as Node, ServerOptions, TokensQuery, Within,

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use zlayer_core::record::LAST_SERVER_ID;
-use zlayer_core::secret::SecretRecord;
+use zlayer_core::record::secret::SecretRecord;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
 use zlayer_wal::{Fs, LogDir, LogOwner, RealFs, WalError};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use crate::Ms;
 use crate::planted_bug::PlantedBug;

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use zlayer_core::running_time::{PROMISE_MIN, RunningClock, confirmed_for};
+use zlayer_core::servers::running_time::{PROMISE_MIN, RunningClock, confirmed_for};
 
 use crate::Ms;
 use crate::rng::{SimRng, Stream};

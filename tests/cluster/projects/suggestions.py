@@ -35,7 +35,7 @@ def core_rows() -> list[Row]:
 
 def rust_texts() -> Iterator[tuple[str, str]]:
     """The strings of the core and the server, without those of tests and of the advice itself."""
-    for crate in ("zlayer-core", "zlayer-node"):
+    for crate in ("zlayer-core", "zlayer-scheduler", "zlayer-node"):
         for file in sorted((ROOT / "rust" / crate / "src").rglob("*.rs")):
             place = str(file.relative_to(ROOT / "rust"))
             if not re.search("test|/advice/", place) and "zlayerd" in (source := file.read_text()):

@@ -136,7 +136,7 @@ def test_another_file_is_not_overwritten_with_the_record(check, capsys, text):
 
 def test_the_simulations_depend_on_every_crate_that_they_compile(release_check):
     used = {"zlayer-sim"}
-    for crate in (ROOT / "rust/zlayer-sim", ROOT / "rust/zlayer-core"):
+    for crate in (ROOT / f"rust/zlayer-{name}" for name in ("sim", "scheduler", "core")):
         dependencies = tomllib.loads((crate / "Cargo.toml").read_text())["dependencies"]
         used |= {name for name in dependencies if name.startswith("zlayer-")}
         for source in crate.glob("src/**/*.rs"):

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::grant::Grant;
+use crate::access::grant::Grant;
 use crate::time::UnixMs;
 
 /// What a token may do through the HTTP API. Each scope includes those before it.

@@ -3,7 +3,7 @@
 //! Only the *names* in an answer depend on the scope. A sentence about one service or job is worded from inside its project,
 //! whoever reads it, so nothing ever has to search a text for names.
 
-use crate::qualified_name::{DEFAULT, QualifiedName, SEPARATOR};
+use crate::names::qualified::{DEFAULT, QualifiedName, SEPARATOR};
 
 /// What a request is limited to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::verbs::{About, AdviceVerb, Who};
-use crate::qualified_name::{QualifiedName, qualify};
+use crate::names::qualified::{QualifiedName, qualify};
 
 const PROGRAM: &str = "zlayerd ";
 const PROJECT_OPTION: &str = " --project ";

@@ -27,7 +27,7 @@ impl Part {
     }
 
     /// Whether an operator has taken all replicas from its service, whose rollout then ends whether or not the version works.
-    pub(crate) fn is_suspended(&self, service: &ServiceRecord) -> bool {
+    pub fn is_suspended(&self, service: &ServiceRecord) -> bool {
         service.intent == Intent::Stop || service.wanted == 0 && self.replicas > Some(0)
     }
 

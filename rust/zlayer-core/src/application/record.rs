@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::level_range::FeatureLevel;
-use crate::placement::ServiceId;
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
+use crate::resources::ServiceId;
 use crate::service::{ServiceRecord, Spec, VersionNote};
 use crate::time::UnixMs;
 
@@ -203,7 +203,7 @@ impl ApplicationRecord {
     }
 
     /// Whether the version that a member has turned back from is that of a release which another member has failed.
-    pub(crate) fn took_back(&self, member: &ServiceRecord) -> bool {
+    pub fn took_back(&self, member: &ServiceRecord) -> bool {
         let name = local_name(&member.name);
         self.newest().is_some_and(|release| {
             matches!(&release.state, ReleaseState::Failed(failure) if failure.service != name)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::DeviceGrant;
+use crate::resources::DeviceGrant;
 
 use super::item::Assignment;
 use super::update::{Update, UpdateError};

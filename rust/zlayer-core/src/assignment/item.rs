@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::job::Lane;
-use crate::placement::{Allocation, ServiceId};
+use crate::resources::{Allocation, ServiceId};
 use crate::service::{ReplicaRecord, ServiceRecord, StopCause};
 
 /// A replica that a node has to run.

@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Assignment, Desired, HISTORY_MAX, NodeAssignments, Update, UpdateError};
-use crate::placement::Allocation;
+use crate::resources::Allocation;
 
 fn item(fence: u64) -> Assignment {
     let grant = Allocation { node: 1_000, ports: vec![20_000], devices: Vec::new() };

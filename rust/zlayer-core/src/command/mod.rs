@@ -2,25 +2,26 @@
 //!
 //! A command becomes an [`Entry`] when the leader stamps it. Entries are what the log holds.
 
+pub mod batch;
 mod outcome;
 mod refusal;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api_token::{ApiScope, ApiSecret};
+use crate::access::api_token::{ApiScope, ApiSecret};
+use crate::access::grant::Grant;
 use crate::application::ApplicationChange;
-use crate::ca_rotation::CaStage;
 use crate::desired::DesiredState;
-use crate::grant::Grant;
-use crate::incident::Incident;
+use crate::events::incident::Incident;
 use crate::level_range::{FeatureLevel, LevelRange};
-use crate::machine::{Machine, MachineChoice};
+use crate::node::machine::{Machine, MachineChoice};
 use crate::project::ProjectRecord;
+use crate::record::ca_rotation::CaStage;
+use crate::record::secret::SealedSecret;
 use crate::record::{
     Binding, CertificateRecord, Inventory, Labels, Liveness, NodeId, Profile, Reason, TokenRole,
     Value,
 };
-use crate::secret::SealedSecret;
 use crate::service::{DiskNote, ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
 use crate::time::UnixMs;
 
@@ -275,7 +276,7 @@ pub enum Command {
     /// `Batch`. Of feature level 4.
     #[cfg_attr(feature = "schema", schemars(skip))]
     Batch {
-        /// `Put`, `Delete` and `Transact`; 1 to [`crate::batch::BATCH_WRITES_MAX`].
+        /// `Put`, `Delete` and `Transact`; 1 to [`crate::command::batch::BATCH_WRITES_MAX`].
         writes: Vec<Command>,
     },
     /// Acquires a lock that is free, or waits in its queue. Answers `Locked` or `Queued`; idempotent for the same holder.

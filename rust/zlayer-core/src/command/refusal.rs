@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::grant::Grant;
 use crate::advice::{Advice, AdviceVerb};
-use crate::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 use crate::record::NodeId;
 
 /// Why a command was refused. `snake_case` names are stable: Python maps each to one exception.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::level_range::FeatureLevel;
 
 /// Level from which a leader reads what workers say of their guards, and the log records incidents.

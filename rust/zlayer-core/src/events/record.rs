@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::qualified_name::project_of;
+use crate::events::released_texts;
+use crate::names::qualified::project_of;
 use crate::record::{NodeId, Reason};
-use crate::released_texts;
 use crate::time::UnixMs;
 
 /// Class of an event. Each class is kept by itself, so that much of one does not displace another.

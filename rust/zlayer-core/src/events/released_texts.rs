@@ -4,15 +4,19 @@
 
 /// What a worker that reports no cause has described.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub enum Trouble {
+    /// Another process listens on this port.
     PortTaken(u16),
+    /// The node lacks something that the version needs.
     Unsupported,
+    /// The replica was stopped on the node.
     Stopped,
+    /// Any other failure.
     Other,
 }
 
 /// Recognise the detail of a replica whose worker reports no cause.
-pub(crate) fn trouble_of(detail: &str) -> Trouble {
+pub fn trouble_of(detail: &str) -> Trouble {
     const LACKS: [&str; 3] = [
         "there is no user ",
         "only a worker that runs as root",
@@ -29,12 +33,12 @@ pub(crate) fn trouble_of(detail: &str) -> Trouble {
 }
 
 /// Whether the detail of a replica says that its program is missing or not executable.
-pub(crate) fn lacks_program(detail: &str) -> bool {
+pub fn lacks_program(detail: &str) -> bool {
     detail.starts_with("could not start: ") || matches!(detail, "exit code 126" | "exit code 127")
 }
 
 /// Whether the detail of a suspect node says that its own end has closed or reset the connection.
-pub(crate) fn is_closed_by_peer(detail: &str) -> bool {
+pub fn is_closed_by_peer(detail: &str) -> bool {
     detail.starts_with("connection closed by peer")
         || detail.starts_with("connection reset by peer")
 }

@@ -1,20 +1,20 @@
 //! The feature level of each command: from which active level on it may enter the log.
 
 use super::spec_levels::highest;
-use crate::api_token::ApiScope;
+use crate::access::api_token::ApiScope;
 use crate::application::APPLICATIONS_LEVEL;
-use crate::batch::BATCH_LEVEL;
+use crate::command::batch::BATCH_LEVEL;
 use crate::command::{Command, Transition};
 use crate::desired::DesiredState;
-use crate::incident::INCIDENTS_LEVEL;
+use crate::events::incident::INCIDENTS_LEVEL;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
-use crate::machine::MACHINES_LEVEL;
-use crate::needs::NeedsStep;
+use crate::node::machine::MACHINES_LEVEL;
 use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
 use crate::service::{
     DISK_RECORDS_LEVEL, STOP_CAUSES_LEVEL, ServiceStep, ServiceVerb, VOLUME_IDENTITY_LEVEL,
 };
+use crate::workload::needs::NeedsStep;
 
 /// Level of [`Transition::closed_by_peer`].
 const CLOSED_BY_PEER_LEVEL: FeatureLevel = 6;
@@ -132,7 +132,7 @@ impl Command {
             Self::NoteServerCa { .. } => ("note_server_ca", 3),
             Self::ConfirmCertificates { .. } => ("confirm_certificates", 3),
             Self::NoteInventory { inventory: Some(new), .. } if new.network.is_some() => {
-                ("note_inventory", crate::network_support::NETWORKS_LEVEL)
+                ("note_inventory", crate::node::network_support::NETWORKS_LEVEL)
             }
             Self::NoteInventory { inventory: Some(new), .. } if !new.gpu_model.is_empty() => {
                 ("note_inventory", super::worker_levels::GPU_MODEL_FROM)

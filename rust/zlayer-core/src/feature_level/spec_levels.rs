@@ -23,10 +23,9 @@
 use crate::desired::{DesiredItem, DesiredState};
 use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL, TASKS_LEVEL};
 use crate::level_range::FeatureLevel;
-use crate::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
-use crate::network_support::NETWORKS_LEVEL;
-use crate::placement::{Affinity, Demand, DeviceDemand, PortDemand};
+use crate::node::network_support::NETWORKS_LEVEL;
 use crate::record::KEEP_SERVING_LEVEL;
+use crate::resources::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
@@ -34,7 +33,8 @@ use crate::service::{
     ReplicaFile, Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec,
     VERSION_HISTORY_LEVEL, Volume,
 };
-use crate::stop_cause::STOP_CAUSES_LEVEL;
+use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
+use crate::workload::stop_cause::STOP_CAUSES_LEVEL;
 
 /// Level that brought services.
 pub(super) const FIRST: FeatureLevel = 2;

@@ -5,11 +5,11 @@
 
 use std::borrow::Cow;
 
-use crate::container_support::{ContainerDemand, ContainerSupport};
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel, UNANNOUNCED_WORKER};
-use crate::network_support::NETWORKS_LEVEL;
-use crate::placement::{Affinity, Demand};
+use crate::node::container_support::{ContainerDemand, ContainerSupport};
+use crate::node::network_support::NETWORKS_LEVEL;
 use crate::record::Inventory;
+use crate::resources::{Affinity, Demand};
 use crate::service::{Probe, Run, Spec};
 
 /// Level from which on workers set `REPLICA_ADDRESS`.
@@ -88,7 +88,7 @@ impl Spec {
     }
 
     /// Whether it has `keep_results_for_ms`.
-    pub(crate) fn keeps_results(&self) -> bool {
+    pub fn keeps_results(&self) -> bool {
         self.job.as_ref().is_some_and(|job| job.keep_results_for_ms.is_some())
     }
 

@@ -137,7 +137,7 @@ impl History {
     }
 
     /// Whether one of these tasks has failed on a node that may yet be blamed, which would give it another attempt.
-    pub(crate) fn may_excuse(&self, tasks: &IndexSet) -> bool {
+    pub fn may_excuse(&self, tasks: &IndexSet) -> bool {
         let pasts = self.pasts.0.iter().filter(|(first, last, _)| tasks.overlaps(*first, *last));
         pasts
             .flat_map(|(_, _, past)| &past.failed_on)

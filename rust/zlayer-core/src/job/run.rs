@@ -14,10 +14,10 @@ use super::pending::{Pending, Tasks};
 use super::results::Results;
 use super::retry::RetryPolicy;
 use super::timeline::Timeline;
-use crate::needs::{Needs, NeedsState};
 use crate::record::NodeId;
-use crate::stop_cause::StopCause;
 use crate::time::UnixMs;
+use crate::workload::needs::{Needs, NeedsState};
+use crate::workload::stop_cause::StopCause;
 
 /// Attempts in a row that could not start, after which a run gives up. Chosen: a million tasks with a misspelt program fail
 /// at once, and a few on one bad node do not end the run.
@@ -82,7 +82,7 @@ pub struct RunRecord {
     /// What is known of its results; none if nothing is, and below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
-    /// It was retried, so the runs that were cancelled for it come back. This field needs [`crate::needs::REVIVAL_LEVEL`].
+    /// It was retried, so the runs that were cancelled for it come back. This field needs [`crate::workload::needs::REVIVAL_LEVEL`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revives: bool,
     /// It came back in that way, and nobody has retried it since. Such a run also has `revives`.

@@ -12,8 +12,8 @@ use super::index_set::IndexSet;
 use super::only::Only;
 use super::outcome::Output;
 use crate::level_range::FeatureLevel;
-use crate::needs::JOB_NEEDS_MAX;
 use crate::schedule::{Overlap, Schedule};
+use crate::workload::needs::JOB_NEEDS_MAX;
 
 /// Most tasks of a run.
 pub const COUNT_MAX: u32 = 10_000_000;

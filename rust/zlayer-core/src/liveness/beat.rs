@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use zlayer_lease::lease::{LeaseError, LeaseHandle, LeaseSlots};
+use zlayer_lease::pacing::Pacer;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use super::event::SessionId;
 use super::handover::Handover;
 use super::limits::LivenessLimits;
 use super::planted_bug::{ActiveBug, LivenessBug};
-use crate::lease::{LeaseError, LeaseHandle, LeaseSlots};
-use crate::pacing::Pacer;
 use crate::record::NodeId;
 use crate::time::MonoMs;
-use crate::ttl::AdaptiveTtlConfig;
 
 /// Answer to a beat. All fields in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

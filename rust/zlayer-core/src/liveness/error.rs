@@ -1,7 +1,8 @@
 //! Errors of opening a session.
 
+use zlayer_lease::lease::LeaseError;
+
 use super::event::SessionId;
-use crate::lease::LeaseError;
 use crate::record::NodeId;
 
 /// Why a session is not opened. The server ends it; nothing has changed.

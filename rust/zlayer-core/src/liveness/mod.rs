@@ -58,10 +58,11 @@ pub use limits::{BrakeLimits, LivenessLimits};
 pub use planted_bug::LivenessBug;
 pub use view::{Counts, LivenessStats, NodeView};
 
-use crate::lease::LeaseHandle;
+use zlayer_lease::lease::LeaseHandle;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
+
 use crate::record::NodeId;
 use crate::time::MonoMs;
-use crate::ttl::AdaptiveTtlConfig;
 use brake::Brake;
 use damping::DampedNodes;
 use node_leases::NodeLeases;

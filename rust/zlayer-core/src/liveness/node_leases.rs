@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::lease::{Expired, LeaseError, LeaseHandle, LeaseSlots, LeaseTable};
+use zlayer_lease::lease::{Expired, LeaseError, LeaseHandle, LeaseSlots, LeaseTable};
+
 use crate::record::NodeId;
 use crate::time::MonoMs;
 

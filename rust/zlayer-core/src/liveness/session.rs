@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use zlayer_lease::lease::{LeaseError, LeaseHandle};
+
 use super::LivenessEngine;
 use super::beat::{Ack, LastBeat, SessionLease};
 use super::connection_end::ConnectionEnd;
@@ -9,14 +11,13 @@ use super::error::LivenessError;
 use super::event::{CloseReason, Effect, Granted, SessionId};
 use super::planted_bug::LivenessBug;
 use super::tracked_node::{NodeLease, NodePhase, TrackedNode};
-use crate::lease::{LeaseError, LeaseHandle};
 use crate::record::{Liveness, NodeId};
 use crate::time::MonoMs;
 
 impl LivenessEngine {
     /// Open `session` of `node`, whose first report was received at `now`: grant a lease, pace its beats, make it Ready.
     ///
-    /// Also called after a beat that was [`crate::lease::LeaseError::Stale`]: the same session again recovers a node
+    /// Also called after a beat that was [`zlayer_lease::lease::LeaseError::Stale`]: the same session again recovers a node
     /// whose lease has ended, or whose newer session of the same process is gone. An older open session loses its lease;
     /// if it is of another process it is closed, too.
     ///

@@ -11,6 +11,8 @@ mod threads;
 
 use std::collections::BTreeMap;
 
+use zlayer_lease::ttl::AdaptiveTtlConfig;
+
 use super::{
     Ack, BeatPath, ConnectionEnd, Effect, Event, LivenessEngine, LivenessLimits, SessionId,
     SessionLease,
@@ -18,7 +20,6 @@ use super::{
 use crate::command::Transition;
 use crate::record::{Liveness as State, NodeId, Reason};
 use crate::time::MonoMs;
-use crate::ttl::AdaptiveTtlConfig;
 use std::sync::Arc;
 
 /// An engine with a manual clock, and a control state that commits at once while `commits`.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use zlayer_lease::lease::LeaseHandle;
+
 use super::beat::LastBeat;
 use super::connection_end::ConnectionEnd;
 use super::damping::Damping;
 use super::event::SessionId;
-use crate::lease::LeaseHandle;
 use crate::record::{Liveness, Reason};
 use crate::time::MonoMs;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::labels::{is_dns_label, is_name};
+use crate::names::labels::{is_dns_label, is_name};
 
 /// The project of everything that names none. It has no limits, and always exists.
 pub const DEFAULT: &str = "default";

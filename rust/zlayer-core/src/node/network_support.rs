@@ -106,6 +106,6 @@ impl NodeNetwork {
 }
 
 /// Return the address with this number in a range.
-pub(crate) fn private_address(range: Ipv4Addr, number: HostNumber) -> Ipv4Addr {
+pub fn private_address(range: Ipv4Addr, number: HostNumber) -> Ipv4Addr {
     Ipv4Addr::from_bits(range.to_bits() & 0xffff_0000 | u32::from(number.get()))
 }

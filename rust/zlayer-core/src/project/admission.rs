@@ -2,9 +2,9 @@
 
 use super::member::Member;
 use super::record::ProjectRecord;
+use crate::access::grant::Grant;
 use crate::advice::{Advice, AdviceVerb};
-use crate::grant::Grant;
-use crate::qualified_name::DEFAULT;
+use crate::names::qualified::DEFAULT;
 use crate::service::{Limit, Run, ServiceError, Spec};
 
 impl ProjectRecord {

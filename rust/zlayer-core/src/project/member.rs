@@ -1,6 +1,6 @@
 //! Members whose tokens have accounts of their own, and what colleagues may not do to their work.
 
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 use crate::service::{ServiceRecord, SlotVolumes, Spec, VolumeOwner, volume_name};
 
 /// The token that makes a request.
@@ -23,7 +23,7 @@ impl<'a> Member<'a> {
     ///
     /// # Errors
     /// The refusal for people, which ends with what the member wanted to do.
-    pub(crate) fn check_use(self, service: &str, spec: &Spec, deed: &str) -> Result<(), String> {
+    pub fn check_use(self, service: &str, spec: &Spec, deed: &str) -> Result<(), String> {
         let Member { name: owner, user: Some(user) } = Member::behind(spec) else { return Ok(()) };
         if (self.name, self.user) == (owner, Some(user)) {
             return Ok(());

@@ -7,7 +7,7 @@ mod admission;
 mod member;
 mod record;
 
-pub use crate::qualified_name::{
+pub use crate::names::qualified::{
     DEFAULT, PROJECT_RULE, QualifiedName, SEPARATOR, is_project_name, is_qualified, local_name,
     project_of, qualify, sibling,
 };

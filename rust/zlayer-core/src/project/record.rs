@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::labels::{NAME_RULE, is_name};
 use crate::level_range::FeatureLevel;
-use crate::qualified_name::{DEFAULT, PROJECT_RULE, is_project_name};
+use crate::names::labels::{NAME_RULE, is_name};
+use crate::names::qualified::{DEFAULT, PROJECT_RULE, is_project_name};
 use crate::selector::Selector;
 
 /// Highest weight. Chosen.

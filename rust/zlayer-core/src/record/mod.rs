@@ -1,6 +1,10 @@
 //! Records of the control state. Serialised into the log, into snapshots and, as JSON, to Python; fields are only ever
 //! added, with a default.
 
+pub mod ca_rotation;
+pub mod node_names;
+pub mod secret;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,11 +12,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
-use crate::container_support::ContainerSupport;
-use crate::grant::Grant;
+use crate::access::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
-use crate::machine::{Machine, OtherMachine, Standing};
-use crate::network_support::NodeNetwork;
+use crate::node::container_support::ContainerSupport;
+use crate::node::machine::{Machine, OtherMachine, Standing};
+use crate::node::network_support::NodeNetwork;
 use crate::time::UnixMs;
 
 /// Labels of a node, or the bounds of a token. Sorted, so that equal sets are equal bytes.
@@ -262,7 +266,7 @@ impl NodeRecord {
         if let Some(inventory) = self.inventory.as_ref().filter(|one| !one.gpu_model.is_empty()) {
             labels
                 .to_mut()
-                .insert(crate::labels::GPU_MODEL.to_owned(), inventory.gpu_model.clone());
+                .insert(crate::names::labels::GPU_MODEL.to_owned(), inventory.gpu_model.clone());
         }
         labels
     }
@@ -338,7 +342,7 @@ pub struct ServerRecord {
     /// Feature levels that it announced last.
     #[serde(default)]
     pub levels: LevelRange,
-    /// SHA-256 of the admin secret of its machine, as in [`crate::api_token::ApiSecret`]; empty where it is not known.
+    /// SHA-256 of the admin secret of its machine, as in [`crate::access::api_token::ApiSecret`]; empty where it is not known.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub secret_hash: String,
 }

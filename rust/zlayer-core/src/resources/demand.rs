@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::container_support::ContainerDemand;
-use crate::labels::{KEY_RULE, NAME_RULE, is_label_key, is_name};
+use crate::names::labels::{KEY_RULE, NAME_RULE, is_label_key, is_name};
+use crate::node::container_support::ContainerDemand;
 use crate::record::NodeId;
 use crate::selector::Selector;
 
@@ -132,17 +132,17 @@ pub struct DemandError {
 
 impl Demand {
     /// Whether `node`, `nodes` and `exclude` leave this node open.
-    pub(super) fn allows(&self, node: NodeId) -> bool {
+    pub fn allows(&self, node: NodeId) -> bool {
         self.node.is_none_or(|only| only == node) && !self.excludes(node)
     }
 
     /// Whether `nodes` or `exclude` keeps it from this node.
-    pub(super) fn excludes(&self, node: NodeId) -> bool {
+    pub fn excludes(&self, node: NodeId) -> bool {
         self.exclude.contains(&node) || !self.nodes.is_empty() && !self.nodes.contains(&node)
     }
 
     /// Whether `nodes` or `exclude` is set.
-    pub(crate) fn lists_nodes(&self) -> bool {
+    pub fn lists_nodes(&self) -> bool {
         !self.nodes.is_empty() || !self.exclude.is_empty()
     }
 
@@ -232,19 +232,19 @@ impl Demand {
     }
 
     /// Return the thousandths of devices of a kind.
-    pub(crate) fn device(&self, kind: &str) -> u32 {
+    pub fn device(&self, kind: &str) -> u32 {
         self.devices.iter().find(|one| one.kind == kind).map_or(0, |one| one.thousandths)
     }
 
     /// Whether it asks for at least as much CPU, memory and devices as another.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         self.cpu_millicores >= other.cpu_millicores
             && self.memory_bytes >= other.memory_bytes
             && other.devices.iter().all(|one| self.device(&one.kind) >= one.thousandths)
     }
 
     /// Whether the other, of any service, fits wherever this one does.
-    pub(crate) fn implies(&self, other: &Self) -> bool {
+    pub fn implies(&self, other: &Self) -> bool {
         let Self {
             attached,
             feature_level,
@@ -277,12 +277,12 @@ impl Demand {
     }
 
     /// Number of ports that come from the node's range.
-    pub(super) fn range_ports(&self) -> usize {
+    pub fn range_ports(&self) -> usize {
         self.ports.iter().filter(|port| port.port == 0).count()
     }
 
     /// Thousandths of devices of all kinds.
-    pub(super) fn device_thousandths(&self) -> u32 {
+    pub fn device_thousandths(&self) -> u32 {
         self.devices.iter().map(|device| device.thousandths).sum()
     }
 }

@@ -31,7 +31,7 @@ pub use action::Step;
 pub use exits::Exits;
 pub use policy::{OnFailure, Order, UpdatePolicy};
 pub use record::{HoldReason, Phase, Rollout};
-pub(crate) use round::KILLED_WITHIN_MS;
+pub use round::KILLED_WITHIN_MS;
 pub use slot::{Cause, Eviction, Mobility, Preparation, ReplicaView, Serving, SlotView, Stage};
 pub use stops::{HeldStop, Room, StopPolicy, StopReason, Stops};
 pub use wait::{Override, Wait, WaitFor};

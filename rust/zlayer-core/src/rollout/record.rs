@@ -174,7 +174,7 @@ impl Rollout {
     }
 
     /// Forget an update that was rolled back: the version that runs is the one that is wanted.
-    pub(crate) fn withdraw(&mut self) {
+    pub fn withdraw(&mut self) {
         if self.phase == Phase::RolledBack {
             (self.to, self.from, self.goes_back) = (self.target(), None, false);
             self.phase = Phase::Done;
@@ -247,54 +247,54 @@ impl Rollout {
     }
 
     /// Return the node that a slot had before it tried this update on other ones; none for a replica of the new version.
-    pub(crate) fn home(&self, slot: u32, version: u64) -> Option<NodeId> {
+    pub fn home(&self, slot: u32, version: u64) -> Option<NodeId> {
         self.memory.homes.get(&slot).copied().filter(|_| version != self.to)
     }
 
     /// Whether a slot's turn has come, and it has no replica of the target yet.
-    pub(crate) fn is_begun(&self, slot: u32) -> bool {
+    pub fn is_begun(&self, slot: u32) -> bool {
         self.memory.begun.contains_key(&slot)
     }
 
     /// Whether a slot that is empty is so because of an update or a move.
-    pub(crate) fn has_emptied(&self, slot: u32) -> bool {
+    pub fn has_emptied(&self, slot: u32) -> bool {
         self.is_updating() && self.is_begun(slot) || self.memory.interrupted.contains(&slot)
     }
 
     /// Note that a slot's place is there once a replica has ended: its time for a place begins then.
-    pub(crate) fn defer(&mut self, slot: u32, now: MonoMs) {
+    pub fn defer(&mut self, slot: u32, now: MonoMs) {
         self.memory.begun.entry(slot).and_modify(|since| *since = now);
     }
 
     /// Give a slot's turn back, so that other slots can go ahead.
-    pub(crate) fn postpone(&mut self, slot: u32) {
+    pub fn postpone(&mut self, slot: u32) {
         self.memory.begun.remove(&slot);
         self.memory.interrupted.remove(&slot);
     }
 
     /// Whether a slot is down because its replica was stopped before its successor started.
-    pub(crate) fn has_interrupted(&self) -> bool {
+    pub fn has_interrupted(&self) -> bool {
         !self.memory.interrupted.is_empty()
     }
 
     /// Note that a slot's healthy replica is stopped before its successor starts.
-    pub(crate) fn interrupt(&mut self, slot: u32) {
+    pub fn interrupt(&mut self, slot: u32) {
         self.memory.interrupted.insert(slot);
     }
 
     /// Note whether the fleet lacks room for some slots; return since when.
-    pub(crate) fn note_shortage(&mut self, is_short: bool, now: MonoMs) -> MonoMs {
+    pub fn note_shortage(&mut self, is_short: bool, now: MonoMs) -> MonoMs {
         self.memory.short_since = is_short.then(|| self.memory.short_since.unwrap_or(now));
         self.memory.short_since.unwrap_or(now)
     }
 
     /// Whether an update or its rollback is under way.
-    pub(crate) fn is_updating(&self) -> bool {
+    pub fn is_updating(&self) -> bool {
         matches!(self.phase, Phase::Rolling | Phase::RollingBack) || self.keeps_trying()
     }
 
     /// Whether slots are being brought to the target.
-    pub(crate) fn is_active(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.is_held() || self.keeps_trying()
     }
 

@@ -16,7 +16,7 @@ use super::wait::{Wait, WaitFor};
 
 /// Time in which a killed replica has to be gone, milliseconds. The kernel ends it in milliseconds, unless it hangs in
 /// a driver.
-pub(crate) const KILLED_WITHIN_MS: u64 = 30_000;
+pub const KILLED_WITHIN_MS: u64 = 30_000;
 
 /// Says where the successor of a slot's replica on a node would have a place, in a version.
 pub(super) type RoomFor<'a> = dyn FnMut(u32, NodeId, u64) -> Room + 'a;

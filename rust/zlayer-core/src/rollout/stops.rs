@@ -95,17 +95,17 @@ pub struct Stops {
     /// The same by slot, for the few slots that have two replicas.
     serving_in_pair: BTreeMap<u32, u32>,
     /// Slots that count against `update.parallel`.
-    pub(crate) slots_down: u32,
+    pub slots_down: u32,
     /// A remaining slot serves, and will go on serving without the surplus ones.
-    pub(crate) remaining_stay_up: bool,
+    pub remaining_stay_up: bool,
     /// This step has given its target up, so what workers have prepared is of no use.
     pub(super) has_new_target: bool,
     /// The stops that are granted, by fence.
     granted: BTreeMap<u64, StopReason>,
     /// What the held stops wait for.
-    pub(crate) waits: Vec<WaitFor>,
+    pub waits: Vec<WaitFor>,
     /// Slots whose replicas are held because a successor would have no place.
-    pub(crate) unplaced: Vec<u32>,
+    pub unplaced: Vec<u32>,
 }
 
 impl Stops {

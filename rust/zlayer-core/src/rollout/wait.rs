@@ -3,9 +3,9 @@
 use std::fmt;
 
 use crate::advice::{Advice, AdviceVerb, Explanation};
-use crate::node_names::NodeNames;
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 use crate::record::NodeId;
+use crate::record::node_names::NodeNames;
 use crate::time::MonoMs;
 
 use super::record::HoldReason;

@@ -7,7 +7,7 @@
 //! values      = value { "," [ value ] }
 //! ```
 //!
-//! Whitespace between words means nothing. Keys and values obey [`crate::labels`]. All requirements must hold; an empty
+//! Whitespace between words means nothing. Keys and values obey [`crate::names::labels`]. All requirements must hold; an empty
 //! selector selects everything. `!=` and `notin` also select what lacks the key.
 
 mod error;
@@ -19,7 +19,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::labels::GPU_MODEL;
+use crate::names::labels::GPU_MODEL;
 use crate::record::Labels;
 
 pub use error::SelectorError;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::labels::{
+use crate::names::labels::{
     GPU_MODEL, KEY_RULE, RESERVED_PREFIX, VALUE_RULE, is_label_key, is_label_value,
 };
 

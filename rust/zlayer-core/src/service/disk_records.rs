@@ -33,26 +33,26 @@ pub struct DiskNote {
 /// Found data by node, and the nodes that may have some.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct DiskRecords {
+pub struct DiskRecords {
     /// The copies that no volume's record named when they were noted.
-    pub(crate) found: BTreeMap<NodeId, Vec<DiskVolume>>,
+    pub found: BTreeMap<NodeId, Vec<DiskVolume>>,
     /// The nodes of a restored backup that have not reported since.
-    pub(crate) unreported: BTreeSet<NodeId>,
+    pub unreported: BTreeSet<NodeId>,
 }
 
 impl DiskRecords {
     /// Whether nothing is recorded.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.found.is_empty() && self.unreported.is_empty()
     }
 
     /// Return the copies that are recorded for a node.
-    pub(crate) fn on(&self, node: NodeId) -> &[DiskVolume] {
+    pub fn on(&self, node: NodeId) -> &[DiskVolume] {
         self.found.get(&node).map_or(&[], Vec::as_slice)
     }
 
     /// Whether a note would change anything.
-    pub(crate) fn lacks(&self, note: &DiskNote) -> bool {
+    pub fn lacks(&self, note: &DiskNote) -> bool {
         note.is_reported && self.unreported.contains(&note.node_id)
             || self.on(note.node_id) != self.within_limits(note)
     }
@@ -69,7 +69,7 @@ impl DiskRecords {
     }
 
     /// Return the copies of a note that there is room for. The first always fits, so that it guards its node.
-    pub(crate) fn within_limits<'a>(&self, note: &'a DiskNote) -> &'a [DiskVolume] {
+    pub fn within_limits<'a>(&self, note: &'a DiskNote) -> &'a [DiskVolume] {
         let recorded = self.on(note.node_id).len();
         if note.found.len() <= recorded.max(1) {
             return &note.found;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
-use crate::labels::{NAME_RULE, is_name};
+use crate::names::labels::{NAME_RULE, is_name};
 use crate::record::Value;
 
 /// Most files, and most variables from secrets. Chosen: a worker asks for each secret in a call of its own.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::artifact::is_sha256;
 use super::error::{ServiceError, invalid};
-use crate::labels::{NAME_RULE, is_name};
+use crate::names::labels::{NAME_RULE, is_name};
 
 /// Most bytes of a reference. Derived: the longest name and tag that registries take, and a digest.
 const REFERENCE_BYTES_MAX: usize = 456;

@@ -1,9 +1,10 @@
 //! What people declare, and what became of it: services, their versions, slots and replicas.
 //!
 //! A [`ServiceRecord`] keeps the promises that placement and rollouts rely on: fences grow, a slot has two replicas at most,
-//! every replica's version is known. It decides nothing: [`crate::placement`] and [`crate::rollout`] do.
+//! every replica's version is known. It decides nothing: [`zlayer_scheduler::placement`] and [`crate::rollout`] do.
 
 mod artifact;
+pub mod calendar;
 mod container;
 mod disk_records;
 mod error;
@@ -33,9 +34,9 @@ mod volume_warning;
 mod volumes;
 mod waiting;
 
-pub use crate::stop_cause::{STOP_CAUSES_LEVEL, StopCause};
+pub use crate::workload::stop_cause::{STOP_CAUSES_LEVEL, StopCause};
 pub use artifact::{Artifact, is_sha256};
-pub(crate) use disk_records::DiskRecords;
+pub use disk_records::DiskRecords;
 pub use disk_records::{DISK_RECORDS_LEVEL, DiskNote};
 pub use error::ServiceError;
 pub use fencing::Fencing;

@@ -6,10 +6,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
-use crate::labels::{NAME_RULE, is_name};
-use crate::needs::Address;
-use crate::network_support::Ipv4Text;
-use crate::placement::{Demand, PortDemand};
+use crate::names::labels::{NAME_RULE, is_name};
+use crate::node::network_support::Ipv4Text;
+use crate::resources::{Demand, PortDemand};
+use crate::workload::needs::Address;
 
 /// Most networks, aliases and published ports of a service. They bound its share of each map and rule set.
 const NETWORKS_MAX: usize = 8;
@@ -57,7 +57,7 @@ pub struct PublishedPort {
 
 impl PublishedPort {
     /// Return what no two services of a node can have in common.
-    pub(crate) fn claim(&self) -> (u16, bool) {
+    pub fn claim(&self) -> (u16, bool) {
         (self.port, self.udp)
     }
 }
@@ -80,12 +80,12 @@ impl Network {
     }
 
     /// Return a network that both are in, if they are of one project.
-    pub(crate) fn common_with(&self, other: &Self) -> Option<&String> {
+    pub fn common_with(&self, other: &Self) -> Option<&String> {
         self.names.iter().find(|name| other.names.contains(name))
     }
 
     /// Turn a node's address and a replica's own ports into what is published of them.
-    pub(crate) fn seen_from_outside(&self, Address { host, ports }: Address) -> Address {
+    pub fn seen_from_outside(&self, Address { host, ports }: Address) -> Address {
         let only_at = self.publish.iter().map(|port| port.address.map(|at| at.0)).min().flatten();
         let open = self.publish.iter().filter(|port| port.address.map(|at| at.0) == only_at);
         let published = |(name, inner)| {

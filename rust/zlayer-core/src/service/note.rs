@@ -31,7 +31,7 @@ impl VersionNote {
     }
 
     /// Return it without what only a request has; none if that was all.
-    pub(crate) fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
+    pub fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
         let had_more = self.has_request_keys();
         (self.source, self.application) = (String::new(), String::new());
         (!had_more || *self != Self::default()).then_some(self)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::job::{JobSpec, JobVerb, Only, RunRecord};
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 use crate::time::UnixMs;
 
 use super::error::{ServiceError, invalid};

@@ -71,7 +71,7 @@ fn failures() -> u32 {
     3
 }
 
-/// What a replica is asked. Ports are named as in [`crate::placement::PortDemand`].
+/// What a replica is asked. Ports are named as in [`crate::resources::PortDemand`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]

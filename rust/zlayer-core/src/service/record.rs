@@ -6,13 +6,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::job::{JobRecord, Lane};
-use crate::needs::{Address, WaitingVersion};
-use crate::network_support::HostNumber;
-use crate::placement::{Allocation, ServiceId};
+use crate::node::network_support::HostNumber;
 use crate::record::NodeId;
+use crate::resources::{Allocation, ServiceId};
 use crate::rollout::{Phase, Rollout};
-use crate::stop_cause::StopCause;
 use crate::time::UnixMs;
+use crate::workload::needs::{Address, WaitingVersion};
+use crate::workload::stop_cause::StopCause;
 
 use super::error::ServiceError;
 use super::note::VersionNote;

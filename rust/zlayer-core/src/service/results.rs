@@ -1,7 +1,7 @@
 //! How long the runs of a temporary job are kept for the sake of their results.
 
 use crate::job::{LeftFiles, RunRecord};
-use crate::qualified_name::{DEFAULT, project_of};
+use crate::names::qualified::{DEFAULT, project_of};
 use crate::time::UnixMs;
 
 use super::record::ServiceRecord;

@@ -1,7 +1,7 @@
 //! A service's return to a declaration that it had before a release.
 
 use crate::job::JobVerb;
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 use crate::rollout::Phase;
 use crate::time::UnixMs;
 

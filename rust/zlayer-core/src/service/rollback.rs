@@ -72,7 +72,7 @@ impl ServiceRecord {
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] for a second rollback, unless the rollout goes back: every verb would change something.
-    pub(crate) fn rollback_verb(&self) -> Result<ServiceVerb, ServiceError> {
+    pub fn rollback_verb(&self) -> Result<ServiceVerb, ServiceError> {
         let to = match self.rollback() {
             Rollback::MadeAlready if !self.rollout.goes_back => {
                 return invalid("to", self.repeated_rollback());

@@ -9,7 +9,7 @@ use crate::job::{
     LanePlace, LaneTrace, NewLane, Output, RunRecord, RunState, TaskEnd, TaskOutcome, Tasks,
     UNFINISHED_RUNS_MAX,
 };
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 use crate::time::UnixMs;
 
 use super::error::{ServiceError, invalid};

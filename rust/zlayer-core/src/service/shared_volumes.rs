@@ -3,7 +3,7 @@
 //! Each is recorded, stored and copied as the only volume in slot 0 of a service `_NAME`, which no real service can be called.
 //! So identities, holds and found data are those of any named volume.
 
-use crate::qualified_name::{is_qualified, local_name, sibling};
+use crate::names::qualified::{is_qualified, local_name, sibling};
 
 /// Return the name under which a shared volume of a service's project is recorded.
 pub fn shared_key(service: &str, name: &str) -> String {

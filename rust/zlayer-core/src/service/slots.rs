@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::placement::Allocation;
 use crate::record::NodeId;
-use crate::stop_cause::StopCause;
+use crate::resources::Allocation;
+use crate::workload::stop_cause::StopCause;
 
 use super::error::ServiceError;
 use super::record::{FORMER_KEPT, FormerReplica, REPLICAS_PER_SLOT, ReplicaRecord, ServiceRecord};
@@ -129,7 +129,7 @@ impl ServiceRecord {
     }
 
     /// Record why a replica is about to be stopped or forgotten. One that is stopping already keeps its cause.
-    pub(crate) fn note_cause(&mut self, slot: u32, fence: u64, cause: StopCause) {
+    pub fn note_cause(&mut self, slot: u32, fence: u64, cause: StopCause) {
         let Some(replica) = self.replica_mut(slot, fence).ok().filter(|replica| !replica.stopping)
         else {
             return;
@@ -146,7 +146,7 @@ impl ServiceRecord {
     }
 
     /// Whether the record has the cause of any stop, or what else that feature level has brought.
-    pub(crate) fn has_causes(&self) -> bool {
+    pub fn has_causes(&self) -> bool {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
         self.rollout.forbids_gap
             || self.former.iter().any(|former| former.stop_cause.is_some())
@@ -186,7 +186,8 @@ impl ServiceRecord {
     }
 
     /// Return the service as it would be without these replicas.
-    pub(crate) fn without(&self, fences: &BTreeSet<u64>) -> Self {
+    #[must_use]
+    pub fn without(&self, fences: &BTreeSet<u64>) -> Self {
         let mut rest = self.clone();
         for (slot, replica) in self.replicas_among(fences) {
             // It was just listed, so it is there.

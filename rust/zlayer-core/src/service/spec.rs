@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::grant::Grant;
+use crate::access::grant::Grant;
 use crate::job::{JobSpec, MASTER_PORT, Only, RetryPolicy};
-use crate::placement::{Affinity, Demand, PortDemand};
+use crate::resources::{Affinity, Demand, PortDemand};
 use crate::rollout::{Order, UpdatePolicy};
 
 use super::artifact::Artifact;
@@ -254,7 +254,7 @@ impl Spec {
     }
 
     /// Fill in what follows from being a job.
-    pub(crate) fn complete_job(&mut self) {
+    pub fn complete_job(&mut self) {
         if !self.is_job() || self.kind == Kind::PerNode {
             return;
         }
@@ -272,7 +272,7 @@ impl Spec {
     }
 
     /// Remove that limit, which is no part of a version, and return it.
-    pub(crate) fn take_only(&mut self) -> Option<Only> {
+    pub fn take_only(&mut self) -> Option<Only> {
         self.job.as_mut()?.only.take()
     }
 

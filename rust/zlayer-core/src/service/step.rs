@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::volume_identity::VolumeNote;
 use crate::job::JobStep;
-use crate::needs::NeedsStep;
-use crate::placement::Allocation;
 use crate::record::NodeId;
+use crate::resources::Allocation;
 use crate::rollout::Rollout;
-use crate::stop_cause::StopCause;
+use crate::workload::needs::NeedsStep;
+use crate::workload::stop_cause::StopCause;
 
 /// One step of a service's replicas. Decided by the leader; applying it decides nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::error::{ServiceError, invalid};
 use super::record::ServiceRecord;
 use crate::job::{IndexSet, RANGES_MAX, RunRecord};
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 
 impl ServiceRecord {
     /// Cancel those of these tasks that have not ended. With `kills`, running ones get no time to stop.

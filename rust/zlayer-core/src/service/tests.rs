@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Kind, Run, ServiceError, ServiceRecord, Spec, VERSIONS_KEPT, VersionRecord};
-use crate::placement::{Allocation, Demand, PortDemand};
+use crate::resources::{Allocation, Demand, PortDemand};
 use crate::rollout::{Order, Phase, UpdatePolicy};
 use crate::time::UnixMs;
 

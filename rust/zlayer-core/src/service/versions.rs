@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::job::JobVerb;
-use crate::labels::NAME_RULE;
-use crate::needs::{Needs, WaitingVersion};
-use crate::placement::ServiceId;
-use crate::qualified_name::is_qualified;
-use crate::qualified_name::local_name;
+use crate::names::labels::NAME_RULE;
+use crate::names::qualified::is_qualified;
+use crate::names::qualified::local_name;
+use crate::resources::ServiceId;
 use crate::rollout::{Phase, Rollout};
 use crate::time::UnixMs;
+use crate::workload::needs::{Needs, WaitingVersion};
 
 use super::error::{ServiceError, invalid};
 use super::note::VersionNote;

@@ -5,7 +5,7 @@ use super::shared_volumes::{shared_key, volume_name};
 use super::spec::Spec;
 use super::volumes::Volumes;
 use crate::advice::{Advice, AdviceVerb};
-use crate::qualified_name::local_name;
+use crate::names::qualified::local_name;
 
 /// A declared volume: the key under which it is recorded, and its name.
 type Declared<'a> = (String, &'a str);

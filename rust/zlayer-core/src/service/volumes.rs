@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::error::{ServiceError, invalid};
 use super::shared_volumes::{may_hold, shared_key};
 use super::volume_identity::{DiskVolume, Hold, VolumeIdentity};
-use crate::labels::is_name;
+use crate::names::labels::is_name;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
@@ -146,7 +146,7 @@ impl Volumes {
     }
 
     /// Whether one is a clone of the other, and neither has changed since.
-    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+    pub fn is_shared_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::job::{JobRecord, JobVerb, NeededEnd, RunState};
-use crate::needs::{NeedsState, NeedsStep};
 use crate::rollout::Phase;
 use crate::time::UnixMs;
+use crate::workload::needs::{NeedsState, NeedsStep};
 
 use super::error::{ServiceError, invalid};
 use super::note::VersionNote;
@@ -44,7 +44,7 @@ impl ServiceRecord {
 
     /// Whether the declaration that has just been applied withdraws an update that was rolled back. It can't if both
     /// declare the same, as when a secret's new value has failed.
-    pub(crate) fn withdraws_update(&self) -> bool {
+    pub fn withdraws_update(&self) -> bool {
         self.rollout.phase == Phase::RolledBack
             && self.spec(self.declared()) == self.spec(self.rollout.target())
             && self.spec(self.declared()) != self.spec(self.rollout.to)
@@ -66,12 +66,12 @@ impl ServiceRecord {
     }
 
     /// Return the tasks of a job that a version needs; none if it needs the whole run.
-    pub(crate) fn needed_tasks(&self, version: u64, name: &str) -> Option<&[[u32; 2]]> {
+    pub fn needed_tasks(&self, version: u64, name: &str) -> Option<&[[u32; 2]]> {
         self.spec(version).ok()?.job.as_ref()?.needs_tasks.get(name).map(Vec::as_slice)
     }
 
     /// Whether one of its runs waits for single tasks of this job.
-    pub(crate) fn awaits_tasks_of(&self, name: &str) -> bool {
+    pub fn awaits_tasks_of(&self, name: &str) -> bool {
         let mut runs = self.job.iter().flat_map(JobRecord::unfinished);
         runs.any(|(_, run)| run.waits_for_needs() && self.needed_tasks(run.version, name).is_some())
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::network_support::HostNumber;
-use crate::placement::ServiceId;
+use crate::node::network_support::HostNumber;
 use crate::record::NodeId;
+use crate::resources::ServiceId;
 use crate::service::ServiceRecord;
 
 /// The addresses of nodes, and where the search for a free one goes on. Of feature level 7.

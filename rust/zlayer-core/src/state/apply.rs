@@ -8,8 +8,8 @@ use super::commands::servers::RedeemServerRequest;
 use super::commands::services::ServiceChange;
 use super::control_state::{Applied, State};
 use super::rules;
-use crate::api_token::ApiTokenRecord;
-use crate::batch::BATCH_WRITES_MAX;
+use crate::access::api_token::ApiTokenRecord;
+use crate::command::batch::BATCH_WRITES_MAX;
 use crate::command::{Command, Entry, Outcome, Refusal};
 use crate::record::{LockWaiter, TokenRecord};
 

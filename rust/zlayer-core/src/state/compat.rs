@@ -2,7 +2,7 @@
 
 use super::control_state::State;
 use super::events::Dropped;
-use crate::event_record::{EventClass, EventKind, EventRecord};
+use crate::events::record::{EventClass, EventKind, EventRecord};
 use crate::record::TokenRecord;
 
 /// Longest life of a token of the first release, milliseconds: a day, and an hour for clocks that disagree.

@@ -22,7 +22,7 @@ use super::value_store::check_value;
 use super::{key_index, rules};
 use crate::application::APPLICATIONS_MAX;
 use crate::command::Refusal;
-use crate::labels::NAME_RULE;
+use crate::names::labels::NAME_RULE;
 use crate::project::is_qualified;
 use crate::record::{CERTIFICATES_KEPT, CertificateRecord, NodeRecord, TokenRecord};
 use crate::service::{ServiceRecord, is_volume_name, may_hold};

@@ -12,21 +12,21 @@ use super::key_index::KeyIndex;
 use super::secret_references::SecretReferences;
 use super::secret_totals::SecretTotals;
 use super::value_store::ValueStore;
-use crate::api_token::ApiTokenRecord;
+use crate::access::api_token::ApiTokenRecord;
 use crate::application::ApplicationRecord;
-use crate::ca_rotation::CaRotation;
 use crate::command::{Outcome, Refusal};
 use crate::desired::{ItemKey, Lineage, Superseded};
-use crate::event_record::EventClass;
+use crate::events::record::EventClass;
 use crate::feature_level::{self, FeatureLevel};
-use crate::placement::ServiceId;
 use crate::project::StoredProject;
+use crate::record::ca_rotation::CaRotation;
+use crate::record::secret::SecretRecord;
 use crate::record::{FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord};
-use crate::secret::SecretRecord;
+use crate::resources::ServiceId;
 use crate::service::{DiskRecords, ServiceRecord, Volumes};
-use crate::shared_map::SharedMap;
-use crate::sharing::Ledger;
+use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
+use crate::usage::Ledger;
 
 /// Result of applying a command: its outcome, or a refusal, which has changed nothing.
 pub(super) type Applied = Result<Outcome, Refusal>;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::limits::NODES_MAX;
-use crate::event_record::{EventClass, EventRecord};
+use crate::events::record::{EventClass, EventRecord};
 use crate::time::UnixMs;
 
 /// Events of each class that are kept in any fleet. Chosen: some 2 MiB, and weeks of a quiet fleet.

@@ -17,7 +17,7 @@ use super::shared_store::with_reserve;
 use super::value_store::size;
 use crate::feature_level::LevelRange;
 use crate::record::{CERTIFICATES_KEPT, FIRST_WORKER_ID, TokenRole};
-use crate::sharing::Ledger;
+use crate::usage::Ledger;
 
 impl State {
     /// Check the whole state. O(state).

@@ -2,7 +2,7 @@
 
 use super::limits::NODES_MAX;
 use crate::record::{CERTIFICATES_KEPT, NodeId};
-use crate::shared_map::SharedMap;
+use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
 
 /// Most keys, held and remembered. Derived: all certificates of a full fleet, and one more for each node.

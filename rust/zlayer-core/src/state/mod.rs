@@ -23,9 +23,11 @@ mod key_index;
 mod limits;
 mod record_event;
 mod restore;
+pub mod retention;
 mod rules;
 mod secret_references;
 mod secret_totals;
+mod shared_map;
 mod shared_store;
 mod snapshot;
 #[cfg(test)]
@@ -34,9 +36,9 @@ mod value_changes;
 mod value_cursor;
 mod value_store;
 
-pub use crate::labels::LABELS_MAX;
+pub use crate::names::labels::LABELS_MAX;
 pub use commands::api_tokens::{API_TOKENS_MAX, SecretHolder};
-pub(crate) use commands::applications::check_names as check_release_names;
+pub use commands::applications::check_names as check_release_names;
 pub use commands::desired::{further_keys_of, key_of as desired_key_of};
 pub use commands::locks::{LOCK_TTL_MS_MAX, LOCK_TTL_MS_MIN, LOCK_WAITERS_MAX, LOCKS_MAX};
 pub use commands::nodes::TRANSITIONS_MAX;

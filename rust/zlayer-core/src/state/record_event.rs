@@ -5,8 +5,8 @@ use super::events::events_kept;
 use super::rules;
 use crate::command::Outcome;
 use crate::command::{Refusal, Transition};
-use crate::event_record::{EventClass, EventKind, EventRecord};
-use crate::incident::Incident;
+use crate::events::incident::Incident;
+use crate::events::record::{EventClass, EventKind, EventRecord};
 use crate::project::is_qualified;
 use crate::record::{NodeId, Reason};
 
@@ -47,7 +47,7 @@ impl State {
     }
 
     /// Return the kept events of workers' incidents, the oldest first.
-    pub(crate) fn incidents(&self) -> impl Iterator<Item = &EventRecord> {
+    pub fn incidents(&self) -> impl Iterator<Item = &EventRecord> {
         self.events.of_class(EventClass::Liveness).0.filter(|event| {
             matches!(event.kind, EventKind::Stalled | EventKind::StallEnded | EventKind::GuardDied)
         })

@@ -9,9 +9,9 @@ use super::secret_references::SecretReferences;
 use super::value_changes::ValueChanges;
 use crate::command::Refusal;
 use crate::level_range::LevelRange;
-use crate::placement::ServiceId;
-use crate::reconcile::missed_until;
 use crate::record::{FIRST_WORKER_ID, LAST_SERVER_ID, Liveness, NodeId, Reason, ServerRecord};
+use crate::resources::ServiceId;
+use crate::service::calendar::missed_until;
 use crate::time::UnixMs;
 
 /// Entries, events and fences that a cluster may have made after a backup without any of their numbers coming a second

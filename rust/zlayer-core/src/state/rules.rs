@@ -1,8 +1,8 @@
 //! Validation of names, labels, hashes and other input of people and workers.
 
+use crate::access::grant::{GRANTS_MAX, Grant};
 use crate::command::Refusal;
-use crate::grant::{GRANTS_MAX, Grant};
-use crate::labels::{
+use crate::names::labels::{
     KEY_RULE, LABELS_MAX, NAME_RULE, RESERVED_PREFIX, VALUE_RULE, is_dns_label, is_label_key,
     is_label_value, is_name,
 };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::project::sibling;
 use crate::service::ServiceRecord;
-use crate::shared_map::SharedMap;
+use crate::state::shared_map::SharedMap;
 
 /// The number of places in all kept versions that name each secret, by its qualified name. Derived from the services.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::secret_references::SecretReferences;
-use crate::secret::SecretRecord;
+use crate::record::secret::SecretRecord;
 
 /// Derived from the secrets, and from the services that name them.
 #[derive(Debug, Clone, Default, PartialEq)]

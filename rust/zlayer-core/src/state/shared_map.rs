@@ -14,7 +14,7 @@ const CHUNK_MIN: usize = CHUNK_MAX / 8;
 
 /// An ordered map of shared chunks.
 #[derive(Debug, Clone)]
-pub(crate) struct SharedMap<K, V> {
+pub(super) struct SharedMap<K, V> {
     /// Chunks by a bound that is at most their first key, and above all keys of the chunk before.
     chunks: BTreeMap<K, Arc<BTreeMap<K, V>>>,
     len: usize,
@@ -28,7 +28,7 @@ impl<K, V> Default for SharedMap<K, V> {
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// Return the number of entries.
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
@@ -42,7 +42,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return the value of a key.
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -50,7 +50,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return whether there is such a key.
-    pub(crate) fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    pub(super) fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
@@ -58,7 +58,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return the value of a key, to be changed.
-    pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    pub(super) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
@@ -72,7 +72,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Set the value of a key; return the one before.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
         if self.chunks.first_key_value().is_none_or(|(first, _)| key < *first) {
             let first = self.chunks.pop_first().map(|(_, chunk)| chunk);
             self.chunks.insert(key.clone(), first.unwrap_or_default());
@@ -92,7 +92,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Remove a key; return its value.
-    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub(super) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
@@ -129,7 +129,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return the entries from a key on, in order.
-    pub(crate) fn range_from<'a, Q: Ord + ?Sized>(
+    pub(super) fn range_from<'a, Q: Ord + ?Sized>(
         &'a self,
         from: Bound<&Q>,
     ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V, Q>
@@ -150,27 +150,27 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return all entries, in order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.chunks.values().flat_map(|chunk| chunk.iter())
     }
 
     /// Return all keys, in order.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
 
     /// Return all values, by key.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
     /// Return all values, by key, to be changed. Copies all that a clone shares.
-    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.chunks.values_mut().flat_map(|chunk| Arc::make_mut(chunk).values_mut())
     }
 
     /// Keep only the entries that `keep` names.
-    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
         let kept: Vec<_> = self.iter().filter(|(key, value)| keep(key, value)).collect();
         *self = kept.into_iter().map(|(key, value)| (key.clone(), value.clone())).collect();
     }

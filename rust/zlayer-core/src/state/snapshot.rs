@@ -15,22 +15,22 @@ use super::events::{Dropped, EventLog};
 use super::key_index::{self, KeyIndex, RememberedKey};
 use super::rules;
 use super::value_store::ValueStore;
-use crate::api_token::ApiTokenRecord;
+use crate::access::api_token::ApiTokenRecord;
 use crate::application::ApplicationRecord;
-use crate::ca_rotation::CaRotation;
 use crate::desired::{ItemKey, Lineage, Superseded};
-use crate::event_record::{EventClass, EventRecord};
+use crate::events::record::{EventClass, EventRecord};
 use crate::feature_level::{FeatureLevel, LevelRange};
-use crate::placement::ServiceId;
 use crate::project::StoredProject;
+use crate::record::ca_rotation::CaRotation;
+use crate::record::secret::SecretRecord;
 use crate::record::{
     FIRST_WORKER_ID, LockRecord, NodeId, NodeRecord, ServerRecord, TokenRecord, ValueRecord,
 };
-use crate::secret::SecretRecord;
+use crate::resources::ServiceId;
 use crate::service::{DiskRecords, ServiceRecord, Volumes};
-use crate::shared_map::SharedMap;
-use crate::sharing::{Account, AccountRecord, LEDGER_LEVEL, Ledger};
+use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
+use crate::usage::{Account, AccountRecord, LEDGER_LEVEL, Ledger};
 
 /// Fields of a snapshot as they are read. Fields are only ever added, with a default, and written
 /// only from the feature level on that knows them.

@@ -30,7 +30,7 @@ mod values;
 
 use super::State;
 use crate::command::{Command, Entry, Outcome, Refusal, Transition};
-use crate::event_record::{EventKind, EventRecord};
+use crate::events::record::{EventKind, EventRecord};
 use crate::feature_level::FeatureLevel;
 use crate::record::{CertificateRecord, Labels, Liveness, NodeId, Profile, Reason, TokenRole};
 use crate::time::UnixMs;

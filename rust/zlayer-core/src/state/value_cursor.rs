@@ -13,7 +13,7 @@ use super::control_state::State;
 use super::limits::STREAM_PART_BYTES;
 use super::value_changes::{ValueChange, checksum};
 use crate::record::{Binding, ValueRecord};
-use crate::shared_map::SharedMap;
+use crate::state::shared_map::SharedMap;
 
 /// Mark of no values at all. Not 0, which stands for a reader without a mark.
 const EMPTY_MARK: u64 = 1;

@@ -8,7 +8,7 @@ use super::rules;
 use super::value_changes::{ValueChange, ValueChanges};
 use crate::command::Refusal;
 use crate::record::{Binding, Value, ValueRecord};
-use crate::shared_map::SharedMap;
+use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
 
 /// All keys with their values.

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::placement::Amounts;
 use crate::project::project_of;
+use crate::resources::Amounts;
 use crate::service::ServiceRecord;
 
 /// Bytes in the unit that memory is counted in over time. In bytes, a terabyte would overflow within hours.
-pub(super) const MEMORY_UNIT: u64 = 1 << 20;
+pub const MEMORY_UNIT: u64 = 1 << 20;
 
 /// An owner in a project.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,21 +26,24 @@ impl Account {
         Self { project: project.to_owned(), owner: owner.to_owned() }
     }
 
-    pub(crate) fn holder(&self) -> Holder<'_> {
+    /// Borrow the project and the owner.
+    pub fn holder(&self) -> Holder<'_> {
         Holder { project: &self.project, owner: &self.owner }
     }
 }
 
 /// A borrowed [`Account`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Holder<'a> {
-    pub(crate) project: &'a str,
-    pub(crate) owner: &'a str,
+pub struct Holder<'a> {
+    /// Name of the project.
+    pub project: &'a str,
+    /// Name of the owner within the project.
+    pub owner: &'a str,
 }
 
 impl<'a> Holder<'a> {
     /// As [`Account::of`].
-    pub(crate) fn of(service: &'a ServiceRecord, version: u64, run: u64) -> Self {
+    pub fn of(service: &'a ServiceRecord, version: u64, run: u64) -> Self {
         let owner = match service.job.as_ref().and_then(|job| job.runs.get(&run)) {
             Some(run) => service.owner_of(run),
             None => service.versions.get(&version).map_or("", |version| &version.by),
@@ -52,10 +55,11 @@ impl<'a> Holder<'a> {
 /// Amounts times milliseconds, with memory in MiB.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct ResourceTime(pub(super) Amounts);
+pub struct ResourceTime(pub Amounts);
 
 impl ResourceTime {
-    pub(super) fn of(held: &Amounts, ms: f64) -> Self {
+    /// Return the resource time of holding these amounts for `ms` milliseconds.
+    pub fn of(held: &Amounts, ms: f64) -> Self {
         let memory_bytes = (held.memory_bytes as f64 / MEMORY_UNIT as f64 * ms).round() as u64;
         Self(Amounts { memory_bytes, ..held.times(ms) })
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::account::{Account, ResourceTime};
 use crate::level_range::FeatureLevel;
-use crate::placement::Amounts;
+use crate::resources::Amounts;
 use crate::service::ServiceRecord;
 use crate::time::UnixMs;
 
@@ -112,7 +112,7 @@ impl AccountRecord {
 }
 
 /// Return what the replicas of a service hold, for each version and run.
-pub(super) fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amounts)> {
+pub fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amounts)> {
     let mut counts: BTreeMap<(u64, u64), u32> = BTreeMap::new();
     for (_, replica) in service.replicas() {
         let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
@@ -217,7 +217,7 @@ impl Ledger {
     }
 
     /// Return the recent usage of each account's jobs.
-    pub(crate) fn recent(&self, now: UnixMs) -> impl Iterator<Item = (&Account, ResourceTime)> {
+    pub fn recent(&self, now: UnixMs) -> impl Iterator<Item = (&Account, ResourceTime)> {
         self.records().map(move |(account, record)| (account, record.recent(now)))
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::level_range::FeatureLevel;
-use crate::placement::ServiceId;
+use crate::resources::ServiceId;
 
 /// Level that brought needs.
 pub const NEEDS_LEVEL: FeatureLevel = 5;

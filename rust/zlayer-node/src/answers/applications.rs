@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use zlayer_core::time::UnixMs;
-use zlayer_core::verdict::{MemberStanding, Verdict};
+use zlayer_scheduler::verdict::{MemberStanding, Verdict};
 
 /// The applications.
 #[derive(Debug, Serialize)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use zlayer_core::reconcile::missed_until;
+use zlayer_core::service::calendar::missed_until;
 use zlayer_core::service::volume_name;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
@@ -42,7 +42,7 @@ impl BackupWork {
         for app in state.applications() {
             for (member, (sha256, _)) in app.stored() {
                 let users = found.artifacts.entry(sha256.to_owned()).or_default();
-                let user = zlayer_core::qualified_name::sibling(&app.name, member);
+                let user = zlayer_core::names::qualified::sibling(&app.name, member);
                 if !users.contains(&user) {
                     users.push(user);
                 }

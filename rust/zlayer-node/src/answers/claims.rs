@@ -1,8 +1,8 @@
 //! What services have claimed: named volumes and routes.
 
 use serde::Serialize;
+use zlayer_core::access::scope::Scope;
 use zlayer_core::record::NodeId;
-use zlayer_core::scope::Scope;
 use zlayer_core::service::Route;
 use zlayer_core::state::{State, VolumeUse};
 use zlayer_core::time::UnixMs;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
-use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::Amounts;
 use zlayer_core::schedule::Schedule;
 use zlayer_core::service::{Spec, StopCause, VersionNote};
 use zlayer_core::time::UnixMs;
-use zlayer_core::verdict::Verdict;
+use zlayer_scheduler::verdict::Verdict;
 
 use super::job_listing::{DeclaredKeys, TaskRow};
 use super::services::{NodeReason, ReasonCount, ShownState};

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use zlayer_core::record::NodeId;
-use zlayer_core::secret::SealedSecret;
+use zlayer_core::record::secret::SealedSecret;
 use zlayer_core::time::UnixMs;
 
 use super::page::Page;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use zlayer_core::record::NodeId;
-use zlayer_core::server_reach::ReachReport;
+use zlayer_core::servers::reach::ReachReport;
 use zlayer_core::time::UnixMs;
-use zlayer_core::verdict::{Disk, Verdict};
+use zlayer_scheduler::verdict::{Disk, Verdict};
 
 /// A member's role, as the other servers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

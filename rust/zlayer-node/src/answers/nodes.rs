@@ -1,13 +1,13 @@
 //! Nodes, clients and events.
 
 use serde::Serialize;
-use zlayer_core::event_record::{EventClass, EventKind, EventRecord};
-use zlayer_core::grant::Grant;
-use zlayer_core::placement::Amounts;
+use zlayer_core::access::grant::Grant;
+use zlayer_core::access::scope::Scope;
+use zlayer_core::events::record::{EventClass, EventKind, EventRecord};
 use zlayer_core::record::{DrainRecord, Inventory, Labels, NodeId, Profile, Reason, TokenRole};
-use zlayer_core::scope::Scope;
+use zlayer_core::resources::Amounts;
 use zlayer_core::time::UnixMs;
-use zlayer_core::verdict::Verdict;
+use zlayer_scheduler::verdict::Verdict;
 
 use super::page::{Page, Stale};
 

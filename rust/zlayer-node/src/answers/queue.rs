@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use zlayer_core::placement::Amounts;
-use zlayer_core::scheduling::ProjectTotals;
+use zlayer_core::resources::Amounts;
 use zlayer_core::time::UnixMs;
+use zlayer_scheduler::scheduling::ProjectTotals;
 
 /// A run that has not ended, or a service that holds resources or waits for room.
 #[derive(Serialize)]

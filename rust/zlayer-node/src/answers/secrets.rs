@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use zlayer_core::api_token::ApiScope;
-use zlayer_core::ca_rotation::CaStage;
-use zlayer_core::grant::Grant;
+use zlayer_core::access::api_token::ApiScope;
+use zlayer_core::access::grant::Grant;
+use zlayer_core::record::ca_rotation::CaStage;
 use zlayer_core::record::{Labels, NodeId, TokenRole};
 use zlayer_core::time::UnixMs;
 

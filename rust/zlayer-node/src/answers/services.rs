@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use zlayer_core::desired::Superseded;
-use zlayer_core::placement::ReasonKind;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{Intent, Kind, Spec, StopCause, VersionNote};
 use zlayer_core::time::UnixMs;
-use zlayer_core::verdict::Verdict;
+use zlayer_scheduler::placement::ReasonKind;
+use zlayer_scheduler::verdict::Verdict;
 
 use super::service_watch::ReplicaSummary;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zlayer_core::command::{HeldLock, Outcome};
-use zlayer_core::scheduling::{ApplicationRequest, DrainQuery};
 use zlayer_raft::{MembershipError, ProposeError};
+use zlayer_scheduler::scheduling::{ApplicationRequest, DrainQuery};
 
 use super::applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 use super::artifacts::ArtifactRequest;

@@ -4,10 +4,10 @@
 //! so it does not matter which one the leader runs. Only fields that are declared here are changed, and never a text.
 
 use serde_json::Value;
+use zlayer_core::access::scope::Scope;
 use zlayer_core::command::Refusal;
-use zlayer_core::qualified_name::qualify;
-use zlayer_core::scheduling::ApplicationRequest;
-use zlayer_core::scope::Scope;
+use zlayer_core::names::qualified::qualify;
+use zlayer_scheduler::scheduling::ApplicationRequest;
 
 use super::{AdminRequest, ApplicationQuery};
 

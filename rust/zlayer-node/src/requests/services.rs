@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::NodeReport;
-pub use zlayer_core::scheduling::ServiceRequest;
+use zlayer_scheduler::scheduling::NodeReport;
+pub use zlayer_scheduler::scheduling::ServiceRequest;
 
 use super::selection::ServiceSelection;
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::Announced;
+use zlayer_scheduler::scheduling::Announced;
 
 /// Which volumes to tell of.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

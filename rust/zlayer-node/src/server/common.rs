@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio_util::sync::CancellationToken;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::NodeId;
-use zlayer_core::server_reach::ServerReach;
+use zlayer_core::servers::reach::ServerReach;
 use zlayer_raft::{ControlLog, StateView};
 
 use super::check_clock::CheckClock;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use zlayer_core::record::NodeId;
-use zlayer_core::verdict::Disk;
+use zlayer_scheduler::verdict::Disk;
 
 /// This server's disk, and what the others last said of theirs.
 #[derive(Debug)]

@@ -54,9 +54,9 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::NodeId;
-use zlayer_core::scope::Scope;
 use zlayer_core::state::EventsQuery;
 use zlayer_raft::ControlLog;
 

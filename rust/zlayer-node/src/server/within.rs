@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use zlayer_core::access::scope::Scope;
 use zlayer_core::command::Outcome;
+use zlayer_core::names::qualified::DEFAULT;
 use zlayer_core::project::Member;
-use zlayer_core::qualified_name::DEFAULT;
 use zlayer_core::record::NodeId;
-use zlayer_core::scope::Scope;
 use zlayer_core::state::EventsQuery;
 
 use super::admin::{project_views, secret_views, views};

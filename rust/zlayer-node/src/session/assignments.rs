@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zlayer_core::assignment::{Assignment, Desired, Update, UpdateError};
 use zlayer_core::job::Lane;
-use zlayer_core::placement::DeviceGrant;
+use zlayer_core::resources::DeviceGrant;
 use zlayer_core::service::{Network, Spec, StopCause};
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{ServiceVersion, WatchAssignmentsResponse};

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
-use zlayer_core::container_support::ContainerSupport;
+use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_wire::v1::{ReplicaReport, Resources, SendLogsRequest};
 
 use super::identity::{Identity, Trust};

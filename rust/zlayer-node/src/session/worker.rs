@@ -33,7 +33,7 @@ use crate::error::NodeError;
 use crate::streams::{self, Carrier, Ticket};
 use crate::wake_fd::WakeFd;
 use crate::wire_records::report_to_wire;
-use zlayer_core::scheduling::NodeReport;
+use zlayer_scheduler::scheduling::NodeReport;
 
 /// Events that wait to be drained; beyond it the oldest are dropped. Chosen: hours of a flapping connection.
 const EVENTS_MAX: usize = 1_024;
@@ -224,7 +224,7 @@ impl WorkerSession {
     }
 
     /// Announce which containers the worker can run now. The session moves to a new connection for that.
-    pub fn set_containers(&self, support: zlayer_core::container_support::ContainerSupport) {
+    pub fn set_containers(&self, support: zlayer_core::node::container_support::ContainerSupport) {
         self.control.set_containers(support);
     }
 

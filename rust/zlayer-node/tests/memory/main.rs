@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;
 use zlayer_core::command::Outcome;
-use zlayer_core::event_record::EventRecord;
+use zlayer_core::events::record::EventRecord;
 use zlayer_core::record::TokenRole;
 use zlayer_node::AdminResponse;
 use zlayer_node::session::{Link, LinkEvent, Transport, Trust};

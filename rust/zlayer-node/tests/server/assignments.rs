@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use tonic::Streaming;
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::container_support::ContainerSupport;
-use zlayer_core::placement::Allocation;
+use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
+use zlayer_core::resources::Allocation;
 use zlayer_core::service::{Disconnect, NewReplica, Run, ServiceStep, ServiceVerb, Spec};
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{Assignment, WatchAssignmentsResponse};

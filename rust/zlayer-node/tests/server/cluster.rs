@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
 use tempfile::TempDir;
+use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::grant::Grant;
 use zlayer_core::record::{CertificateRecord, Labels, NodeId, Profile, TokenRole};
 use zlayer_core::state::EventsQuery;
 use zlayer_core::time::UnixMs;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 use zlayer_node::clock::Clock;
 use zlayer_node::{AdminResponse, Completion, ServerLimits, ServerNode, ServerOptions};
 

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Value, json};
+use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, HeldLock, Outcome, Refusal, Write};
-use zlayer_core::grant::Grant;
 use zlayer_core::record::{NodeId, TokenRole};
 use zlayer_node::{
     AdminError, AdminResponse, ClientOptions, ClientRequest, ClusterClient, LockRequest,

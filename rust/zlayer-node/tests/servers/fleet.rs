@@ -13,7 +13,7 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{CertificateRecord, Inventory, Labels, NodeId, Profile};
 use zlayer_core::state::EventsQuery;
 use zlayer_core::time::UnixMs;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 use zlayer_node::clock::Clock;
 use zlayer_node::session::{SessionOptions, Timing, WorkerSession};
 use zlayer_node::{

@@ -3,8 +3,8 @@
 use serde_json::{Value, json as document};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::MAX;
-use zlayer_core::placement::Affinity;
 use zlayer_core::record::Value as Bytes;
+use zlayer_core::resources::Affinity;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::EventsQuery;
 use zlayer_node::{AdminRequest, JobQuery, ServerNode, TokensQuery};

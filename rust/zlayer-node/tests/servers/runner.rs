@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use zlayer_core::container_support::ContainerSupport;
+use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
 use zlayer_node::session::{Running, WorkerSession};
 use zlayer_node::{NodeReport, ReplicaState, ReplicaStatus};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_core::placement::Demand;
+use zlayer_core::resources::Demand;
 use zlayer_core::rollout::UpdatePolicy;
 use zlayer_core::service::{Disconnect, Run, ServiceVerb, Spec};
 use zlayer_node::{AdminRequest, ServiceQuery, ServiceRequest, ServicesQuery};

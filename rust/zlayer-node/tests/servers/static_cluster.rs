@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
-use zlayer_core::placement::Affinity;
+use zlayer_core::resources::Affinity;
 use zlayer_core::service::ServiceVerb;
 use zlayer_node::{
     AdminError, AdminRequest, AdminResponse, JobQuery, ProposeError, ServiceQuery, ServiceRequest,

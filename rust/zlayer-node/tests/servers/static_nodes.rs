@@ -7,7 +7,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use zlayer_core::service::{Run, ServiceVerb, Spec};
 use zlayer_core::state::EventsQuery;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 use zlayer_node::{
     AdminError, AdminRequest, AdminResponse, ServerLimits, ServerNode, ServerOptions, ServiceQuery,
     ServiceRequest, StaticOptions, StaticPeerOptions,

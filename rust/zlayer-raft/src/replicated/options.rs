@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
-use zlayer_core::running_time::PROMISE_MIN;
+use zlayer_core::servers::running_time::PROMISE_MIN;
 
 use crate::error::OpenError;
 

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::task::unconstrained;
-use zlayer_core::batch::{BATCH_LEVEL, batches};
+use zlayer_core::command::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Entry, Outcome, Refusal};
 use zlayer_core::state::State;
 

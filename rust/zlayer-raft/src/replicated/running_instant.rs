@@ -1,4 +1,4 @@
-//! openraft's clock, which stands still while the engine does not run: see [`zlayer_core::running_time`].
+//! openraft's clock, which stands still while the engine does not run: see [`zlayer_core::servers::running_time`].
 //!
 //! openraft reads the time through a function without arguments, so all engines of a process share one clock.
 
@@ -7,7 +7,7 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use zlayer_core::running_time::RunningClock;
+use zlayer_core::servers::running_time::RunningClock;
 
 static CLOCK: Mutex<RunningClock> = Mutex::new(RunningClock::START);
 

@@ -13,7 +13,7 @@ use openraft::{ChangeMembers, Instant, Precondition, RaftMetrics, ServerState};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use zlayer_core::running_time::confirmed_for;
+use zlayer_core::servers::running_time::confirmed_for;
 
 use crate::leadership::{LeaderId, Leadership};
 use crate::replicated::engine::Engine;

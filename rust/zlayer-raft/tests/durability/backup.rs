@@ -74,7 +74,9 @@ async fn what_is_restored_is_another_cluster_that_goes_on() {
 async fn after_a_batch_a_restored_or_resumed_cluster_goes_on_above_its_revisions() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(&dir.path().join("old"), "zl-old");
-    log.propose(Command::RaiseFeatureLevel { to: zlayer_core::batch::BATCH_LEVEL }).await.unwrap();
+    log.propose(Command::RaiseFeatureLevel { to: zlayer_core::command::batch::BATCH_LEVEL })
+        .await
+        .unwrap();
     let write = Command::Put { key: "a".into(), value: Value::default(), if_revision: None };
     log.propose(Command::Batch { writes: vec![write; 100] }).await.unwrap();
     let last = put(&log, "b").await;

@@ -4,8 +4,7 @@ use core::net::{Ipv4Addr, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-
-use crate::service::PublishedPort;
+use zlayer_core::service::PublishedPort;
 
 /// The private networks as one node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

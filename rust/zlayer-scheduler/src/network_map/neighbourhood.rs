@@ -3,14 +3,15 @@
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::node::network_support::{NetworkSupport, NodeNetwork};
+use zlayer_core::project::{DEFAULT, project_of, sibling};
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::service::{PublishedPort, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::state::State;
+
 use super::document::{
     LocalReplica, NetworkMap, NodeAddresses, OpenPort, ReplicaPort, ServiceAddress, TunnelPeer,
 };
-use crate::network_support::{NetworkSupport, NodeNetwork};
-use crate::project::{DEFAULT, project_of, sibling};
-use crate::record::{Liveness, NodeId};
-use crate::service::{PublishedPort, ReplicaRecord, ServiceRecord, Spec};
-use crate::state::State;
 
 const RANGE_FULL: &str = "the range of private addresses is full: run fewer replicas in networks";
 

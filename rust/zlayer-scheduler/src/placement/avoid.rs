@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::record::NodeId;
-use crate::time::MonoMs;
+use zlayer_core::record::NodeId;
+use zlayer_core::time::MonoMs;
 
 /// Time for which a failure counts. Chosen, as swarmkit's.
 pub const FAILURE_WINDOW_MS: u64 = 300_000;
@@ -124,7 +124,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
     use super::{Avoid, EXCLUSION_MS, EXCLUSION_MS_MAX, FAILURE_WINDOW_MS, Failures};
-    use crate::time::MonoMs;
+    use zlayer_core::time::MonoMs;
 
     #[test]
     fn a_failure_puts_a_node_last_and_is_forgotten_after_the_window() {

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
 
 /// Zone of a class that no replica of the service may be placed in.
 pub(super) const NO_ZONE: u32 = u32::MAX;

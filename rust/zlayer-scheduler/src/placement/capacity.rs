@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Allocation, Amounts, Demand, ServiceId};
 
-use super::allocation::Allocation;
-use super::amounts::Amounts;
-use super::demand::Demand;
-use super::fleet::{Fleet, ServiceId, Slot};
+use super::fleet::{Fleet, Slot};
 use super::node::Availability;
 
 impl Fleet {

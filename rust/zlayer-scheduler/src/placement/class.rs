@@ -1,11 +1,11 @@
 //! Nodes of equal operating system, architecture, labels, attached services, feature level and containers, and that all have
 //! devices or all have none.
 
-use crate::container_support::{ContainerDemand, ContainerSupport};
-use crate::network_support::NetworkSupport;
-use crate::record::{Labels, NodeId};
+use zlayer_core::node::container_support::{ContainerDemand, ContainerSupport};
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::{Labels, NodeId};
+use zlayer_core::resources::Demand;
 
-use super::demand::Demand;
 use super::load_tree::LoadTree;
 use super::node::Node;
 use super::reason::PlacementReason;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::node::container_support::ContainerDemand;
+use zlayer_core::resources::Demand;
+
 use super::class::Class;
-use super::demand::Demand;
-use crate::container_support::ContainerDemand;
 
 /// Most filters that are kept. Chosen: a fleet's services share few selectors.
 const FILTERS_MAX: usize = 1_024;

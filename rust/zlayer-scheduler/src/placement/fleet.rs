@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
-use super::allocation::Allocation;
 use super::candidates::Scratch;
 use super::class::{Class, ClassKey};
-use super::demand::Demand;
 use super::filter::Filters;
 use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
@@ -15,9 +14,6 @@ use super::room::Room;
 
 /// Classes above twice the number of nodes at which those without members are dropped. Chosen.
 const CLASSES_SPARE: usize = 64;
-
-/// Number of a service, never given to another one.
-pub type ServiceId = u64;
 
 /// A node with what is granted on it.
 #[derive(Debug, Clone)]

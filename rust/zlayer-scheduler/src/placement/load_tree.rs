@@ -1,8 +1,7 @@
 //! Tree over the members of a class that finds the first one with room.
 
-use crate::record::NodeId;
-
-use super::demand::Demand;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Demand;
 
 /// Bounds of the members below a place of the tree: none has more room, none has a load outside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

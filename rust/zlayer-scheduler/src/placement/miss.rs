@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Demand, ServiceId};
 
 use super::avoid::Avoid;
-use super::demand::Demand;
-use super::fleet::{Fleet, ServiceId};
+use super::fleet::Fleet;
 use super::node::Availability;
 use super::reason::{PlacementReason, ReasonKind};
 

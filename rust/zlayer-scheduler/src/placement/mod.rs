@@ -20,13 +20,10 @@
 //!
 //! Nothing that is granted is moved by itself: a grant ends when its owner gives it back.
 
-mod allocation;
-mod amounts;
 mod avoid;
 mod candidates;
 mod capacity;
 mod class;
-mod demand;
 mod explain;
 mod filter;
 mod fleet;
@@ -38,17 +35,12 @@ mod room;
 mod search;
 mod succession;
 
-pub use allocation::{Allocation, DeviceGrant};
-pub use amounts::Amounts;
 pub use avoid::{Avoid, FAILURE_WINDOW_MS, FAILURES_BEFORE_EXCLUSION, Failures};
-pub use demand::{Affinity, Demand, DemandError, DeviceDemand, PortDemand, WHOLE_DEVICE};
-pub use fleet::{Fleet, ServiceId};
+pub use fleet::Fleet;
 pub use miss::Miss;
 pub use node::{Availability, Node};
 pub use succession::{Departure, Outgoing, Succession};
 
-pub use crate::record::{Device, PortRange};
-pub(crate) use reason::Bytes;
 pub use reason::{PlacementReason, ReasonKind};
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! What placement knows of a node.
 
-use crate::container_support::ContainerSupport;
-use crate::level_range::UNANNOUNCED_WORKER;
-use crate::network_support::NetworkSupport;
-use crate::record::{Device, Labels, Liveness, NodeId, NodeRecord, PortRange};
+use zlayer_core::level_range::UNANNOUNCED_WORKER;
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::{Device, Labels, Liveness, NodeId, NodeRecord, PortRange};
 
 /// A node that replicas may be placed on.
 #[derive(Debug, Clone, PartialEq, Eq)]

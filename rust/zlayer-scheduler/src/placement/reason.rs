@@ -3,10 +3,10 @@
 use std::fmt;
 
 use serde::Serialize;
-
-use crate::container_support::ContainerSupport;
-use crate::network_support::NetworkSupport;
-use crate::record::{Liveness, NodeId};
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::resources::Bytes;
 
 /// The first reason, in the order of this list, that a node does not take one more replica of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -281,26 +281,5 @@ impl fmt::Display for Thousandths {
         }
         let digits = format!("{part:03}");
         write!(f, "{whole}.{}", digits.trim_end_matches('0'))
-    }
-}
-
-/// A number of bytes, in the largest unit that leaves a whole part, with one decimal.
-pub(crate) struct Bytes(pub(crate) u64);
-
-impl fmt::Display for Bytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-        let mut at = 0;
-        let mut unit = 1_u64;
-        while at + 1 < units.len() && self.0 / unit >= 1_024 {
-            unit *= 1_024;
-            at += 1;
-        }
-        // Rounded down: what is said to be free is free.
-        let tenths = u128::from(self.0) * 10 / u128::from(unit);
-        match tenths % 10 {
-            0 => write!(f, "{} {}", tenths / 10, units[at]),
-            part => write!(f, "{}.{part} {}", tenths / 10, units[at]),
-        }
     }
 }

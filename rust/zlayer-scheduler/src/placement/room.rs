@@ -1,10 +1,10 @@
 //! Room of one node: its capacity, and what is granted of it.
 
-use crate::record::{Device, NodeId, PortRange};
+use zlayer_core::record::{Device, NodeId, PortRange};
+use zlayer_core::resources::{
+    Allocation, Amounts, Demand, DeviceDemand, DeviceGrant, WHOLE_DEVICE,
+};
 
-use super::allocation::{Allocation, DeviceGrant};
-use super::amounts::Amounts;
-use super::demand::{Demand, DeviceDemand, WHOLE_DEVICE};
 use super::load_tree::Bound;
 use super::node::Node;
 use super::reason::PlacementReason;
@@ -34,6 +34,10 @@ struct DeviceRoom {
 }
 
 impl DeviceRoom {
+    fn is_device_of(&self, grant: &DeviceGrant) -> bool {
+        self.device.kind == grant.kind && self.device.id == grant.id
+    }
+
     fn free(&self) -> u32 {
         if self.present { WHOLE_DEVICE.saturating_sub(self.used) } else { 0 }
     }
@@ -200,7 +204,9 @@ impl Room {
     /// Whether all that a grant has is free.
     pub(super) fn is_free(&self, demand: &Demand, grant: &Allocation) -> bool {
         let is_taken = |wanted: &DeviceGrant| {
-            self.devices.iter().any(|one| one.device.is(wanted) && one.free() < wanted.thousandths)
+            self.devices
+                .iter()
+                .any(|one| one.is_device_of(wanted) && one.free() < wanted.thousandths)
         };
         self.free_cpu() >= demand.cpu_millicores
             && self.free_memory() >= demand.memory_bytes
@@ -269,7 +275,7 @@ impl Room {
         self.memory_used += demand.memory_bytes;
         self.replicas += 1;
         for held in &grant.devices {
-            if let Some(room) = self.devices.iter_mut().find(|room| room.device.is(held)) {
+            if let Some(room) = self.devices.iter_mut().find(|room| room.is_device_of(held)) {
                 room.used += held.thousandths;
             } else {
                 let device = Device { kind: held.kind.clone(), id: held.id.clone() };
@@ -292,7 +298,7 @@ impl Room {
             }
         }
         for held in &grant.devices {
-            if let Some(room) = self.devices.iter_mut().find(|d| d.device.is(held)) {
+            if let Some(room) = self.devices.iter_mut().find(|d| d.is_device_of(held)) {
                 room.used = room.used.saturating_sub(held.thousandths);
             }
         }
@@ -382,11 +388,5 @@ impl Room {
             cpu: self.free_cpu(),
             devices,
         }
-    }
-}
-
-impl Device {
-    fn is(&self, grant: &DeviceGrant) -> bool {
-        self.kind == grant.kind && self.id == grant.id
     }
 }

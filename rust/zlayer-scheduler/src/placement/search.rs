@@ -4,14 +4,13 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Affinity, Allocation, Demand, ServiceId};
 
-use super::allocation::Allocation;
 use super::avoid::Avoid;
 use super::candidates::{Candidate, NO_ZONE, Rank, Scratch};
 use super::class::Class;
-use super::demand::{Affinity, Demand};
-use super::fleet::{Fleet, ServiceId, Slot};
+use super::fleet::{Fleet, Slot};
 use super::load_tree::{Bound, LoadTree};
 use super::node::Availability;
 

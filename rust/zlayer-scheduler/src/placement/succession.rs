@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
-use super::allocation::Allocation;
 use super::avoid::Avoid;
-use super::demand::Demand;
-use super::fleet::{Fleet, ServiceId};
+use super::fleet::Fleet;
 use super::node::Availability;
 use super::search::Found;
 

@@ -7,10 +7,12 @@ mod reference;
 
 use std::collections::BTreeMap;
 
-use super::{Allocation, Availability, Demand, Device, Fleet, Node, PortRange};
-use crate::container_support::ContainerSupport;
-use crate::network_support::NetworkSupport;
-use crate::record::{Labels, NodeId};
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::{Device, Labels, NodeId, PortRange};
+use zlayer_core::resources::{Allocation, Demand};
+
+use super::{Availability, Fleet, Node};
 
 /// A Linux node of four cores and 8 GiB, with ports 20000-20009.
 fn node(id: NodeId, labels: &[(&str, &str)]) -> Node {

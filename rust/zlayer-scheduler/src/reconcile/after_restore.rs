@@ -3,10 +3,10 @@
 //! A backup does not say where the singleton ran last. So it starts only when each node has reported that nothing from before
 //! is left, has been removed, or has been lost for as long as the service's `disconnect` policy says.
 
-use crate::record::NodeId;
-use crate::rollout::{Wait, WaitFor};
-use crate::service::{Intent, Spec};
-use crate::time::MonoMs;
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Wait, WaitFor};
+use zlayer_core::service::{Intent, Spec};
+use zlayer_core::time::MonoMs;
 
 use super::observed::Unconfirmed;
 use super::planted_bug::PlanBug;

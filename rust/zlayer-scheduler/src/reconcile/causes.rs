@@ -1,7 +1,7 @@
 //! Puts the stops that were granted into the change, each with the cause that users see.
 
-use crate::rollout::{Rollout, StopReason, Stops};
-use crate::service::{Intent, ReplicaRecord, StopCause};
+use zlayer_core::rollout::{Rollout, StopReason, Stops};
+use zlayer_core::service::{Intent, ReplicaRecord, StopCause};
 
 use super::change::Change;
 use super::slots::Plan;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::job::JobStep;
+use zlayer_core::job::JobStep;
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Rollout, Wait};
+use zlayer_core::service::{NewReplica, ServiceRecord, ServiceStep, StopCause};
+
 use crate::placement::Fleet;
-use crate::record::NodeId;
-use crate::rollout::{Rollout, Wait};
-use crate::service::{NewReplica, ServiceRecord, ServiceStep, StopCause};
 
 /// Replicas that one entry starts at most, so that it stays below a megabyte.
 pub const STARTS_MAX: usize = 5_000;

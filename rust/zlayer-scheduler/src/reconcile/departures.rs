@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::rollout::{KILLED_WITHIN_MS, Stage};
+use zlayer_core::service::ReplicaRecord;
+
 use crate::placement::{Departure, Outgoing};
-use crate::rollout::{KILLED_WITHIN_MS, Stage};
-use crate::service::ReplicaRecord;
 
 use super::change::Change;
 use super::planted_bug::PlanBug;

@@ -7,12 +7,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Serving, SlotView, StopReason, Stops, Wait, WaitFor};
+use zlayer_core::service::{Kind, ReplicaRecord, Spec, StopCause};
+use zlayer_core::time::MonoMs;
+use zlayer_core::usage::Holder;
+
 use crate::placement::{Departure, Fleet, Outgoing};
-use crate::record::NodeId;
-use crate::rollout::{Serving, SlotView, StopReason, Stops, Wait, WaitFor};
-use crate::service::{Kind, ReplicaRecord, Spec, StopCause};
-use crate::sharing::Holder;
-use crate::time::MonoMs;
 
 use super::change::Change;
 use super::observed::Loss;

@@ -1,8 +1,9 @@
 //! Whether the replicas that fail could go to other nodes.
 
+use zlayer_core::rollout::{Mobility, ReplicaView, SlotView, Stage};
+use zlayer_core::service::Kind;
+
 use crate::placement::{Avoid, Departure, Fleet, Outgoing};
-use crate::rollout::{Mobility, ReplicaView, SlotView, Stage};
-use crate::service::Kind;
 
 use super::planted_bug::PlanBug;
 use super::slots::Plan;

@@ -5,7 +5,7 @@
 //! once, so that several services can be asked before anything is committed; [`Change::undo`] gives it back.
 //! A change with more starts than an entry takes is placed once, and committed in parts ([`Change::later`]).
 //!
-//! * Every stop is asked of [`crate::rollout::Stops`], which keeps the service up.
+//! * Every stop is asked of [`zlayer_core::rollout::Stops`], which keeps the service up.
 //! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only once its worker has certainly
 //!   stopped it.
 //! * What serves on a draining node is replaced in the order and at the pace of an update; what does not serve stops at once.
@@ -33,7 +33,7 @@ mod vacant;
 
 pub(crate) use change::release;
 pub use change::{Change, JobChange, STARTS_MAX};
-pub use job::{Surroundings, missed_until, reconcile_job};
+pub use job::{Surroundings, reconcile_job};
 pub use observed::{Loss, Observed, SharedView, Unconfirmed, View};
 pub(crate) use places::node_of;
 pub use plan::{reconcile, reconcile_unheard};

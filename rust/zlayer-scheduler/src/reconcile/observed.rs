@@ -3,13 +3,15 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::job::TaskOutcome;
-use crate::placement::{Avoid, Demand, ServiceId};
-use crate::record::NodeId;
-use crate::rollout::{Cause, Exits, Preparation, Stage};
-use crate::service::{ServiceRecord, Spec, Volumes};
+use zlayer_core::job::TaskOutcome;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Demand, ServiceId};
+use zlayer_core::rollout::{Cause, Exits, Preparation, Stage};
+use zlayer_core::service::{ServiceRecord, Spec, Volumes};
+use zlayer_core::time::MonoMs;
+
+use crate::placement::Avoid;
 use crate::sharing::Quotas;
-use crate::time::MonoMs;
 
 use super::planted_bug::PlantedBug;
 use super::reservations::Reservations;
@@ -31,7 +33,7 @@ pub struct Observed {
 pub struct Loss {
     /// When the leader learned that the node's lease had ended.
     pub since: MonoMs,
-    /// [`crate::record::NodeRecord::epoch`] while it is lost.
+    /// [`zlayer_core::record::NodeRecord::epoch`] while it is lost.
     pub epoch: u64,
     /// Time for which it had been lost before this leader took over, milliseconds.
     pub earlier_ms: u64,
@@ -87,7 +89,7 @@ pub struct View {
     pub keep_serving: BTreeSet<NodeId>,
     /// Nodes whose workers are shutting down.
     pub shutting_down: BTreeSet<NodeId>,
-    /// [`crate::state::State::volumes`].
+    /// [`zlayer_core::state::State::volumes`].
     pub volumes: Volumes,
     /// Number of replicas that the service had before the request that is being decided.
     pub replicas_before: u32,
@@ -99,7 +101,7 @@ pub struct View {
     pub shared: SharedView,
     /// Nodes on which this version of the service failed lately.
     pub avoid: BTreeMap<NodeId, Avoid>,
-    /// [`crate::state::State::first_service_since_restore`].
+    /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
     /// Nodes of a restored cluster that have yet to report to this leader that they run only what is assigned.
     pub unconfirmed: BTreeMap<NodeId, Unconfirmed>,
@@ -107,9 +109,9 @@ pub struct View {
     pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
     /// Every server reads the histories of runs.
     pub keeps_history: bool,
-    /// Every server reads the fields of [`crate::job::OWNERS_LEVEL`].
+    /// Every server reads the fields of [`zlayer_core::job::OWNERS_LEVEL`].
     pub has_owners_level: bool,
-    /// Every server reads the causes of stops, and [`crate::rollout::Rollout::forbids_gap`].
+    /// Every server reads the causes of stops, and [`zlayer_core::rollout::Rollout::forbids_gap`].
     pub records_stops: bool,
     /// Room that is kept for those that wait.
     pub reservations: Reservations,

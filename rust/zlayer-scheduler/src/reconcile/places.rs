@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{
-    Affinity, Allocation, Avoid, Demand, Departure, Fleet, Outgoing, Succession,
-};
-use crate::record::NodeId;
-use crate::rollout::{HeldStop, Room, Serving, StopReason, Stops};
-use crate::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
-use crate::sharing::Holder;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Affinity, Allocation, Demand};
+use zlayer_core::rollout::{HeldStop, Room, Serving, StopReason, Stops};
+use zlayer_core::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::usage::Holder;
+
+use crate::placement::{Avoid, Departure, Fleet, Outgoing, Succession};
 
 use super::change::Change;
 use super::departures::Departures;

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Order, Phase, SlotView, Step, StopReason, Stops, UpdatePolicy};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord};
+use zlayer_core::time::MonoMs;
+
 use crate::placement::Fleet;
-use crate::record::NodeId;
-use crate::rollout::{Order, Phase, SlotView, Step, StopReason, Stops, UpdatePolicy};
-use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord};
-use crate::time::MonoMs;
 
 use super::after_restore::wait_after_restore;
 use super::change::Change;

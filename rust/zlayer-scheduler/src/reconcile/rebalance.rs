@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::placement::{Affinity, Allocation, Avoid, Fleet};
-use crate::record::NodeId;
-use crate::service::{Kind, ReplicaRecord, ServiceRecord};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Affinity, Allocation};
+use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord};
+
+use crate::placement::{Avoid, Fleet};
 
 /// Return the fences of replicas whose move spreads a service more evenly: first over zones, then over nodes.
 ///

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::ServiceId;
-use crate::project::project_of;
-use crate::record::NodeId;
-use crate::service::ServiceRecord;
-use crate::time::UnixMs;
+use zlayer_core::project::project_of;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::time::UnixMs;
 
 /// A position in the queue for room; the lowest comes first. Services come before all runs, and those go by priority, then by their
 /// turn in the last reservations, then by age.

@@ -1,11 +1,11 @@
 //! Asks for the stops that are no part of a rollout: what the user has ordered, surplus slots, and nodes that no longer suit.
 
-use crate::placement::Affinity;
-use crate::record::NodeId;
-use crate::rollout::{
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Affinity;
+use zlayer_core::rollout::{
     Order, Phase, ReplicaView, Serving, SlotView, Stage, StopPolicy, StopReason, Stops,
 };
-use crate::service::{Intent, Kind, Spec};
+use zlayer_core::service::{Intent, Kind, Spec};
 
 use super::planted_bug::PlanBug;
 use super::slots::Plan;

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Fleet, PlacementReason};
-use crate::record::NodeId;
-use crate::rollout::{
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{
     Cause, Eviction, Exits, Mobility, Phase, Preparation, ReplicaView, SlotView, Stage, Wait,
     WaitFor,
 };
-use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
-use crate::time::MonoMs;
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::time::MonoMs;
+
+use crate::placement::{Fleet, PlacementReason};
 
 use super::change::Change;
 use super::observed::View;

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Room, Stage};
+use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
+use zlayer_core::usage::Holder;
+
 use crate::placement::{Availability, Departure, Fleet, Outgoing};
-use crate::record::NodeId;
-use crate::rollout::{Room, Stage};
-use crate::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
-use crate::sharing::Holder;
 
 use super::places::node_of;
 use super::slots::Plan;

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::node_names::NodeNames;
+use zlayer_core::record::{Labels, Liveness, NodeId, PortRange};
+use zlayer_core::resources::{Affinity, Demand};
+use zlayer_core::rollout::{Phase, Stage, UpdatePolicy};
+use zlayer_core::service::{Disconnect, Kind, NewReplica, Run, ServiceRecord, Spec, VersionRecord};
+use zlayer_core::time::{MonoMs, UnixMs};
 
 use super::{Change, Loss, Observed, View, rebalance, reconcile};
-use crate::container_support::ContainerSupport;
-use crate::network_support::NetworkSupport;
-use crate::node_names::NodeNames;
-use crate::placement::{Affinity, Availability, Demand, Fleet, Node, PortRange};
-use crate::record::{Labels, Liveness, NodeId};
-use crate::rollout::{Phase, Stage, UpdatePolicy};
-use crate::service::{Disconnect, Kind, NewReplica, Run, ServiceRecord, Spec, VersionRecord};
-use crate::time::{MonoMs, UnixMs};
+use crate::placement::{Availability, Fleet, Node};
 
 mod containers;
 mod moves;

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{SlotView, Stops, Wait, WaitFor};
+use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, Spec, StopCause};
+use zlayer_core::usage::Holder;
+
 use crate::placement::{Departure, Fleet, Outgoing};
-use crate::record::NodeId;
-use crate::rollout::{SlotView, Stops, Wait, WaitFor};
-use crate::service::{FormerReplica, Kind, ReplicaRecord, Spec, StopCause};
-use crate::sharing::Holder;
 
 use super::change::{Change, STARTS_MAX};
 use super::departures::Departures;

@@ -1,12 +1,12 @@
 //! A change of an application on its way into the log.
 
 use serde::{Deserialize, Serialize};
+use zlayer_core::command::Command;
+use zlayer_core::names::qualified::sibling;
+use zlayer_core::service::{ServiceVerb, Spec, VersionNote};
+use zlayer_core::state::State;
 
 use super::decision::ServiceRequest;
-use crate::command::Command;
-use crate::qualified_name::sibling;
-use crate::service::{ServiceVerb, Spec, VersionNote};
-use crate::state::State;
 
 /// A change of an application that somebody asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,10 @@
 //! What is to blame for a replica that does not run, by what its worker says.
 
+use zlayer_core::events::released_texts::{self, Trouble};
+use zlayer_core::resources::Demand;
+use zlayer_core::rollout::Cause;
+
 use super::report::{ReplicaCause, ReplicaState, ReplicaStatus};
-use crate::placement::Demand;
-use crate::released_texts::{self, Trouble};
-use crate::rollout::Cause;
 
 /// Decide what is to blame. `demand` is that of the replica's version.
 pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
@@ -64,7 +65,7 @@ fn reported(status: &ReplicaStatus) -> ReplicaCause {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::PortDemand;
+    use zlayer_core::resources::PortDemand;
 
     fn status(detail: &str, cause: Option<ReplicaCause>) -> ReplicaStatus {
         let (state, detail) = (ReplicaState::Ended, detail.to_owned());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::time::MonoMs;
+use zlayer_core::time::MonoMs;
 
 /// Longest time between two restarts of a crash loop, milliseconds. Chosen: twice the longest default delay of a restart.
 const APART_MS: u64 = 120_000;

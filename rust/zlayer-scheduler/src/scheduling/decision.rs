@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_core::command::{Command, Refusal};
+use zlayer_core::project::Member;
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
+use zlayer_core::workload::needs::NeedsStep;
 
 use super::shared_volumes::Choice;
-use crate::command::{Command, Refusal};
-use crate::needs::NeedsStep;
-use crate::project::Member;
 use crate::reconcile::Change;
-use crate::service::{ServiceRecord, ServiceVerb};
 
 /// A change of a service that somebody asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ pub struct Draft {
     pub(super) request: Option<ServiceRequest>,
     /// What its needs have changed in `service`.
     pub(super) needs: Vec<NeedsStep>,
-    /// It has a schedule that must start no runs, because its version is outdated: see [`crate::state::State::outdated`].
+    /// It has a schedule that must start no runs, because its version is outdated: see [`zlayer_core::state::State::outdated`].
     pub(super) is_suspended: bool,
     /// Where its new shared volumes could go.
     pub(super) choices: Vec<Choice>,

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::job::RunTotals;
-use crate::placement::ServiceId;
-use crate::qualified_name::local_name;
-use crate::service::{Intent, ServiceRecord};
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
+use zlayer_core::job::RunTotals;
+use zlayer_core::names::qualified::local_name;
+use zlayer_core::resources::ServiceId;
+use zlayer_core::service::{Intent, ServiceRecord};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
 
 /// Time between two looks at all that is needed, milliseconds: health also changes with time alone. Chosen.
 const SWEEP_MS: u64 = 10_000;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::record::{NodeId, NodeRecord};
-use crate::service::{DiskRecords, DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
-use crate::time::MonoMs;
+use zlayer_core::record::{NodeId, NodeRecord};
+use zlayer_core::service::{DiskRecords, DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
+use zlayer_core::time::MonoMs;
 
 /// What each worker has reported last, or else what the log has of its disk. It is kept until the node is removed.
 #[derive(Debug, Clone, Default)]

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use zlayer_core::command::Refusal;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
+use zlayer_core::rollout::{Order, Stage};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
 
 use super::planner::Planner;
-use crate::command::Refusal;
-use crate::placement::{Availability, Fleet, ServiceId};
-use crate::record::NodeId;
-use crate::rollout::{Order, Stage};
-use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
-use crate::state::State;
-use crate::time::MonoMs;
+use crate::placement::{Availability, Fleet};
 
 /// Replicas that a preview lists. Chosen: it stays below the limit of a message between servers.
 const LISTED_MAX: usize = 1_000;

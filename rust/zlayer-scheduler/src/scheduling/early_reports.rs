@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::record::NodeId;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+
 use super::report::NodeReport;
-use crate::record::NodeId;
-use crate::state::State;
-use crate::time::MonoMs;
 
 /// Time for which a report is kept, milliseconds. Chosen: a leader that lags longer has been replaced, so the revision is from
 /// before a restore.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::network_support::private_address;
+use zlayer_core::events::released_texts;
+use zlayer_core::node::network_support::private_address;
+use zlayer_core::record::{Liveness, NodeId, NodeRecord};
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::{ReplicaRecord, ServiceRecord};
+use zlayer_core::time::MonoMs;
+
 use crate::reconcile::View;
-use crate::record::{Liveness, NodeId, NodeRecord};
-use crate::released_texts;
-use crate::rollout::Stage;
-use crate::service::{ReplicaRecord, ServiceRecord};
-use crate::time::MonoMs;
 
 /// Time for which the replicas of a node that fell silent stay endpoints, milliseconds. Derived: after a break of 2 s, TCP's
 /// back-off lets a worker learn of the loss up to 2.5 s after it became `Suspect`; the rest is for its new session.
@@ -32,7 +33,7 @@ struct Reach {
     /// Its range of private addresses.
     range: Option<Ipv4Addr>,
     is_loopback: bool,
-    /// [`crate::record::Inventory::address_in_doubt`].
+    /// [`zlayer_core::record::Inventory::address_in_doubt`].
     is_in_doubt: bool,
     liveness: Liveness,
     /// It is Suspect, and its own end did not close the connection: the network may be at fault.
@@ -187,8 +188,8 @@ impl Reachability {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::liveness::ConnectionEnd;
-    use crate::record::Liveness::{Left, Ready, Suspect, Unreachable};
+    use zlayer_core::liveness::ConnectionEnd;
+    use zlayer_core::record::Liveness::{Left, Ready, Suspect, Unreachable};
 
     const START: MonoMs = MonoMs(0);
 

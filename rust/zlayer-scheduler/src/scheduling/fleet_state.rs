@@ -7,16 +7,18 @@ mod stalled;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::event_record::{EventKind, EventRecord};
-use crate::job::HISTORY_LEVEL;
-use crate::node_names::NodeNames;
-use crate::placement::{Fleet, Node, ServiceId};
+use zlayer_core::events::record::{EventKind, EventRecord};
+use zlayer_core::job::HISTORY_LEVEL;
+use zlayer_core::record::node_names::NodeNames;
+use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
+use zlayer_core::resources::ServiceId;
+use zlayer_core::rollout::{Cause, Stage};
+use zlayer_core::service::{Hold, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+
+use crate::placement::{Fleet, Node};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
-use crate::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
-use crate::rollout::{Cause, Stage};
-use crate::service::{Hold, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL};
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
 
 use super::crashes::Crashes;
 use super::disks::{Disks, is_older};
@@ -182,7 +184,7 @@ impl FleetState {
         // In mode `static` each node has a level of its own, and all of them read the records of jobs.
         self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
-        self.view.has_owners_level = state.feature_level() >= crate::job::OWNERS_LEVEL;
+        self.view.has_owners_level = state.feature_level() >= zlayer_core::job::OWNERS_LEVEL;
         let before = std::mem::replace(&mut self.view.volumes, state.volumes().clone());
         self.follow_disk_records(state);
         if !before.is_shared_with(state.volumes()) {
@@ -191,7 +193,7 @@ impl FleetState {
                 self.disks.forget_given_up(*node, &before, state.volumes());
             }
         }
-        self.view.records_stops = state.all_hold(crate::service::STOP_CAUSES_LEVEL);
+        self.view.records_stops = state.all_hold(zlayer_core::service::STOP_CAUSES_LEVEL);
         let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);

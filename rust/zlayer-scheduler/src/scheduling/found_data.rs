@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::Command;
-use crate::record::NodeId;
-use crate::service::{DISK_RECORDS_LEVEL, DiskNote, DiskVolume};
-use crate::state::State;
-use crate::time::MonoMs;
+use zlayer_core::command::Command;
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{DISK_RECORDS_LEVEL, DiskNote, DiskVolume};
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
 
 use super::fleet_state::FleetState;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::command::Command;
-use crate::event_record::{EventKind, EventRecord};
-use crate::incident::{GuardDeath, INCIDENTS_LEVEL, Incident, Stall};
-use crate::record::NodeId;
-use crate::state::State;
-use crate::time::MonoMs;
+use zlayer_core::command::Command;
+use zlayer_core::events::incident::{GuardDeath, INCIDENTS_LEVEL, Incident, Stall};
+use zlayer_core::events::record::{EventKind, EventRecord};
+use zlayer_core::record::NodeId;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
 
 /// Least time between two rounds of commands, milliseconds. Chosen.
 const ROUND_MS: u64 = 1_000;

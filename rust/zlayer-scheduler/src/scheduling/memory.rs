@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::job::LeftFiles;
-use crate::needs::NeedsStep;
+use zlayer_core::job::LeftFiles;
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Rollout, Wait};
+use zlayer_core::service::{NewReplica, ServiceRecord};
+use zlayer_core::time::MonoMs;
+use zlayer_core::workload::needs::NeedsStep;
+
 use crate::placement::{Avoid, Failures};
-use crate::record::NodeId;
-use crate::rollout::{Rollout, Wait};
-use crate::service::{NewReplica, ServiceRecord};
-use crate::time::MonoMs;
 
 /// What the leader remembers of a service between two decisions.
 #[derive(Debug, Clone, Default)]

@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_core::command::Refusal;
+use zlayer_core::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
+use zlayer_core::names::qualified::{DEFAULT, project_of, sibling};
+use zlayer_core::rollout::{HoldReason, Phase};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_core::workload::needs::NeedsState::{Failed, Met, Waiting};
+use zlayer_core::workload::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
+
 use super::fleet_state::FleetState;
 use super::needed_tasks::of_tasks;
 use super::revival;
-use crate::command::Refusal;
-use crate::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
-use crate::needs::NeedsState::{Failed, Met, Waiting};
-use crate::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
-use crate::qualified_name::{DEFAULT, project_of, sibling};
 use crate::reconcile::PlanBug;
-use crate::rollout::{HoldReason, Phase};
-use crate::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
 
 /// Outputs that the record of a job has in mode `static`, its own and needed ones: nodes copy it in one message.
 pub const STATIC_OUTPUTS_MAX: u32 = 2_000;

@@ -3,10 +3,11 @@
 //! A look costs a pass over all replicas. The lease of a dead machine grows with the fleet, and so does the number of services
 //! that wait for one: frequent looks at those would cost the square of the fleet's size.
 
+use zlayer_core::rollout::{Wait, WaitFor};
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::time::MonoMs;
+
 use crate::reconcile::Change;
-use crate::rollout::{Wait, WaitFor};
-use crate::service::ServiceRecord;
-use crate::time::MonoMs;
 
 use super::fleet_state::FleetState;
 

@@ -4,13 +4,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::advice::Explanation;
-use crate::placement::{Avoid, Demand, Miss, PlacementReason, ServiceId};
-use crate::project::{DEFAULT, QualifiedName, project_of};
+use zlayer_core::advice::Explanation;
+use zlayer_core::project::{DEFAULT, QualifiedName, project_of};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Demand, ServiceId};
+use zlayer_core::service::{Kind, ServiceRecord, Spec};
+use zlayer_core::usage::Holder;
+
+use crate::placement::{Avoid, Miss, PlacementReason};
 use crate::reconcile::{PlanBug, QueuePosition, node_of};
-use crate::record::NodeId;
-use crate::service::{Kind, ServiceRecord, Spec};
-use crate::sharing::Holder;
 
 use super::fleet_state::FleetState;
 

@@ -1,18 +1,19 @@
 //! Keys that a new version gets only if every node knows them, so that an older worker is not skipped for their sake:
-//! [`crate::service::Spec::exact_requirements`], [`crate::service::Spec::reachable_route`] and
-//! [`crate::job::JobSpec::wait_for_reader`]. It gets
-//! [`crate::job::JobSpec::keep_results_for_ms`] and [`Affinity::Auto`] if every server knows those.
+//! [`zlayer_core::service::Spec::exact_requirements`], [`zlayer_core::service::Spec::reachable_route`] and
+//! [`zlayer_core::job::JobSpec::wait_for_reader`]. It gets
+//! [`zlayer_core::job::JobSpec::keep_results_for_ms`] and [`Affinity::Auto`] if every server knows those.
 //!
 //! A version keeps its keys for life, so one that started before an upgrade also starts after it.
 
+use zlayer_core::application::APPLICATIONS_LEVEL;
+use zlayer_core::job::{OWNERS_LEVEL, RESULTS_LEVEL};
+use zlayer_core::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
+use zlayer_core::record::Liveness;
+use zlayer_core::resources::Affinity;
+use zlayer_core::service::{ServiceVerb, VersionNote};
+use zlayer_core::state::State;
+
 use super::decision::ServiceRequest;
-use crate::application::APPLICATIONS_LEVEL;
-use crate::job::{OWNERS_LEVEL, RESULTS_LEVEL};
-use crate::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
-use crate::placement::Affinity;
-use crate::record::Liveness;
-use crate::service::{ServiceVerb, VersionNote};
-use crate::state::State;
 
 /// Level that brought these keys.
 const LEVEL: FeatureLevel = 5;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use zlayer_core::command::Refusal;
+use zlayer_core::job::{JobRecord, RunRecord};
+use zlayer_core::names::qualified::{local_name, project_of};
+use zlayer_core::resources::ServiceId;
+use zlayer_core::service::{Intent, ServiceRecord};
+use zlayer_core::state::State;
+
 use super::fleet_state::FleetState;
-use crate::command::Refusal;
-use crate::job::{JobRecord, RunRecord};
-use crate::placement::ServiceId;
-use crate::qualified_name::{local_name, project_of};
-use crate::service::{Intent, ServiceRecord};
-use crate::state::State;
 
 /// Refuse a change that stops another owner's tasks or deletes its outputs, whatever its verb, and also by way of needs.
 pub(super) fn check(

@@ -9,6 +9,14 @@ mod releases;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zlayer_core::command::Command;
+use zlayer_core::names::qualified::local_name;
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::Cause;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+
 use super::agenda::Agenda;
 use super::backlog::Backlog;
 use super::cause::may_be_versions;
@@ -20,14 +28,7 @@ use super::memory::ServiceMemory;
 use super::queue::Queue;
 use super::report::NodeReport;
 use super::shared_volumes::Announced;
-use crate::command::Command;
 use crate::placement::Failures;
-use crate::qualified_name::local_name;
-use crate::record::NodeId;
-use crate::rollout::Cause;
-use crate::service::ServiceRecord;
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
 
 /// Names of removed services that wait for [`Planner::take_changed`] at most. More gather only while nobody calls it.
 const REMOVED_MAX: usize = 10_000;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use zlayer_core::command::Refusal;
+use zlayer_core::job::JobVerb;
+use zlayer_core::project::{DEFAULT, project_of};
+use zlayer_core::service::{ServiceRecord, ServiceVerb, shared_key};
+use zlayer_core::state::{State, service_refusal};
+
 use super::decision::ServiceRequest;
 use super::owners;
-use crate::command::Refusal;
-use crate::job::JobVerb;
-use crate::project::{DEFAULT, project_of};
-use crate::service::{ServiceRecord, ServiceVerb, shared_key};
-use crate::state::{State, service_refusal};
 
 /// Return the request with its project's settings in the spec that it applies, if any.
 pub(super) fn admitted(state: &State, request: &ServiceRequest) -> Result<ServiceRequest, Refusal> {

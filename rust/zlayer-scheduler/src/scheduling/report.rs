@@ -1,12 +1,11 @@
 //! What a worker says of the replicas that it runs.
 
 use serde::{Deserialize, Serialize};
-
-use crate::incident::GuardDeath;
-use crate::job::{LeftFiles, TaskOutcome};
-use crate::level_range::FeatureLevel;
-use crate::rollout::Preparation;
-use crate::service::DiskVolume;
+use zlayer_core::events::incident::GuardDeath;
+use zlayer_core::job::{LeftFiles, TaskOutcome};
+use zlayer_core::level_range::FeatureLevel;
+use zlayer_core::rollout::Preparation;
+use zlayer_core::service::DiskVolume;
 
 /// Most bytes of a replica's detail that are kept.
 pub const DETAIL_MAX: usize = 256;
@@ -74,7 +73,7 @@ impl NodeReport {
         fences
     }
 
-    /// Leave out what a leader below [`crate::job::RESULTS_LEVEL`] can't read.
+    /// Leave out what a leader below [`zlayer_core::job::RESULTS_LEVEL`] can't read.
     pub fn drop_results(&mut self) {
         self.left.clear();
         for cause in self.replicas.iter_mut().filter_map(|replica| replica.cause.as_mut()) {

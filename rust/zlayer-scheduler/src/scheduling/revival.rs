@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use zlayer_core::job::{RunRecord, RunState};
+use zlayer_core::names::qualified::project_of;
+use zlayer_core::resources::ServiceId;
+use zlayer_core::service::{Intent, ServiceRecord};
+use zlayer_core::state::State;
+use zlayer_core::workload::needs::Bound;
+
 use super::optional_keys::keeps_results;
-use crate::job::{RunRecord, RunState};
-use crate::needs::Bound;
-use crate::placement::ServiceId;
-use crate::qualified_name::project_of;
-use crate::service::{Intent, ServiceRecord};
-use crate::state::State;
 
 /// A run by the id of its job and its number.
 type RunId = (ServiceId, u64);

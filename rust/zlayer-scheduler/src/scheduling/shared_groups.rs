@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::advice::{Advice, AdviceVerb};
-use crate::placement::{Miss, PlacementReason, ServiceId};
-use crate::project::{local_name, project_of};
-use crate::record::NodeId;
-use crate::service::{Intent, ServiceRecord, Spec, shared_key, shared_name, volume_name};
-use crate::state::State;
+use zlayer_core::advice::{Advice, AdviceVerb};
+use zlayer_core::project::{local_name, project_of};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
+use zlayer_core::service::{Intent, ServiceRecord, Spec, shared_key, shared_name, volume_name};
+use zlayer_core::state::State;
+
+use crate::placement::{Miss, PlacementReason};
 
 use super::fleet_state::FleetState;
 
@@ -261,6 +263,6 @@ fn locks_out(one: User<'_>, other: User<'_>) -> bool {
 
 /// Return the account to which a worker gives the volume at each start. The users of images leave it as it is, and so does root.
 fn account(User { name, spec, .. }: User<'_>) -> Option<&str> {
-    let is_given = spec.image.is_none() || project_of(name) != crate::project::DEFAULT;
+    let is_given = spec.image.is_none() || project_of(name) != zlayer_core::project::DEFAULT;
     spec.user.as_deref().filter(|user| is_given && *user != "root")
 }

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::project::{local_name, project_of};
+use zlayer_core::record::NodeId;
+use zlayer_core::selector::Selector;
+use zlayer_core::service::{Intent, shared_key, shared_name};
+use zlayer_core::state::State;
+
 use crate::placement::PlacementReason;
-use crate::project::{local_name, project_of};
-use crate::record::NodeId;
-use crate::selector::Selector;
-use crate::service::{Intent, shared_key, shared_name};
-use crate::state::State;
 
 use super::fleet_state::FleetState;
 use super::shared_groups::User;

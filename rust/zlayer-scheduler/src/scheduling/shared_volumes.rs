@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-
-use crate::advice::Explanation;
-use crate::command::Refusal;
-use crate::job::JobVerb;
-use crate::project::{DEFAULT, Member, local_name, project_of};
-use crate::reconcile::SharedView;
-use crate::record::NodeId;
-use crate::service::{
+use zlayer_core::advice::Explanation;
+use zlayer_core::command::Refusal;
+use zlayer_core::job::JobVerb;
+use zlayer_core::project::{DEFAULT, Member, local_name, project_of};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{
     DiskVolume, Intent, NewReplica, ServiceRecord, ServiceVerb, Spec, VolumeIdentity, VolumeNote,
     shared_key, shared_name, volume_name,
 };
-use crate::state::State;
-use crate::time::MonoMs;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+
+use crate::reconcile::SharedView;
 
 use super::fleet_state::FleetState;
 use super::shared_groups::{Group, User, clash, crowding, users};

@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zlayer_core::events::incident::{STALL_MS, Stall};
+use zlayer_core::liveness::LivenessLimits;
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+
 use super::report::NodeReport;
-use crate::incident::{STALL_MS, Stall};
-use crate::liveness::LivenessLimits;
-use crate::record::{Liveness, NodeId};
-use crate::state::State;
-use crate::time::MonoMs;
 
 /// Least time between two checks, milliseconds. Chosen.
 const CHECK_MS: u64 = 1_000;

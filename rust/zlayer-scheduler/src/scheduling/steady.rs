@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::NodeId;
+use zlayer_core::record::NodeId;
 
 /// Sorted fences, by node, of the replicas of services that count as healthy, and whose last status was
 /// [`super::ReplicaStatus::healthy`]. That status is not stored.

@@ -1,6 +1,6 @@
-//! Outcomes from workers below [`crate::job::HISTORY_LEVEL`], which report a stopped task as succeeded if it exits with 0.
+//! Outcomes from workers below [`zlayer_core::job::HISTORY_LEVEL`], which report a stopped task as succeeded if it exits with 0.
 
-use crate::job::{TaskEnd, TaskOutcome};
+use zlayer_core::job::{TaskEnd, TaskOutcome};
 
 /// Turn the last success of a lane that has ended into an interruption, unless it was reported before, while the lane ran.
 ///

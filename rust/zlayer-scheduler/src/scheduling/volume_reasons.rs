@@ -1,13 +1,14 @@
 //! Why a slot waits for its volumes, and the ways out.
 
-use crate::advice::{Advice, AdviceVerb, Explanation};
-use crate::placement::PlacementReason;
-use crate::project::local_name;
-use crate::record::NodeId;
-use crate::rollout::Stage;
-use crate::service::{
+use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
+use zlayer_core::project::local_name;
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::{
     DiskVolume, Kind, ServiceRecord, SlotVolumes, Spec, shared_key, shared_name, volume_name,
 };
+
+use crate::placement::PlacementReason;
 
 use super::fleet_state::FleetState;
 use super::obstacles::Wanted;

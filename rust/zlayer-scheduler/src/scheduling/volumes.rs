@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::placement::{Miss, PlacementReason, ReasonKind};
-use crate::reconcile::PlanBug;
-use crate::record::NodeId;
-use crate::rollout::Stage;
-use crate::service::{
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::{
     DiskVolume, HOLD_MS, Kind, NewReplica, ReplicaRecord, ServiceRecord, SlotVolumes, Spec,
     VolumeIdentity, VolumeNote,
 };
-use crate::time::MonoMs;
+use zlayer_core::time::MonoMs;
+
+use crate::placement::{Miss, PlacementReason, ReasonKind};
+use crate::reconcile::PlanBug;
 
 use super::fleet_state::{FleetState, SeenHold};
 use super::obstacles::Wanted;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::account::Holder;
-use crate::advice::AdviceVerb;
-use crate::placement::{Amounts, Bytes, Demand};
-use crate::project::{ProjectRecord, Quota};
+use zlayer_core::advice::AdviceVerb;
+use zlayer_core::project::{ProjectRecord, Quota};
+use zlayer_core::resources::{Amounts, Bytes, Demand};
+use zlayer_core::usage::Holder;
 
 static NOTHING: Amounts = Amounts { cpu_millicores: 0, memory_bytes: 0, devices: BTreeMap::new() };
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::account::{Account, Holder};
+use zlayer_core::advice::Advice;
+use zlayer_core::job::{JobVerb, NewLane};
+use zlayer_core::project::{DEFAULT, ProjectRecord, project_of};
+use zlayer_core::resources::Amounts;
+use zlayer_core::service::{Kind, NewReplica, ServiceRecord, ServiceVerb};
+use zlayer_core::usage::{Account, Holder, holdings};
+
 use super::allowances::Allowances;
-use super::ledger::holdings;
-use crate::advice::Advice;
-use crate::job::{JobVerb, NewLane};
-use crate::placement::Amounts;
-use crate::project::{DEFAULT, ProjectRecord, project_of};
-use crate::service::{Kind, NewReplica, ServiceRecord, ServiceVerb};
 
 /// What the owners of one service or job hold.
 type Held = BTreeMap<Account, Amounts>;

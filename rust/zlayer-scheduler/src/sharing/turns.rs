@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::account::{Account, MEMORY_UNIT, ResourceTime};
-use crate::placement::{Amounts, Demand, ServiceId};
-use crate::time::UnixMs;
+use zlayer_core::resources::{Amounts, Demand, ServiceId};
+use zlayer_core::time::UnixMs;
+use zlayer_core::usage::{Account, MEMORY_UNIT, ResourceTime};
 
 /// When a run was made, the id of its job, and its number. It decides between equal usages.
 pub(crate) type Age = (UnixMs, ServiceId, u64);

@@ -1,12 +1,12 @@
 //! The health of an application: that of its newest release, and of its members.
 
 use serde::Serialize;
+use zlayer_core::application::{ApplicationRecord, Release, ReleaseState};
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::{Intent, ServiceRecord};
 
 use super::health::HealthState::{self, Degraded, Failed, Stopped, Updating};
 use super::health::Verdict;
-use crate::application::{ApplicationRecord, Release, ReleaseState};
-use crate::rollout::Phase;
-use crate::service::{Intent, ServiceRecord};
 
 /// Members that a reason names.
 const NAMED_MAX: usize = 3;
@@ -72,45 +72,40 @@ impl MemberFacts {
     }
 }
 
-impl ApplicationRecord {
-    /// Judge the application. It is no better than its newest release, and than the worst of its members.
-    pub fn verdict(&self, members: &[MemberFacts]) -> Verdict {
-        let mut verdict = self.newest().map_or(Verdict::ok(), of_release);
-        let is_stopped = |one: &MemberFacts| one.verdict.health == Stopped;
-        let is_released = |one: &&MemberFacts| one.standing != MemberStanding::LeftOver;
-        let is_job = |one: &MemberFacts| {
-            let part = self.in_force().and_then(|release| release.part(&one.name));
-            part.is_some_and(|part| part.spec.is_job())
-        };
-        let mut services = members.iter().filter(is_released).filter(|one| !is_job(one)).peekable();
-        if verdict.health == HealthState::Ok
-            && services.peek().is_some()
-            && services.all(is_stopped)
-        {
-            return Verdict::notice(Stopped, "all of its services were stopped");
-        }
-        // A service that is stopped is down for the others.
-        let health_of = |one: &MemberFacts| match one.verdict.health {
-            Stopped if is_released(&one) && !is_job(one) => Degraded,
-            Stopped => HealthState::Ok,
-            health => health,
-        };
-        // The release's own reason says so already.
-        let is_implied = |one: &MemberFacts| {
-            verdict.health <= health_of(one) && verdict.health < Updating && !one.verdict.alarm
-        };
-        let is_notable = |one: &&MemberFacts| health_of(one) < HealthState::Ok && !is_implied(one);
-        let mut notable: Vec<&MemberFacts> = members.iter().filter(is_notable).collect();
-        notable.sort_by_key(|one| health_of(one));
-        verdict.health = notable.iter().map(|one| health_of(one)).fold(verdict.health, Ord::min);
-        verdict.alarm = members.iter().any(|one| one.verdict.alarm);
-        for one in notable.iter().take(NAMED_MAX) {
-            verdict = verdict.with_detail(Some(format!("{}: {}", one.name, one.verdict.reason)));
-            verdict.advice.extend(one.verdict.advice.iter().cloned());
-        }
-        let more = notable.len().saturating_sub(NAMED_MAX);
-        verdict.with_detail((more > 0).then(|| format!("and {more} more")))
+/// Judge an application. It is no better than its newest release, and than the worst of its members.
+pub fn judge_application(application: &ApplicationRecord, members: &[MemberFacts]) -> Verdict {
+    let mut verdict = application.newest().map_or(Verdict::ok(), of_release);
+    let is_stopped = |one: &MemberFacts| one.verdict.health == Stopped;
+    let is_released = |one: &&MemberFacts| one.standing != MemberStanding::LeftOver;
+    let is_job = |one: &MemberFacts| {
+        let part = application.in_force().and_then(|release| release.part(&one.name));
+        part.is_some_and(|part| part.spec.is_job())
+    };
+    let mut services = members.iter().filter(is_released).filter(|one| !is_job(one)).peekable();
+    if verdict.health == HealthState::Ok && services.peek().is_some() && services.all(is_stopped) {
+        return Verdict::notice(Stopped, "all of its services were stopped");
     }
+    // A service that is stopped is down for the others.
+    let health_of = |one: &MemberFacts| match one.verdict.health {
+        Stopped if is_released(&one) && !is_job(one) => Degraded,
+        Stopped => HealthState::Ok,
+        health => health,
+    };
+    // The release's own reason says so already.
+    let is_implied = |one: &MemberFacts| {
+        verdict.health <= health_of(one) && verdict.health < Updating && !one.verdict.alarm
+    };
+    let is_notable = |one: &&MemberFacts| health_of(one) < HealthState::Ok && !is_implied(one);
+    let mut notable: Vec<&MemberFacts> = members.iter().filter(is_notable).collect();
+    notable.sort_by_key(|one| health_of(one));
+    verdict.health = notable.iter().map(|one| health_of(one)).fold(verdict.health, Ord::min);
+    verdict.alarm = members.iter().any(|one| one.verdict.alarm);
+    for one in notable.iter().take(NAMED_MAX) {
+        verdict = verdict.with_detail(Some(format!("{}: {}", one.name, one.verdict.reason)));
+        verdict.advice.extend(one.verdict.advice.iter().cloned());
+    }
+    let more = notable.len().saturating_sub(NAMED_MAX);
+    verdict.with_detail((more > 0).then(|| format!("and {more} more")))
 }
 
 fn of_release(Release { number, state, .. }: &Release) -> Verdict {

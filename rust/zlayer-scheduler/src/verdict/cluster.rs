@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use zlayer_core::access::scope::Scope;
+use zlayer_core::advice::{Advice, AdviceVerb};
+use zlayer_core::names::qualified::project_of;
+use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 
 use super::health::HealthState::{self, Degraded, Down, Unknown};
 use super::health::{Verdict, counted};
@@ -10,10 +14,6 @@ use super::job::JobFacts;
 use super::node::NodeFacts;
 use super::server::ServerFacts;
 use super::service::ServiceFacts;
-use crate::advice::{Advice, AdviceVerb};
-use crate::qualified_name::project_of;
-use crate::record::{Liveness, NodeId, NodeRecord};
-use crate::scope::Scope;
 
 /// Findings of one kind that are listed; the others are counted. Chosen: a screenful in all.
 const LISTED_MAX: usize = 5;

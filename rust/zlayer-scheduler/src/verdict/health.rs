@@ -1,8 +1,7 @@
 //! What a verdict consists of.
 
 use serde::Serialize;
-
-use crate::advice::{Advice, Explanation};
+use zlayer_core::advice::{Advice, Explanation};
 
 /// The health of a service, job, run, node, server or cluster. Worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -1,12 +1,13 @@
 //! The health of a job, and of its runs.
 
+use zlayer_core::job::{JobRecord, RunRecord, RunState};
+use zlayer_core::schedule::Overlap;
+use zlayer_core::service::{Intent, ServiceRecord};
+use zlayer_core::time::MonoMs;
+
 use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown};
 use super::health::{HealthState, Verdict, counted};
-use crate::job::{JobRecord, RunRecord, RunState};
-use crate::schedule::Overlap;
 use crate::scheduling::{Planner, ReplicaCause, ReplicaState};
-use crate::service::{Intent, ServiceRecord};
-use crate::time::MonoMs;
 
 /// Lateness from which on a scheduled run is overdue, milliseconds. Chosen: far longer than an election.
 const OVERDUE_MS: u64 = 60_000;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::access::scope::Scope;
+use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::State;
+
 use super::cluster::ClusterHealth;
-use crate::advice::{Advice, AdviceVerb, Explanation};
-use crate::record::NodeId;
-use crate::scope::Scope;
-use crate::service::ServiceRecord;
-use crate::state::State;
 
 impl ClusterHealth {
     /// Add to the finding on each of the `full` nodes which job keeps the most files there, and how to delete them.

@@ -15,7 +15,7 @@ mod server;
 mod service;
 mod tally;
 
-pub use application::{MemberFacts, MemberStanding};
+pub use application::{MemberFacts, MemberStanding, judge_application};
 pub use cluster::{ClusterFacts, ClusterHealth, Finding, Subject, Survey};
 pub use disk::Disk;
 pub use health::{HealthState, Verdict};

@@ -1,11 +1,12 @@
 //! The health of a node.
 
+use zlayer_core::advice::{Advice, AdviceVerb};
+use zlayer_core::events::incident::Stall;
+use zlayer_core::record::{Liveness, NodeRecord, Reason};
+
 use super::disk::Disk;
 use super::health::HealthState::{self, Degraded, Down, Stopped, Unknown, Updating};
 use super::health::{Verdict, counted};
-use crate::advice::{Advice, AdviceVerb};
-use crate::incident::Stall;
-use crate::record::{Liveness, NodeRecord, Reason};
 
 /// What is known of a node beyond its record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! The health of a server.
 
+use zlayer_core::record::NodeId;
+
 use super::disk::Disk;
 use super::health::HealthState::{Degraded, Down, Unknown};
 use super::health::Verdict;
-use crate::record::NodeId;
 
 /// Silence after which a server is down, milliseconds. Chosen: twenty heartbeats.
 const SILENT_MS: u64 = 2_000;

@@ -1,14 +1,15 @@
 //! The health of a service, and when its rollout is done.
 
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Phase, Stage};
+use zlayer_core::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+use zlayer_core::workload::needs::WaitingVersion;
+
 use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown, Updating};
 use super::health::{HealthState, Verdict};
-use crate::needs::WaitingVersion;
-use crate::record::NodeId;
-use crate::rollout::{Phase, Stage};
 use crate::scheduling::{FleetState, Planner, ReplicaCause};
-use crate::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
-use crate::state::State;
-use crate::time::MonoMs;
 
 /// Time for which a replica has to be healthy outside an update, milliseconds. Chosen: most programs that can't start fail
 /// within it.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::{ReplicaRecord, ServiceRecord};
+use zlayer_core::time::MonoMs;
+
 use super::service::ServiceFacts;
-use crate::rollout::Stage;
 use crate::scheduling::{FleetState, Planner};
-use crate::service::{ReplicaRecord, ServiceRecord};
-use crate::time::MonoMs;
 
 /// Tallies of removed services that may be kept beyond as many as there are services.
 const REMOVED_MAX: usize = 100;

@@ -3,14 +3,16 @@
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
 use serde_json::json;
+use zlayer_core::job::RunState;
+use zlayer_core::node::machine::{Machine, OtherMachine, Standing};
+use zlayer_core::record::{Liveness, NodeRecord};
+use zlayer_core::resources::{Demand, DeviceDemand, PortDemand};
+use zlayer_core::rollout::{HoldReason, Phase};
+use zlayer_core::service::Intent;
 
 use super::HealthState::{Degraded, Down, Failed, Ok, Stopped, Unknown, Updating};
 use super::*;
-use crate::job::RunState;
-use crate::placement::{Demand, DeviceDemand, Fleet, Node, PortDemand};
-use crate::record::{Liveness, NodeRecord};
-use crate::rollout::{HoldReason, Phase};
-use crate::service::Intent;
+use crate::placement::{Fleet, Node};
 
 const FULL: Option<Disk> = Some(Disk { used_bytes: 100 << 30, free_bytes: 3 << 20 });
 
@@ -169,6 +171,15 @@ fn the_health_of_a_node() {
 }
 
 #[test]
+fn a_node_that_two_machines_claim_is_an_alarm_that_names_the_refused_one() {
+    let machine = Machine { id: 2, boot: 2, folder: 1, address: 2 };
+    let refused = OtherMachine { machine, address: "::2".into(), standing: Standing::Disputed };
+    let record = NodeRecord { other_machine: Some(refused.into()), ..node(1, Liveness::Ready) };
+    let verdict = CONNECTED.verdict(&record);
+    assert!(verdict.alarm && verdict.reason.contains("::2"), "{verdict:?}");
+}
+
+#[test]
 fn a_server_that_the_leader_has_never_heard_of_is_down_and_can_not_lead() {
     let heard = || server(3, Contact::Heard(90));
     for (third, health, can_lose, reason) in [
@@ -237,7 +248,7 @@ fn a_large_cluster_lists_the_worst_and_counts_the_rest() {
         health.alarms.last().unwrap(),
         "2996 more in `zlayerd service ls --project default`"
     );
-    assert_eq!(health.verdict.advice[0].verb, crate::advice::AdviceVerb::ServiceLs);
+    assert_eq!(health.verdict.advice[0].verb, zlayer_core::advice::AdviceVerb::ServiceLs);
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 use zlayer_core::command::Command;
 use zlayer_core::feature_level;
+use zlayer_core::record::secret::SealedSecret;
 use zlayer_core::record::{Inventory, NodeId, Value};
 use zlayer_core::rollout::Phase;
-use zlayer_core::scheduling::{NodeReport, Planner, ServiceRequest, Undecided};
-use zlayer_core::secret::SealedSecret;
 use zlayer_core::service::{ServiceVerb, VolumeChange};
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_scheduler::scheduling::{NodeReport, Planner, ServiceRequest, Undecided};
 
 use super::breach::{Breach, Checked, require};
 use super::copy::{SLOT, VolumeCopy};

@@ -7,7 +7,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 
-use zlayer_core::scheduling::Planner;
+use zlayer_scheduler::scheduling::Planner;
 
 use super::copy::VolumeCopy;
 use super::machine::Machine;

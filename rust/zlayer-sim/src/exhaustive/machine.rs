@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use zlayer_core::assignment::Assignment;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::rollout::Preparation;
-use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor};
 use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{
+    NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
+};
 
 use super::shape::{Quality, SERVICE, VOLUME};
 use crate::Ms;

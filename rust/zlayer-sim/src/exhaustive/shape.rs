@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use zlayer_core::placement::{Affinity, PortDemand};
+use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::rollout::Order;
 use zlayer_core::service::{Artifact, Kind, Run, Spec, Volume};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::rollout::{Phase, Preparation};
-use zlayer_core::scheduling::Successor;
 use zlayer_core::service::ServiceRecord;
+use zlayer_scheduler::scheduling::Successor;
 
 use super::breach::{Breach, Checked, require};
 use super::machine::{Admission, Life, Link, Machine, Process};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
-use zlayer_core::scheduling::{Decision, Planner};
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_scheduler::scheduling::{Decision, Planner};
 
 use super::breach::{Breach, Checked};
 use super::copy::{SLOT, VolumeCopy};

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use zlayer_core::command::Transition;
 use zlayer_core::record::Liveness;
-use zlayer_core::scheduling::Decision;
+use zlayer_scheduler::scheduling::Decision;
 
 use super::scenario::REPLICAS;
 use super::summary::Broken;

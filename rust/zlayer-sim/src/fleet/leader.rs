@@ -6,10 +6,10 @@ use std::sync::Arc;
 use zlayer_core::command::Transition;
 use zlayer_core::liveness::{BeatPath, Effect, Event, LivenessEngine, LivenessLimits, SessionId};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{Decision, Planner};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
+use zlayer_scheduler::scheduling::{Decision, Planner};
 
 use crate::Ms;
 use crate::event_queue::EventQueue;

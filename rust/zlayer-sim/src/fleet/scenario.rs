@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use zlayer_core::liveness::LivenessLimits;
-use zlayer_core::placement::Demand;
+use zlayer_core::resources::Demand;
 use zlayer_core::rollout::UpdatePolicy;
-use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::{Disconnect, Run, ServiceVerb, Spec};
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
+use zlayer_scheduler::scheduling::ServiceRequest;
 
 use crate::Ms;
 

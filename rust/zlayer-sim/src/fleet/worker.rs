@@ -3,8 +3,8 @@
 use zlayer_core::assignment::Desired;
 use zlayer_core::liveness::{SessionId, SessionLease};
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
-use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 
 use crate::Ms;
 

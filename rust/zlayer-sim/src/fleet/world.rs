@@ -6,8 +6,8 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level;
 use zlayer_core::liveness::Event;
 use zlayer_core::record::{FIRST_WORKER_ID, Inventory, NodeId};
-use zlayer_core::scheduling::{ServiceRequest, Undecided};
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::{ServiceRequest, Undecided};
 
 use super::leader::Leader;
 use super::scenario::{Act, FleetSettings, STEP_MS};

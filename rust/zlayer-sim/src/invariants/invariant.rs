@@ -2,7 +2,7 @@
 
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::record::NodeId;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use crate::Ms;
 use crate::fact::Fact;

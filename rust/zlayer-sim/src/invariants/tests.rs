@@ -2,7 +2,7 @@
 
 use zlayer_core::liveness::{Ack, LivenessLimits};
 use zlayer_core::record::{Liveness, Reason};
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use super::*;
 use crate::fact::Impact;

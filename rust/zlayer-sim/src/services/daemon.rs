@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use zlayer_core::assignment::{Assignment, Desired, Update};
-use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 
 use super::bug::ServiceBug;
 use super::guard::{Guard, Process};

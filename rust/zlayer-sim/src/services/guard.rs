@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::assignment::{Assignment, Desired};
-use zlayer_core::placement::ServiceId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Spec;
 
 use super::jobs::{JobBug, Lane, TaskFact};

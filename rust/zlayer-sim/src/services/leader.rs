@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{Decision, NodeReport, Planner};
+use zlayer_scheduler::scheduling::{Decision, NodeReport, Planner};
 
 use crate::Ms;
 
@@ -49,12 +49,12 @@ mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
     use zlayer_core::command::Command;
-    use zlayer_core::placement::Allocation;
     use zlayer_core::record::Liveness;
+    use zlayer_core::resources::Allocation;
     use zlayer_core::rollout::Stage;
-    use zlayer_core::scheduling::{ReplicaState, ReplicaStatus, ServiceRequest};
     use zlayer_core::service::{NewReplica, Run, ServiceStep, ServiceVerb, Spec};
     use zlayer_core::time::MonoMs;
+    use zlayer_scheduler::scheduling::{ReplicaState, ReplicaStatus, ServiceRequest};
 
     use super::*;
     use crate::journal::Journal;

@@ -2,8 +2,8 @@
 
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::{ServiceVerb, Spec};
+use zlayer_scheduler::scheduling::ServiceRequest;
 
 use super::specs::{self, Flaw, NAMES};
 use crate::rng::SimRng;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::command::Command;
-use zlayer_core::reconcile::missed_until;
 use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::service::calendar::missed_until;
 use zlayer_core::state::State;
 
 use super::host::{self, Host};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zlayer_core::placement::{Affinity, Demand, PortDemand};
+use zlayer_core::resources::{Affinity, Demand, PortDemand};
 use zlayer_core::rollout::UpdatePolicy;
 use zlayer_core::service::{Disconnect, Kind, Run, Spec};
 

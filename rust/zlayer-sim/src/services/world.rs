@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::rollout::Phase;
-use zlayer_core::scheduling::{Decision, Undecided};
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::{Decision, Undecided};
 
 use super::bug::ServiceBug;
 use super::failure::{ServiceFailure, ServiceSummary};
@@ -294,7 +294,7 @@ impl ServiceWorld {
         let mut leader = Leader::default();
         #[cfg(feature = "planted-bugs")]
         if self.bug == Some(ServiceBug::BackupTrusted) {
-            leader.planner.plant(Some(zlayer_core::reconcile::PlanBug::BackupTrusted));
+            leader.planner.plant(Some(zlayer_scheduler::reconcile::PlanBug::BackupTrusted));
         }
         if self.bug != Some(ServiceBug::ReportsOfOldLeader) {
             for host in self.hosts.values().filter(|host| host.is_connected(self.now)) {

@@ -7,7 +7,7 @@ use zlayer_core::command::Transition;
 use zlayer_core::liveness::{BeatPath, LivenessEngine, LivenessLimits, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use super::SimEvent;
 use crate::Ms;

@@ -115,7 +115,7 @@ impl World {
     fn note_recovered(&mut self, revision: u64) {
         let page = self.journal.state().events_after(revision, usize::MAX);
         for event in page.events {
-            use zlayer_core::event_record::EventKind as Kind;
+            use zlayer_core::events::record::EventKind as Kind;
             let node = event.node_id;
             match event.kind {
                 Kind::Enrolled => self.enrolled(node),

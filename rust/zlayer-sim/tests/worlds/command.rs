@@ -52,7 +52,19 @@ fn arguments_that_make_no_sense_are_exit_code_2_and_say_what_would() {
 
 /// Return the features of the core that a crate is built with, by dependency edges of these kinds.
 fn features_of_core(package: &str, edges: &str) -> String {
-    let tree = ["tree", "--locked", "--offline", "-i", "zlayer-core", "-p", package, "-e", edges];
+    let tree = [
+        "tree",
+        "--locked",
+        "--offline",
+        "-i",
+        "zlayer-core",
+        "-i",
+        "zlayer-scheduler",
+        "-p",
+        package,
+        "-e",
+        edges,
+    ];
     let output = Command::new(env!("CARGO")).args(tree).output().unwrap();
     assert!(output.status.success(), "{}", text(&output.stderr));
     text(&output.stdout)

@@ -1,6 +1,6 @@
 //! Services on simulated fleets: every invariant holds, and every planted bug is detected.
 
-use zlayer_core::reconcile::PlanBug;
+use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_sim::{ServiceBug, ServiceSummary, ServiceWorld, TightSummary, TightWorld};
 
 fn run(seed: u64) -> ServiceSummary {

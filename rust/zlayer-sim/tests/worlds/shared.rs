@@ -1,6 +1,6 @@
 //! A cluster that projects share: every invariant holds, and every planted bug is detected.
 
-use zlayer_core::reconcile::PlanBug;
+use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_sim::SharedWorld;
 
 #[test]

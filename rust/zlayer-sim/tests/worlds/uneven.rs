@@ -1,6 +1,6 @@
 //! Crash loops and reasons on machines that differ: every invariant holds, and every planted bug is detected.
 
-use zlayer_core::reconcile::PlanBug;
+use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_sim::UnevenWorld;
 
 #[test]

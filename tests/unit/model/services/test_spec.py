@@ -143,7 +143,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
         ("service/spec.rs", "Disconnect", spec["disconnect"]),
         ("service/process.rs", "Restart", spec["restart"]),
         ("service/process.rs", "Logs", spec["logs"]),
-        ("placement/demand.rs", "Demand", spec["place"]),
+        ("resources/demand.rs", "Demand", spec["place"]),
         ("rollout/policy.rs", "UpdatePolicy", spec["update"]),
     ):
         body = (RUST / path).read_text().partition(f"pub struct {struct} {{")[2].partition("\n}")[0]

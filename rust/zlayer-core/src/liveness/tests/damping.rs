@@ -1,9 +1,10 @@
 //! Tests of damped changes, and of the first lease of an enrolled node.
 
+use zlayer_lease::ttl::AdaptiveTtlConfig;
+
 use super::super::{Event, LivenessLimits};
 use super::{Server, State};
 use crate::record::{NodeId, Reason};
-use crate::ttl::AdaptiveTtlConfig;
 
 const NODE: NodeId = 1_000;
 

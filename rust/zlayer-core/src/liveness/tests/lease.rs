@@ -1,7 +1,8 @@
 //! Ends of leases, and answers to beats.
 
+use zlayer_lease::lease::LeaseError;
+
 use super::*;
-use crate::lease::LeaseError;
 
 #[test]
 fn a_silent_worker_expires_no_earlier_than_its_window_and_within_one_second_after() {

@@ -1,8 +1,9 @@
 //! Opening, replacing, losing and leaving of sessions.
 
+use zlayer_lease::lease::LeaseError;
+
 use super::super::{CloseReason, LivenessError};
 use super::*;
-use crate::lease::LeaseError;
 
 #[test]
 fn a_lost_connection_is_suspect_at_once_and_unreachable_when_the_lease_ends() {

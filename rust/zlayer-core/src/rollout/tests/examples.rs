@@ -5,7 +5,7 @@ use super::super::{
     ReplicaView, Rollout, SlotView, Stage, UpdatePolicy, Wait, WaitFor,
 };
 use super::{Action, Outcome};
-use crate::node_names::NodeNames;
+use crate::record::node_names::NodeNames;
 use crate::time::MonoMs;
 
 const NOW: MonoMs = MonoMs(1_000_000);

@@ -7,8 +7,8 @@ use super::super::{
     WaitFor,
 };
 use super::{Action, Outcome};
-use crate::node_names::NodeNames;
 use crate::record::NodeId;
+use crate::record::node_names::NodeNames;
 use crate::time::MonoMs;
 
 /// Time of trouble, seconds. Afterwards nodes stay, everything finds its place, and nobody pauses.

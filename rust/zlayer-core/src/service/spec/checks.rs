@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::{Kind, Run, Spec, sigterm};
-use crate::grant::GRANTS_MAX;
+use crate::access::grant::GRANTS_MAX;
 use crate::job::JobSpec;
-use crate::labels::{NAME_RULE, is_name};
-use crate::needs::{JOB_NEEDS_MAX, NEEDS_MAX, variable_name};
-use crate::placement::Affinity;
+use crate::names::labels::{NAME_RULE, is_name};
+use crate::resources::Affinity;
 use crate::service::artifact::{Artifact, is_sha256};
 use crate::service::error::{ServiceError, invalid};
 use crate::service::files;
 use crate::service::process::{Limit, Logs, check_signal, is_command};
 use crate::service::volumes;
+use crate::workload::needs::{JOB_NEEDS_MAX, NEEDS_MAX, variable_name};
 
 /// Most words of a command.
 const WORDS_MAX: usize = 256;

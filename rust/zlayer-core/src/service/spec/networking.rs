@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Spec;
-use crate::placement::PortDemand;
+use crate::resources::PortDemand;
 use crate::service::error::{ServiceError, invalid};
 use crate::service::network::PublishedPort;
 
@@ -29,7 +29,7 @@ impl Spec {
     }
 
     /// Whether its replicas take this port of their node.
-    pub(crate) fn has_fixed_port(&self, number: u16) -> bool {
+    pub fn has_fixed_port(&self, number: u16) -> bool {
         self.place.ports.iter().any(|port| port.port == number)
     }
 

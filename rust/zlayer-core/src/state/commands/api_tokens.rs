@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::api_token::{ApiScope, ApiSecret, ApiTokenRecord};
+use crate::access::api_token::{ApiScope, ApiSecret, ApiTokenRecord};
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::labels::{NAME_RULE, is_name};
+use crate::events::record::EventKind;
+use crate::names::labels::{NAME_RULE, is_name};
 use crate::project::{self, DEFAULT, is_project_name};
 use crate::record::{NodeId, ServerRecord};
 use crate::state::control_state::{Applied, State};

@@ -11,9 +11,9 @@ use crate::application::{
     PARTS_MAX, Part, RELEASES_KEPT, Release, ReleaseState,
 };
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::labels::{NAME_RULE, is_name};
-use crate::qualified_name::{is_qualified, local_name, project_of, sibling};
+use crate::events::record::EventKind;
+use crate::names::labels::{NAME_RULE, is_name};
+use crate::names::qualified::{is_qualified, local_name, project_of, sibling};
 use crate::rollout::{HoldReason, OnFailure, Phase};
 use crate::service::{Intent, ServiceRecord, ServiceVerb, Spec, VersionNote};
 use crate::state::commands::services::refusal;
@@ -71,7 +71,7 @@ impl State {
     }
 
     /// Forget an application in a copy of the state, in which the leader tries out a release.
-    pub(crate) fn set_aside_application(&mut self, name: &str) {
+    pub fn set_aside_application(&mut self, name: &str) {
         self.applications.remove(name);
     }
 
@@ -345,10 +345,10 @@ impl State {
 }
 
 /// Check the names of an application and of the parts of its release.
-pub(crate) fn check_names<'a>(
-    app: &str,
-    parts: impl Iterator<Item = &'a str>,
-) -> Result<(), Refusal> {
+///
+/// # Errors
+/// The refusal, which names the invalid field.
+pub fn check_names<'a>(app: &str, parts: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
     let mut names: Vec<&str> = parts.collect();
     if !is_qualified(app) || !names.iter().all(|name| is_name(name)) {
         return Err(rules::invalid("name", NAME_RULE));

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::advice::{Advice, AdviceVerb};
-use crate::ca_rotation::{CaRotation, CaStage, CaWaiting};
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
+use crate::record::ca_rotation::{CaRotation, CaStage, CaWaiting};
 use crate::record::{NodeId, NodeRecord};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::access::grant::{Grant, allows};
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::grant::{Grant, allows};
+use crate::events::record::EventKind;
 use crate::record::{NodeId, NodeRecord, Reason};
 use crate::state::control_state::{Applied, State};
 use crate::state::{key_index, rules};

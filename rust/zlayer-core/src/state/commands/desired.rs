@@ -7,7 +7,7 @@ use super::stops::Stops;
 use crate::assignment::Assignment;
 use crate::command::{Command, Outcome};
 use crate::desired::{DesiredItem, DesiredState, ItemKey, Lineage, Superseded};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::job::JobRecord;
 use crate::record::NodeId;
 use crate::service::{ServiceRecord, shared_key};

@@ -10,7 +10,7 @@ use crate::state::rules;
 
 impl State {
     /// Return what is recorded of the workers' disks.
-    pub(crate) fn disk_records(&self) -> &Arc<DiskRecords> {
+    pub fn disk_records(&self) -> &Arc<DiskRecords> {
         &self.disks
     }
 
@@ -32,7 +32,7 @@ impl State {
     }
 
     /// Whether a node has volumes or found data, or has not said so since a restore.
-    pub(crate) fn may_have_data(&self, node: NodeId) -> bool {
+    pub fn may_have_data(&self, node: NodeId) -> bool {
         self.disks.unreported.contains(&node)
             || self.found_guarding(node).next().is_some()
             || self.volumes.slots().any(|(.., own)| own.node == node)

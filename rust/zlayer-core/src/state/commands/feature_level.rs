@@ -1,12 +1,12 @@
 //! Rules of the feature level: which commands apply, when it rises, and which servers it admits.
 
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::level_range::{FeatureLevel, LevelRange, MAX};
 use crate::record::NodeId;
-use crate::sharing::{LEDGER_LEVEL, Ledger};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
+use crate::usage::{LEDGER_LEVEL, Ledger};
 
 impl State {
     /// Return the active feature level.

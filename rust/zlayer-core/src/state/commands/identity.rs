@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::labels::{NAME_RULE, is_name};
+use crate::events::record::EventKind;
+use crate::names::labels::{NAME_RULE, is_name};
 use crate::record::{
     CERTIFICATES_KEPT, CertificateRecord, FIRST_WORKER_ID, Labels, Liveness, NodeId, NodeRecord,
     Profile, Reason, TokenRole,
 };
-use crate::shared_map::SharedMap;
 use crate::state::control_state::{Applied, State};
 use crate::state::key_index::{self, KEYS_MAX, KeyHash};
 use crate::state::limits::NODES_MAX;
 use crate::state::rules;
+use crate::state::shared_map::SharedMap;
 
 /// Shortest time between two events about copies of one node's identity, milliseconds. Chosen: a worker that is refused asks
 /// again for as long as its certificate is valid.

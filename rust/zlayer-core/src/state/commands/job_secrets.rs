@@ -1,4 +1,4 @@
-//! The end of secrets that belong to a job: see [`crate::secret::SealedSecret::for_job`].
+//! The end of secrets that belong to a job: see [`crate::record::secret::SealedSecret::for_job`].
 
 use std::collections::BTreeSet;
 

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::access::grant::ELECTION_PREFIX;
 use crate::command::{HeldLock, Outcome, Refusal};
-use crate::grant::ELECTION_PREFIX;
 use crate::record::{Binding, LockRecord, LockWaiter};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;

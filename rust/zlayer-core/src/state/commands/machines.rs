@@ -1,11 +1,11 @@
-//! Rules of the machines that claim a node. [`crate::machine`] decides on a claim.
+//! Rules of the machines that claim a node. [`crate::node::machine`] decides on a claim.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::machine::{Machine, MachineChoice, OtherMachine, Standing};
+use crate::events::record::EventKind;
+use crate::node::machine::{Machine, MachineChoice, OtherMachine, Standing};
 use crate::record::NodeId;
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::Refusal;
-use crate::event_record::EventKind;
-use crate::needs::{Needs, NeedsStep};
-use crate::qualified_name::{local_name, project_of, sibling};
+use crate::events::record::EventKind;
+use crate::names::qualified::{local_name, project_of, sibling};
 use crate::service::{Intent, ServiceRecord};
 use crate::state::control_state::State;
 use crate::state::rules;
+use crate::workload::needs::{Needs, NeedsStep};
 
 impl State {
     /// Return the service or job that a name in `needs` stands for, unless it is being removed.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::command::Refusal;
-use crate::network_support::HostNumber;
+use crate::names::qualified::local_name;
+use crate::node::network_support::HostNumber;
 use crate::project::project_of;
-use crate::qualified_name::local_name;
 use crate::record::NodeId;
 use crate::service::{Intent, Network, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use crate::state::control_state::State;
@@ -18,13 +18,13 @@ const ADDRESSES_MAX: usize = 40_000;
 
 impl ServiceRecord {
     /// Return the declarations that have replicas, or may get some without an operator.
-    pub(crate) fn live_specs(&self) -> impl Iterator<Item = &Spec> {
+    pub fn live_specs(&self) -> impl Iterator<Item = &Spec> {
         let running: BTreeSet<u64> = self.replicas().map(|(_, replica)| replica.version).collect();
         self.pending_specs().chain(running.into_iter().filter_map(|number| self.spec(number).ok()))
     }
 
     /// Return the names by which it is known in a network; a job has none.
-    pub(crate) fn names_in<'a>(&'a self, network: &'a Network) -> impl Iterator<Item = &'a str> {
+    pub fn names_in<'a>(&'a self, network: &'a Network) -> impl Iterator<Item = &'a str> {
         let own = self.job.is_none().then(|| local_name(&self.name));
         own.into_iter().chain(network.aliases.iter().map(String::as_str))
     }
@@ -42,17 +42,20 @@ impl ServiceRecord {
 
 impl State {
     /// Return the services and jobs that keep a version which uses private networks, the newest first.
-    pub(crate) fn network_users(&self) -> impl Iterator<Item = &Arc<ServiceRecord>> {
+    pub fn network_users(&self) -> impl Iterator<Item = &Arc<ServiceRecord>> {
         self.network_users.iter().rev().filter_map(|id| self.services.get(id))
     }
 
     /// Return the numbers of a node's host and of its hub.
-    pub(crate) fn host_numbers_of(&self, node: NodeId) -> Option<[HostNumber; 2]> {
+    pub fn host_numbers_of(&self, node: NodeId) -> Option<[HostNumber; 2]> {
         self.address_book.nodes.get(&node).copied()
     }
 
     /// Refuse a verb that would give a service the name or the port of another one, or more addresses than there are.
-    pub(crate) fn check_network_of(
+    ///
+    /// # Errors
+    /// The refusal, which names the conflict or the limit.
+    pub fn check_network_of(
         &self,
         service: &ServiceRecord,
         verb: &ServiceVerb,

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::access::scope::Scope;
 use crate::command::{DeclaredNode, Outcome, Refusal, Transition};
 use crate::desired::ItemKey;
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::record::{
     Binding, DrainRecord, FIRST_WORKER_ID, KEEP_SERVING_LEVEL, Labels, Liveness, NodeId,
     NodeRecord, Profile, Reason,
 };
-use crate::scope::Scope;
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::project::{
     DEFAULT, ProjectRecord, SEPARATOR, StoredProject, local_name, project_of, qualify,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::command::Refusal;
-use crate::qualified_name::{local_name, project_of};
+use crate::names::qualified::{local_name, project_of};
 use crate::record::NodeRecord;
 use crate::service::{Intent, MIDDLEWARES_LEVEL, Route, ServiceRecord, ServiceVerb};
 use crate::state::control_state::State;
@@ -48,7 +48,10 @@ fn taken(why: &str) -> Refusal {
 
 impl State {
     /// Refuse a verb that would give a service the requests of another one.
-    pub(crate) fn check_routes_of(
+    ///
+    /// # Errors
+    /// The refusal, which names the route.
+    pub fn check_routes_of(
         &self,
         service: &ServiceRecord,
         verb: &ServiceVerb,

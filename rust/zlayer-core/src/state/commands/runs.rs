@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::job::{FailureGroup, JobRecord, OWNERS_LEVEL, RunRecord, RunState};
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;

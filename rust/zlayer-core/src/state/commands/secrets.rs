@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::job::{JobRecord, OWNERS_LEVEL};
-use crate::labels::NAME_RULE;
+use crate::names::labels::NAME_RULE;
 use crate::project::{DEFAULT, QualifiedName, is_qualified, local_name, project_of, sibling};
 use crate::record::NodeId;
+use crate::record::secret::{SealedSecret, SecretRecord};
 use crate::rollout::Phase;
-use crate::secret::{SealedSecret, SecretRecord};
 use crate::service::{Intent, ServiceRecord, ServiceStep, ServiceVerb, VersionRecord};
 use crate::state::control_state::{Applied, State};
 use crate::state::limits::VALUE_BYTES_MAX;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::level_range::LevelRange;
 use crate::record::{CertificateRecord, Labels, NodeId, ServerRecord, TokenRole};
 use crate::state::control_state::{Applied, State};

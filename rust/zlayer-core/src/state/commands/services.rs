@@ -6,14 +6,13 @@ use std::sync::Arc;
 use super::stops::Stops;
 use crate::assignment::{Assignment, NodeAssignments};
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::job::JobRecord;
-use crate::labels::{NAME_RULE, is_name};
-use crate::needs::NeedsStep;
-use crate::placement::ServiceId;
+use crate::names::labels::{NAME_RULE, is_name};
+use crate::names::qualified::local_name;
 use crate::project::project_of;
-use crate::qualified_name::local_name;
 use crate::record::{Inventory, Liveness, NodeId};
+use crate::resources::ServiceId;
 use crate::rollout::Phase;
 use crate::service::{
     Intent, Kind, ReplicaRecord, STOP_CAUSES_LEVEL, ServiceError, ServiceRecord, ServiceStep,
@@ -23,6 +22,7 @@ use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 use crate::state::secret_references::named_by;
 use crate::state::shared_store::SharedStore;
+use crate::workload::needs::NeedsStep;
 
 /// Most services. Chosen: ten times what placement is measured with, but for single replicas.
 pub const SERVICES_MAX: usize = 100_000;
@@ -324,8 +324,8 @@ pub(in crate::state) fn check_inventory(inventory: &Inventory) -> Result<(), Ref
     if !inventory.address.is_empty() && inventory.address.parse::<core::net::IpAddr>().is_err() {
         return Err(rules::invalid("address", "an IP address"));
     }
-    if !crate::labels::is_label_value(&inventory.gpu_model) {
-        return Err(rules::invalid("gpu_model", crate::labels::VALUE_RULE));
+    if !crate::names::labels::is_label_value(&inventory.gpu_model) {
+        return Err(rules::invalid("gpu_model", crate::names::labels::VALUE_RULE));
     }
     if inventory.network.as_ref().is_some_and(|network| !network.has_valid_key()) {
         return Err(rules::invalid("network.key", "32 bytes in base64"));

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::event_record::EventKind;
-use crate::qualified_name::local_name;
+use crate::events::record::EventKind;
+use crate::names::qualified::local_name;
 use crate::record::NodeId;
 use crate::service::{STOP_CAUSES_LEVEL, ServiceRecord, ServiceStep, StopCause};
 use crate::state::control_state::State;

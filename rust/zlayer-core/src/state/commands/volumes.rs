@@ -7,8 +7,8 @@ use serde::Serialize;
 use crate::advice::{Advice, AdviceVerb};
 use crate::assignment::Assignment;
 use crate::command::{Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::qualified_name::{DEFAULT, QualifiedName, project_of};
+use crate::events::record::EventKind;
+use crate::names::qualified::{DEFAULT, QualifiedName, project_of};
 use crate::record::NodeId;
 use crate::service::{
     Intent, Kind, NewReplica, ServiceRecord, ServiceStep, ServiceVerb, ServiceVolumes, SlotVolumes,
@@ -108,7 +108,10 @@ impl State {
     }
 
     /// Refuse a verb that asks for too many volumes, or for another kind of slot than the existing ones have.
-    pub(crate) fn check_volumes_of(
+    ///
+    /// # Errors
+    /// The refusal, which names the conflict or the limit.
+    pub fn check_volumes_of(
         &self,
         service: &ServiceRecord,
         verb: &ServiceVerb,
@@ -133,7 +136,10 @@ impl State {
     }
 
     /// Refuse this many new volumes of a service if they are too many.
-    pub(crate) fn check_volume_count(&self, service: &str, new: usize) -> Result<(), Refusal> {
+    ///
+    /// # Errors
+    /// The refusal, which names the limit.
+    pub fn check_volume_count(&self, service: &str, new: usize) -> Result<(), Refusal> {
         if new == 0 {
             return Ok(());
         }

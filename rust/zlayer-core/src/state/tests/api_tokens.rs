@@ -1,9 +1,9 @@
 //! API tokens: made, rotated and revoked; and the admin secrets of servers.
 
 use super::{Log, key_hash};
-use crate::api_token::{ApiScope, ApiSecret};
+use crate::access::api_token::{ApiScope, ApiSecret};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::state::SecretHolder;
 use crate::time::UnixMs;
 

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::super::{State, ValueCursor};
 use super::{Log, jti};
-use crate::batch::{BATCH_BYTES_MAX, BATCH_LEVEL, BATCH_WRITES_MAX, batches};
+use crate::command::batch::{BATCH_BYTES_MAX, BATCH_LEVEL, BATCH_WRITES_MAX, batches};
 use crate::command::{Command, Condition, Outcome, Refusal, Write};
 use crate::record::Value;
 use crate::time::UnixMs;

@@ -1,9 +1,9 @@
 //! Rotation of the CA: it goes on when everybody has followed, and not before.
 
 use super::{Log, Token, redeem, renew};
-use crate::ca_rotation::{CaStage, CaWaiting};
 use crate::command::{Command, Outcome};
 use crate::record::NodeId;
+use crate::record::ca_rotation::{CaStage, CaWaiting};
 use crate::time::UnixMs;
 
 fn start(next: &str) -> Command {

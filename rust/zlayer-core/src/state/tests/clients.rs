@@ -1,9 +1,9 @@
 //! Clients: identities without a lease; and grants, which nodes have too.
 
 use super::{Log, Token, jti, redeem, renew};
+use crate::access::grant::{GRANTS_MAX, Grant};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::grant::{GRANTS_MAX, Grant};
+use crate::events::record::EventKind;
 use crate::record::{NodeId, TokenRole};
 
 fn grants(texts: &[&str]) -> Vec<Grant> {

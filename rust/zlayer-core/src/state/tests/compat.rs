@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{HOUR, Log, Token, jti};
 use crate::command::{Command, Outcome};
-use crate::event_record::EventClass;
+use crate::events::record::EventClass;
 use crate::state::{EVENTS_KEPT_MIN, EventsQuery, State};
 use crate::time::UnixMs;
 

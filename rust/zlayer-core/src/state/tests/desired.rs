@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::Log;
-use crate::api_token::{ApiScope, ApiSecret};
+use crate::access::api_token::{ApiScope, ApiSecret};
 use crate::command::{Command, DeclaredNode, Outcome};
 use crate::desired::DesiredState;
-use crate::event_record::EventKind;
-use crate::placement::Allocation;
+use crate::events::record::EventKind;
 use crate::record::{Labels, NodeId};
+use crate::resources::Allocation;
 use crate::service::{NewReplica, Run, ServiceStep, ServiceVerb, Spec};
 use crate::time::UnixMs;
 

@@ -4,7 +4,7 @@ use super::super::{ClassCount, EVENTS_KEPT_MAX, EVENTS_KEPT_MIN, EventsQuery, St
 use super::limits::fast;
 use super::{HOUR, Log, Token, jti, redeem, transition};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::{EventClass, EventKind};
+use crate::events::record::{EventClass, EventKind};
 use crate::record::{Liveness, NodeId, Reason};
 
 const MIN: u64 = EVENTS_KEPT_MIN as u64;

@@ -7,7 +7,7 @@ use super::super::State;
 use super::servers::{join, joined, server_token};
 use super::{Log, certificate, jti, labels, redeem, transition};
 use crate::command::{Command, Entry, HeldLock, Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::feature_level::{LevelRange, MAX, MIN};
 use crate::record::{Liveness, NodeId, Profile, Reason, TokenRole, Value as Bytes};
 use crate::time::UnixMs;

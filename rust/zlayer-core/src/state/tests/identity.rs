@@ -2,7 +2,7 @@
 
 use super::{HOUR, Log, certificate, first_certificate, key_hash, redeem, redeem_with, renew};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::{EventClass, EventKind};
+use crate::events::record::{EventClass, EventKind};
 use crate::record::{CERTIFICATES_KEPT, Labels};
 use crate::time::UnixMs;
 

@@ -2,7 +2,7 @@
 
 use super::{Log, transition};
 use crate::command::{Command, Outcome, Refusal, Transition};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::record::{Liveness, Reason};
 use crate::time::UnixMs;
 

@@ -1,8 +1,7 @@
 //! Machines that claim a node, and nodes that come back with a token.
 
 use super::*;
-use crate::machine::{MACHINES_LEVEL, Machine, MachineChoice};
-use crate::verdict::NodeFacts;
+use crate::node::machine::{MACHINES_LEVEL, Machine, MachineChoice};
 
 const FIRST: Machine = Machine { id: 1, boot: 1, folder: 1, address: 1 };
 const SECOND: Machine = Machine { id: 2, boot: 2, folder: 1, address: 2 };
@@ -28,8 +27,7 @@ fn a_claim_is_void_if_the_node_has_changed_since_it_was_judged() {
 }
 
 #[test]
-fn a_node_that_two_machines_claim_is_an_alarm_until_one_is_chosen() {
-    let facts = NodeFacts { connected: Some(true), ..NodeFacts::default() };
+fn a_node_that_two_machines_claim_is_disputed_until_one_is_chosen() {
     for (choice, winner, loser) in
         [(MachineChoice::Current, FIRST, SECOND), (MachineChoice::Refused, SECOND, FIRST)]
     {
@@ -38,11 +36,10 @@ fn a_node_that_two_machines_claim_is_an_alarm_until_one_is_chosen() {
         for _ in 0..2 {
             log.apply(Command::RefuseMachine { node_id, machine: SECOND, address: "::2".into() });
         }
-        let verdict = facts.verdict(log.state.node(node_id).unwrap());
-        assert!(verdict.alarm && verdict.reason.contains("::2"), "{verdict:?}");
+        assert_eq!(log.state.node(node_id).unwrap().dispute().unwrap().address, "::2");
         log.apply(Command::ChooseMachine { node_id, choice });
         let node = log.state.node(node_id).unwrap();
-        assert!(!facts.verdict(node).alarm);
+        assert_eq!(node.dispute(), None);
         assert_eq!(
             (node.machine, node.other_machine.as_ref().unwrap().machine),
             (Some(winner), loser)

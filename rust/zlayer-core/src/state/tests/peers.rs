@@ -2,7 +2,7 @@
 
 use super::{Log, labels};
 use crate::command::{Command, DeclaredNode, Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::record::{Labels, Liveness, NodeId, Reason};
 
 fn join(id: NodeId, name: &str, labels: Labels) -> Command {

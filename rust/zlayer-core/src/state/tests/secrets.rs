@@ -2,9 +2,9 @@
 
 use super::Log;
 use crate::command::{Command, Outcome, Refusal};
-use crate::placement::Allocation;
 use crate::record::Value;
-use crate::secret::SealedSecret;
+use crate::record::secret::SealedSecret;
+use crate::resources::Allocation;
 use crate::service::{NewReplica, ReplicaFile, Run, ServiceStep, ServiceVerb, Spec};
 
 fn id(number: u8) -> String {

@@ -2,7 +2,7 @@
 
 use super::{HOUR, Log, Token, certificate, first_certificate, jti, redeem};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::feature_level::LevelRange;
 use crate::record::{NodeId, TokenRole};
 

@@ -8,9 +8,9 @@ use super::super::{RESUME_MARGIN, State};
 use super::{Log, labels, redeem};
 use crate::assignment::{Desired, Update};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::EventKind;
-use crate::placement::Allocation;
+use crate::events::record::EventKind;
 use crate::record::{Inventory, NodeId, PortRange};
+use crate::resources::Allocation;
 use crate::service::{Intent, NewReplica, Run, ServiceStep, ServiceVerb, Spec};
 use crate::time::UnixMs;
 

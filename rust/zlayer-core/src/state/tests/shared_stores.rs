@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::Log;
 use crate::command::{Command, Entry, Outcome, Refusal};
 use crate::project::{ProjectRecord, qualify};
+use crate::record::secret::{SealedSecret, SecretRecord};
 use crate::record::{Value, ValueRecord};
-use crate::secret::{SealedSecret, SecretRecord};
 use crate::state::{SharedStore, share_of_disk};
 use crate::time::UnixMs;
 

@@ -3,7 +3,7 @@
 use super::super::TOKEN_LIFE_MS_MAX;
 use super::{HOUR, Log, Token, first_certificate, jti, labels, redeem, redeem_with};
 use crate::command::{Command, Outcome, Refusal};
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::record::Labels;
 use crate::time::UnixMs;
 

@@ -1,6 +1,6 @@
 //! Read-only views of API tokens, as JSON; none holds a secret or its hash.
 
-use zlayer_core::api_token::{ApiScope, ApiTokenRecord};
+use zlayer_core::access::api_token::{ApiScope, ApiTokenRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::{SecretHolder, State};
 use zlayer_core::time::UnixMs;

@@ -1,6 +1,6 @@
 //! Read-only views of a rotation of the CA, as JSON.
 
-use zlayer_core::ca_rotation::CaRotation;
+use zlayer_core::record::ca_rotation::CaRotation;
 use zlayer_core::state::State;
 
 use super::state::Admin;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
+use zlayer_core::access::scope::Scope;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
-use zlayer_core::scope::Scope;
-use zlayer_core::verdict::{ClusterFacts, Disk, NodeFacts, ServerFacts, Survey};
 use zlayer_raft::{ProposeError, Replicated};
+use zlayer_scheduler::verdict::{ClusterFacts, Disk, NodeFacts, ServerFacts, Survey};
 
 use super::members::{document, joining, local_document, local_facts};
 use super::state::Admin;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zlayer_core::verdict::{Contact, ServerFacts, Verdict};
 use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated, Role};
+use zlayer_scheduler::verdict::{Contact, ServerFacts, Verdict};
 
 use super::state::Admin;
 use crate::answers::members::{JoiningServer, Member, MemberRole, MembersView};

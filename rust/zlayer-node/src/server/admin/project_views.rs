@@ -1,8 +1,8 @@
 //! The list of projects, and the work of an owner, as JSON.
 
+use zlayer_core::access::scope::Scope;
 use zlayer_core::job::JobRecord;
 use zlayer_core::project::{Member, ProjectRecord, local_name};
-use zlayer_core::scope::Scope;
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 

@@ -1,6 +1,6 @@
 //! The list of secrets, as JSON. It has no value, not even an encrypted one.
 
-use zlayer_core::scope::Scope;
+use zlayer_core::access::scope::Scope;
 
 use super::state::Admin;
 use super::views::{bytes, consistency};

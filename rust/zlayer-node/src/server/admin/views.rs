@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
-use zlayer_core::placement::{Affinity, Amounts};
+use zlayer_core::access::scope::Scope;
 use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRole};
-use zlayer_core::scope::Scope;
+use zlayer_core::resources::{Affinity, Amounts};
 use zlayer_core::service::Kind;
 use zlayer_core::state::{ClassCount, EventsQuery, State};
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{self, Disk};
 use zlayer_raft::{CommitStages, LogHealth, Role};
+use zlayer_scheduler::verdict::{self, Disk};
 
 use super::state::Admin;
 use crate::answers::claims::{RouteList, VolumeList};

@@ -7,9 +7,9 @@ use std::sync::{Arc, PoisonError};
 use tokio::time::Instant;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb};
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb};
 
 use super::state::{Artifacts, SPARE_BYTES, in_use};
 use crate::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};

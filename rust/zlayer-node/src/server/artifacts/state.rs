@@ -185,7 +185,7 @@ pub(super) fn in_use(state: &State) -> InUse {
         for (member, (sha256, bytes)) in app.stored() {
             let (size, services) = found.entry(sha256.to_owned()).or_default();
             *size = bytes;
-            services.insert(zlayer_core::qualified_name::sibling(&app.name, member));
+            services.insert(zlayer_core::names::qualified::sibling(&app.name, member));
         }
     }
     found

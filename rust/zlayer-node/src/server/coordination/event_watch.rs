@@ -3,8 +3,8 @@
 use std::mem;
 
 use tonic::Status;
-use zlayer_core::event_record::{EventClass, EventRecord};
-use zlayer_core::grant::Grant;
+use zlayer_core::access::grant::Grant;
+use zlayer_core::events::record::{EventClass, EventRecord};
 use zlayer_core::project::{DEFAULT, local_name};
 use zlayer_core::state::{EventsQuery, State};
 use zlayer_wire::v1;

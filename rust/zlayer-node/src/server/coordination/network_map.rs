@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use zlayer_core::network_map::{Neighbourhood, NetworkMap};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::ProposeError;
+use zlayer_scheduler::network_map::{Neighbourhood, NetworkMap};
 use zlayer_wire::v1::NetworkMapRequest;
 
 use super::caller::Caller;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tonic::Status;
-use zlayer_core::grant::Grant;
+use zlayer_core::access::grant::Grant;
+use zlayer_core::access::scope::Scope;
 use zlayer_core::project::local_name;
-use zlayer_core::scope::Scope;
 use zlayer_wire::v1::{self, service_item::Now};
 
 use super::caller::Caller;

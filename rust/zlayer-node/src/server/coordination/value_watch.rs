@@ -3,7 +3,7 @@
 use std::mem;
 
 use tonic::Status;
-use zlayer_core::grant::Grant;
+use zlayer_core::access::grant::Grant;
 use zlayer_core::state::{State, ValueChange, ValueCursor, ValuesNews};
 use zlayer_wire::v1;
 

@@ -1,7 +1,7 @@
 //! Values and transactions, as calls read and write them.
 
+use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Condition, HeldLock, Refusal, Write};
-use zlayer_core::grant::Grant;
 use zlayer_core::record::{self, NodeId, Value, ValueRecord};
 use zlayer_wire::v1::{self, binding::To};
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use zlayer_core::event_record::{EventKind, EventRecord};
+use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::liveness::Event;
 use zlayer_core::record::NodeId;
 

@@ -1,4 +1,4 @@
-//! Removes, on the leader, the workers that [`zlayer_core::retention`] finds gone for too long.
+//! Removes, on the leader, the workers that [`zlayer_core::state::retention`] finds gone for too long.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
-use zlayer_core::retention::{Moment, Overdue, Retention};
+use zlayer_core::state::retention::{Moment, Overdue, Retention};
 use zlayer_raft::{LeaderId, ProposeError};
 
 use crate::server::session::state::Sessions;

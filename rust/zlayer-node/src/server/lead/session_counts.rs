@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
-use zlayer_core::session_balance::{SessionMoves, session_moves};
+use zlayer_core::servers::session_balance::{SessionMoves, session_moves};
 use zlayer_raft::VOTER_LAG_MAX;
 
 use crate::server::session::state::Sessions;

@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use arc_swap::ArcSwap;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
-use zlayer_core::lease::LeaseError;
 use zlayer_core::liveness::{
     Ack, BeatPath, Counts, Effect, Event, Granted, LivenessEngine, LivenessError, LivenessLimits,
     LivenessStats, NodeView, SessionId, SessionLease,
 };
 use zlayer_core::record::NodeId;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::lease::LeaseError;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use super::open_error::EngineError;
 use crate::clock::Clock;

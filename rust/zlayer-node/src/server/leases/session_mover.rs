@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
-use zlayer_core::session_balance::SessionMoves;
+use zlayer_core::servers::session_balance::SessionMoves;
 
 /// What is left to move within this second.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::net::lookup_host;
-use zlayer_core::event_record::EventKind;
+use zlayer_core::events::record::EventKind;
 use zlayer_core::record::NodeRecord;
 use zlayer_core::state::State;
 

@@ -1,4 +1,4 @@
-//! Judges the claims of machines by the rules of [`zlayer_core::machine`], and brings the results into the log.
+//! Judges the claims of machines by the rules of [`zlayer_core::node::machine`], and brings the results into the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::Command;
-use zlayer_core::machine::{ClaimStep, HolderSession, MACHINES_LEVEL, judge_claim};
+use zlayer_core::node::machine::{ClaimStep, HolderSession, MACHINES_LEVEL, judge_claim};
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::state::State;
 

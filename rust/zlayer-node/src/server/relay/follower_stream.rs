@@ -328,7 +328,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
     use zlayer_core::record::Liveness;
-    use zlayer_core::session_balance::SessionMoves;
+    use zlayer_core::servers::session_balance::SessionMoves;
 
     use super::*;
     use crate::server::tests::Bench;

@@ -9,15 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use zlayer_core::batch::{BATCH_LEVEL, batches};
+use zlayer_core::command::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
 use zlayer_core::record::{KEEP_SERVING_LEVEL, NodeId};
-use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
+use zlayer_scheduler::scheduling::ServiceRequest;
 
 use super::handle::handle_request;
 use super::{service_watch, static_requests};
@@ -285,7 +285,7 @@ impl Forwarder {
 
     /// Return the refusal for a request that the leader could not read, because it runs an earlier release.
     fn too_new(&self, request: &ControlRequest, why: &str) -> Option<Refusal> {
-        if !zlayer_core::released_texts::is_unreadable_request(why) {
+        if !zlayer_core::events::released_texts::is_unreadable_request(why) {
             return None;
         }
         self.admin.common.state.with_state(|state| match request {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::events::incident::INCIDENTS_LEVEL;
 use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
-use zlayer_core::incident::INCIDENTS_LEVEL;
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::{Inventory, NodeId};
-use zlayer_core::scheduling::PACKED_LEVEL;
 use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
+use zlayer_scheduler::scheduling::PACKED_LEVEL;
 
 use super::forward::Forwarder;
 use crate::requests::{AdminResponse, WorkerReportsRequest};

@@ -1,8 +1,8 @@
 //! Reports of replicas on their way to the leader of a cluster without a vote.
 
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::NodeReport;
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::NodeReport;
 
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;

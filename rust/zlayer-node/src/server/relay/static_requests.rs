@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::desired::ItemKey;
+use zlayer_core::events::incident::INCIDENTS_LEVEL;
 use zlayer_core::feature_level::FeatureLevel;
-use zlayer_core::grant::Grant;
-use zlayer_core::incident::INCIDENTS_LEVEL;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::desired_key_of;
@@ -42,7 +42,7 @@ const OBSERVED_LIMIT: Duration = Duration::from_millis(500);
 const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
 
 /// Outputs in the kept runs of a job: nodes copy its whole record, with their hashes, in one message.
-const OUTPUTS_MAX: u32 = zlayer_core::scheduling::STATIC_OUTPUTS_MAX;
+const OUTPUTS_MAX: u32 = zlayer_scheduler::scheduling::STATIC_OUTPUTS_MAX;
 
 /// Carry out a request of this node's operator or workers, here or on the leader.
 pub(crate) async fn submit(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::application::{Failure, Part, Release, ReleaseState};
-use zlayer_core::qualified_name::local_name;
+use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::state::State;
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use zlayer_core::application::ApplicationRecord;
 use zlayer_core::command::{Outcome, Refusal};
-use zlayer_core::qualified_name::{DEFAULT, local_name, project_of};
-use zlayer_core::scheduling::Planner;
+use zlayer_core::names::qualified::{DEFAULT, local_name, project_of};
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::MemberFacts;
 use zlayer_raft::StateView;
+use zlayer_scheduler::scheduling::Planner;
+use zlayer_scheduler::verdict::{MemberFacts, judge_application};
 
 use super::application_document::{kind, release};
 use super::job_document::JobDocument;
@@ -116,7 +116,7 @@ fn view(
     let jobs = members.iter().filter(|member| member.kind == PartKind::Job).count();
     let summary = ApplicationSummary {
         name: app.name.clone(),
-        verdict: app.verdict(&facts),
+        verdict: judge_application(app, &facts),
         release: release(newest),
         current: app.current().map(|current| current.number),
         rollback_to: app.rollback_target(None).ok().map(|target| target.number),

@@ -7,9 +7,9 @@ use tokio::time::{Instant, sleep};
 use zlayer_core::application::{APPLICATIONS_BYTES_MAX, ApplicationRecord, RELEASE_BYTES_MAX};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::project::project_of;
-use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb, Undecided};
 use zlayer_core::state::{SharedStore, State};
 use zlayer_raft::{LeaderId, ProposeError};
+use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb, Undecided};
 
 use super::application_document;
 use super::scheduler::{leader_or_error, plan};

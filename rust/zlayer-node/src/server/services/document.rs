@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::advice::Explanation;
-use zlayer_core::placement::{Avoid, Miss};
-use zlayer_core::qualified_name::local_name;
-use zlayer_core::reconcile::Change;
+use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
-use zlayer_core::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{Tally, Verdict, ready_slots};
+use zlayer_scheduler::placement::{Avoid, Miss};
+use zlayer_scheduler::reconcile::Change;
+use zlayer_scheduler::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
+use zlayer_scheduler::verdict::{Tally, Verdict, ready_slots};
 
 use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};

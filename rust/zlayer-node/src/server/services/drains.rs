@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use zlayer_core::command::Outcome;
-use zlayer_core::scheduling::DrainQuery;
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::DrainQuery;
 
 use super::queue_queries::answer;
 use super::state::Services;

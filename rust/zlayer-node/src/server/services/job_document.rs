@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
-use zlayer_core::needs::Needs;
-use zlayer_core::placement::Amounts;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{
-    Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
-};
+use zlayer_core::resources::Amounts;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, StopCause};
-use zlayer_core::sharing::Account;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
-use zlayer_core::verdict::{JobFacts, RunFacts, Verdict};
+use zlayer_core::usage::Account;
+use zlayer_core::workload::needs::Needs;
+use zlayer_scheduler::scheduling::{
+    Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
+};
+use zlayer_scheduler::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::state_of;
 use super::reasons;

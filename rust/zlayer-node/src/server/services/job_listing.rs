@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::job::{RunRecord, TaskEnd};
-use zlayer_core::qualified_name::local_name;
+use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::Planner;
 use zlayer_core::service::{ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::Planner;
 
 use super::job_document::JobDocument;
 use crate::answers::job_listing::{DeclaredKeys, TaskRow, TaskRowState};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
-use zlayer_core::qualified_name::local_name;
+use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::ServiceRecord;
 use zlayer_raft::ProposeError;
 

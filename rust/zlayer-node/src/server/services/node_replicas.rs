@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zlayer_core::scope::Scope;
+use zlayer_core::access::scope::Scope;
 use zlayer_core::service::ServiceRecord;
 use zlayer_raft::StateView;
 

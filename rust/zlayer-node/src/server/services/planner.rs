@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use zlayer_core::access::scope::Scope;
 use zlayer_core::command::Command;
-use zlayer_core::incident::Stall;
+use zlayer_core::events::incident::Stall;
 use zlayer_core::project::DEFAULT;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{
-    Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
-};
-use zlayer_core::scope::Scope;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{ClusterFacts, ClusterHealth, JobFacts, Survey, Tallies};
 use zlayer_raft::{LeaderId, StateView};
+use zlayer_scheduler::scheduling::{
+    Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
+};
+use zlayer_scheduler::verdict::{ClusterFacts, ClusterHealth, JobFacts, Survey, Tallies};
 
 use super::application_document::on_member;
 use super::document;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zlayer_core::command::{Outcome, Refusal};
-use zlayer_core::placement::Amounts;
 use zlayer_core::project::local_name;
-use zlayer_core::scheduling::{Listed, Planner, Queued};
+use zlayer_core::resources::Amounts;
 use zlayer_core::service::{Run, ServiceRecord};
-use zlayer_core::sharing::{Account, LEDGER_LEVEL, period_start};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_core::usage::{Account, LEDGER_LEVEL, period_start};
 use zlayer_raft::{ProposeError, StateView};
+use zlayer_scheduler::scheduling::{Listed, Planner, Queued};
 
 use super::job_document::JobDocument;
 use super::scheduler::{leader_or_error, plan};

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use zlayer_core::command::Refusal;
-use zlayer_core::placement::ServiceId;
 use zlayer_core::project::project_of;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::{RESERVE_LEVEL, SERVICES_BYTES_MAX, SharedStore};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use zlayer_core::placement::{Miss, ReasonKind};
-use zlayer_core::scheduling::{FleetState, Obstacle, Wanted};
+use zlayer_scheduler::placement::{Miss, ReasonKind};
+use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
 
 use crate::answers::services::{NodeReason, ReasonCount};
 

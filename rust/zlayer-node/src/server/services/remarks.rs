@@ -2,9 +2,9 @@
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::rollout::Phase;
-use zlayer_core::scheduling::Decision;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::Decision;
 
 use super::rollback_remarks;
 

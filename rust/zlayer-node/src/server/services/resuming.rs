@@ -2,10 +2,10 @@
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{JobVerb, Only};
-use zlayer_core::qualified_name::local_name;
-use zlayer_core::scheduling::{cancelled_for, revives_runs};
+use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{cancelled_for, revives_runs};
 
 use crate::answers::services::{RevivedRun, ServiceChanged};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zlayer_core::qualified_name::sibling;
+use zlayer_core::names::qualified::sibling;
 
 use super::resuming::LISTED_MAX;
 use super::state::Services;

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{FailureGroup, Halt, IndexSet, KILL_LEVEL, RunRecord, RunState};
-use zlayer_core::scheduling::ServiceRequest;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::ServiceRequest;
 
 pub(super) fn is_gang(service: &ServiceRecord, run: &RunRecord) -> bool {
     let spec = service.spec(run.version).ok().and_then(|spec| spec.job.as_ref());

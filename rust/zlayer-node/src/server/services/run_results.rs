@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
 use zlayer_core::job::RunRecord;
-use zlayer_core::node_names::NodeNames;
-use zlayer_core::qualified_name::sibling;
-use zlayer_core::scheduling::Planner;
+use zlayer_core::names::qualified::sibling;
+use zlayer_core::record::node_names::NodeNames;
 use zlayer_core::service::ServiceRecord;
-use zlayer_core::verdict::HoldUp;
+use zlayer_scheduler::scheduling::Planner;
+use zlayer_scheduler::verdict::HoldUp;
 
 use crate::answers::jobs::LeftView;
 

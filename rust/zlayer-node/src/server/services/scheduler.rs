@@ -8,11 +8,11 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::{Outcome, Refusal};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{Decision, NodeReport, Planner, Undecided};
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::{EVENTS_KEPT_MIN, State, events_kept};
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, ProposeError};
+use zlayer_scheduler::scheduling::{Decision, NodeReport, Planner, Undecided};
 
 use super::planner::Fate;
 use super::revivals::confirm_revivals;

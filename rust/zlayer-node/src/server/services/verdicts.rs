@@ -4,14 +4,16 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use zlayer_core::advice::Explanation;
-use zlayer_core::qualified_name::local_name;
+use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::WaitFor;
-use zlayer_core::scheduling::{Planner, ServiceMemory};
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{ClusterHealth, HealthState, ReplicaRef, ServiceFacts, Tallies, Tally};
 use zlayer_raft::StateView;
+use zlayer_scheduler::scheduling::{Planner, ServiceMemory};
+use zlayer_scheduler::verdict::{
+    ClusterHealth, HealthState, ReplicaRef, ServiceFacts, Tallies, Tally,
+};
 
 use super::document::{Judged, hold_note, message, wanted_room};
 use super::job_document::JobDocument;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use zlayer_core::scheduling::{FleetState, Move};
 use zlayer_core::service::Kind;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
+use zlayer_scheduler::scheduling::{FleetState, Move};
 
 use super::queue_queries::answer;
 use super::state::Services;

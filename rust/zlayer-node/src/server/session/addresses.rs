@@ -1,4 +1,4 @@
-//! Gives workers that advertise no address one, by the rules of [`zlayer_core::node_address`].
+//! Gives workers that advertise no address one, by the rules of [`zlayer_core::node::address`].
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use zlayer_core::feature_level::ANNOUNCED_FROM;
 use zlayer_core::feature_level::worker_levels::ADDRESS_DOUBT_FROM;
-use zlayer_core::node_address::Origin;
+use zlayer_core::node::address::Origin;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
 

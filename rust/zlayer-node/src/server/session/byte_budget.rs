@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use zlayer_core::liveness::ConnectionEnd;
-use zlayer_core::scheduling::DETAIL_MAX;
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::DETAIL_MAX;
 
 use crate::wire_tasks::OUTCOMES_BYTES;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
-use zlayer_core::machine::Machine;
+use zlayer_core::node::machine::Machine;
 use zlayer_core::record::NodeId;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{BeatRequest, Hello};

@@ -15,10 +15,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Handover, SessionId};
-use zlayer_core::node_address::Origin;
+use zlayer_core::node::address::Origin;
 use zlayer_core::record::FIRST_WORKER_ID;
-use zlayer_core::scheduling::NodeReport;
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::NodeReport;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::call::{self, Deadline, QUOTED_MAX};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use zlayer_core::ca_rotation::CaStage;
 use zlayer_core::record::NodeId;
+use zlayer_core::record::ca_rotation::CaStage;
 use zlayer_core::state::State;
 
 /// Addresses at which workers reach the servers, by server id.

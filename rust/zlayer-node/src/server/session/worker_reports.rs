@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::{Inventory, NodeId};
 
-use zlayer_core::scheduling::NodeReport;
+use zlayer_scheduler::scheduling::NodeReport;
 
 use crate::server::software::SoftwareTable;
 
@@ -169,7 +169,7 @@ impl WorkerReports {
 
 #[cfg(test)]
 mod tests {
-    use zlayer_core::scheduling::{ReplicaState, ReplicaStatus};
+    use zlayer_scheduler::scheduling::{ReplicaState, ReplicaStatus};
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use zlayer_core::feature_level::{FeatureLevel, MAX};
-use zlayer_core::peer_view::StaticRules;
 use zlayer_core::record::NodeId;
+use zlayer_core::servers::peer_view::StaticRules;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{Leadership, Peer, PeerHealth, StateView};
 
@@ -142,7 +142,7 @@ impl StaticCluster {
         self.leadership.subscribe()
     }
 
-    /// Find out who leads, and whether this node may act: see [`PeerView::may_act`](zlayer_core::peer_view::PeerView::may_act).
+    /// Find out who leads, and whether this node may act: see [`PeerView::may_act`](zlayer_core::servers::peer_view::PeerView::may_act).
     pub(super) fn update_leadership(
         &self,
         state: &StateView,

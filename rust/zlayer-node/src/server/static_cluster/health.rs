@@ -1,11 +1,11 @@
 //! The health document: what a node answers to the probes of the others.
 
 use serde::{Deserialize, Serialize};
-use zlayer_core::container_support::ContainerSupport;
 use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
+use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
-use zlayer_core::verdict::Disk;
+use zlayer_scheduler::verdict::Disk;
 
 use super::cluster::StaticCluster;
 use super::peer_lists::{IdRuns, runs_of};

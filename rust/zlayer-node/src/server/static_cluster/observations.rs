@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 use zlayer_core::feature_level::{FeatureLevel, UNANNOUNCED_WORKER};
-use zlayer_core::peer_view::{PeerView, StaticRules};
 use zlayer_core::record::NodeId;
+use zlayer_core::servers::peer_view::{PeerView, StaticRules};
 use zlayer_core::time::MonoMs;
 
 use super::peer_lists::IdRuns;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::Command;
-use zlayer_core::labels::is_label_value;
 use zlayer_core::liveness::{ConnectionEnd, Event, SessionId};
+use zlayer_core::names::labels::is_label_value;
 use zlayer_core::record::{Labels, Liveness, NodeId};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};

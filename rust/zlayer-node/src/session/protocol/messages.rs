@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zlayer_core::container_support::ContainerSupport;
+use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_wire::v1::{
     Inventory, Machine, ReplicaReport, ReportStatusRequest, ReportStatusResponse, Resources,
 };

@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 
 use futures_util::future::join_all;
-use zlayer_core::batch::BATCH_LEVEL;
+use zlayer_core::command::batch::BATCH_LEVEL;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::record::Value;
 use zlayer_core::state::State;

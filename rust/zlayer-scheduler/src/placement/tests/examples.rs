@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::super::{
-    Affinity, Availability, Avoid, Demand, DeviceDemand, DeviceGrant, PlacementReason, PortDemand,
-};
+use zlayer_core::record::Liveness;
+use zlayer_core::resources::{Affinity, Demand, DeviceDemand, DeviceGrant, PortDemand};
+
+use super::super::{Availability, Avoid, PlacementReason};
 use super::{fleet, gpu, node, nodes_of, place};
-use crate::record::Liveness;
 
 fn device(thousandths: u32) -> Demand {
     let devices = vec![DeviceDemand { kind: "gpu".to_owned(), thousandths }];

@@ -1,7 +1,7 @@
 //! Placement on small random fleets, written down: other languages that have the same rules are held to it.
 //!
 //! The fleets are read from the file, so another generator leaves them as they are. `ZLAYER_WRITE_GOLDEN=1 cargo test -p
-//! zlayer-core placement` writes the file anew, after a change of the rules.
+//! zlayer-scheduler placement` writes the file anew, after a change of the rules.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,13 +12,14 @@ use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::NetworkSupport;
+use zlayer_core::record::{Device, Labels, NodeId, PortRange};
+use zlayer_core::resources::{Allocation, Demand};
 
-use super::super::{Allocation, Availability, Avoid, Demand, Device, Fleet, Node, PortRange};
+use super::super::{Availability, Avoid, Fleet, Node};
 use super::properties::{a_demand, a_node, avoided};
 use super::reference::Reference;
-use crate::container_support::ContainerSupport;
-use crate::network_support::NetworkSupport;
-use crate::record::{Labels, NodeId};
 
 const FILE: &str = "../../tests/contract/golden/placement.json";
 

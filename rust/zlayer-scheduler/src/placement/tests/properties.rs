@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use zlayer_core::node::container_support::ContainerDemand;
+use zlayer_core::record::{Liveness, NodeId, PortRange};
+use zlayer_core::resources::{Affinity, Demand, DeviceDemand, PortDemand};
 
-use super::super::{
-    Affinity, Availability, Avoid, Demand, DeviceDemand, Fleet, Node, PlacementReason, PortDemand,
-    PortRange,
-};
+use super::super::{Availability, Avoid, Fleet, Node, PlacementReason};
 use super::reference::Reference;
 use super::{gpu, node};
-use crate::container_support::ContainerDemand;
-use crate::record::{Liveness, NodeId};
 
 /// One of these, most often the first: each of the others keeps replicas from many nodes.
 fn mostly<T: Clone + std::fmt::Debug + 'static>(values: Vec<T>) -> impl Strategy<Value = T> {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::super::{
-    Affinity, Allocation, Availability, Avoid, Demand, DeviceGrant, Node, PlacementReason,
-    PortRange, ServiceId,
-};
-use crate::record::NodeId;
+use zlayer_core::record::{NodeId, PortRange};
+use zlayer_core::resources::{Affinity, Allocation, Demand, DeviceGrant, ServiceId};
+
+use super::super::{Availability, Avoid, Node, PlacementReason};
 
 #[derive(Debug, Default)]
 pub(super) struct Reference {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::job::{JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Pasts, Tasks};
-use crate::placement::Allocation;
+use zlayer_core::job::{JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Pasts, Tasks};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Allocation;
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::ReplicaRecord;
+
 use crate::reconcile::planted_bug::PlanBug;
-use crate::record::NodeId;
-use crate::rollout::Stage;
-use crate::service::ReplicaRecord;
 
 use super::lanes::RunPlan;
 use super::ready::{Alternatives, Ready};

@@ -1,9 +1,10 @@
 //! Which nodes get no more tasks of a run.
 
-use crate::job::{Halt, RunRecord};
+use zlayer_core::job::{Halt, RunRecord};
+use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::service::ServiceRecord;
+
 use crate::placement::{Availability, Avoid, Fleet};
-use crate::record::{Liveness, NodeId};
-use crate::service::ServiceRecord;
 
 use super::lanes::Surroundings;
 

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::job::{JobRecord, JobSpec, JobStep, RunRecord, RunState};
-use crate::qualified_name::{DEFAULT, project_of};
-use crate::service::ServiceRecord;
-use crate::time::UnixMs;
+use zlayer_core::job::{JobRecord, JobSpec, JobStep, RunRecord, RunState};
+use zlayer_core::names::qualified::{DEFAULT, project_of};
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::time::UnixMs;
 
 /// Owners whose last run is kept whatever its age, the most recent first. It bounds a job that ever new tokens run.
 const OWNERS_MAX: usize = 100;

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::job::{GangMember, MASTER_PORT, Past};
-use crate::placement::Allocation;
+use zlayer_core::job::{GangMember, MASTER_PORT, Past};
+use zlayer_core::resources::Allocation;
+use zlayer_core::service::StopCause;
+
 use crate::reconcile::planted_bug::PlanBug;
-use crate::service::StopCause;
 
 use super::lanes::RunPlan;
 

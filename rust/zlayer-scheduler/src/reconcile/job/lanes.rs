@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::job::{GangMember, Halt, History, JobStep, NewLane, RunRecord};
-use crate::placement::{Allocation, Avoid, Demand, Fleet, ServiceId};
+use zlayer_core::job::{GangMember, Halt, History, JobStep, NewLane, RunRecord};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Allocation, Demand, ServiceId};
+use zlayer_core::service::{Intent, NewReplica, ReplicaRecord, ServiceRecord, StopCause};
+use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_core::usage::Holder;
+
+use crate::placement::{Avoid, Fleet};
 use crate::reconcile::change::Change;
 use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::reservations::QueuePosition;
-use crate::record::NodeId;
-use crate::service::{Intent, NewReplica, ReplicaRecord, ServiceRecord, StopCause};
-use crate::sharing::Holder;
-use crate::time::{MonoMs, UnixMs};
 
 /// What a decision about a job needs beside the job and the fleet.
 #[derive(Clone, Copy)]

@@ -18,6 +18,5 @@ mod lanes;
 mod plan;
 mod ready;
 
-pub use calendar::missed_until;
 pub use lanes::Surroundings;
 pub use plan::reconcile_job;

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
+use zlayer_core::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::calendar::{firing, without_run};
+use zlayer_core::service::{Intent, ReplicaRecord, ServiceRecord, StopCause};
+
 use crate::placement::Fleet;
 use crate::reconcile::change::{Change, JobChange};
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::slots::Plan;
-use crate::record::NodeId;
-use crate::service::{Intent, ReplicaRecord, ServiceRecord, StopCause};
 
 use super::avoided::avoided_nodes;
 use super::lanes::{RunPlan, Surroundings};
@@ -44,8 +46,8 @@ pub fn reconcile_job(
     let concludes = after.conclude_runs(time);
     let has_calendar = after.intent == Intent::Run && !around.is_time_open;
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
-        let firing = calendar::firing(job, schedule, time);
-        step.firing = if around.is_suspended { firing.map(calendar::without_run) } else { firing };
+        let firing = firing(job, schedule, time);
+        step.firing = if around.is_suspended { firing.map(without_run) } else { firing };
     }
     calendar::spare_others(&after, view.has_owners_level, &mut step);
     if let Some(firing) = step.firing {

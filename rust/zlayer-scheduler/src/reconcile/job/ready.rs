@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::job::{Lane, Past, Pasts, Pending, Tasks};
-use crate::record::NodeId;
-use crate::time::UnixMs;
+use zlayer_core::job::{Lane, Past, Pasts, Pending, Tasks};
+use zlayer_core::record::NodeId;
+use zlayer_core::time::UnixMs;
 
 /// Time after its back-off for which a failed task waits for the run's lanes on other nodes, milliseconds. It is short, because
 /// those lanes may be busy for hours.

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::node::container_support::ContainerSupport::{
+    Failed, Images, NoCrun, NoOverlay, NoPodman,
+};
+use zlayer_core::record::Labels;
+use zlayer_core::service::{Image, Run, Spec};
+
 use super::{node, spec};
-use crate::container_support::ContainerSupport::{Failed, Images, NoCrun, NoOverlay, NoPodman};
 use crate::placement::{Fleet, Node};
-use crate::record::Labels;
-use crate::service::{Image, Run, Spec};
 
 fn with_image(reference: &str, arches: &[&str]) -> Spec {
     let digest = |arch: &&str| ((*arch).to_owned(), format!("sha256:{}", "ab".repeat(32)));

@@ -1,9 +1,10 @@
 //! A move is not an update, and a node's fault is not the version's.
 
+use zlayer_core::resources::{Affinity, PortDemand};
+use zlayer_core::rollout::{Cause, HoldReason, Order};
+use zlayer_core::service::Intent;
+
 use super::{Availability, Demand, Phase, Spec, Stage, UpdatePolicy, settled, spec};
-use crate::placement::{Affinity, PortDemand};
-use crate::rollout::{Cause, HoldReason, Order};
-use crate::service::Intent;
 
 #[test]
 fn what_does_not_serve_leaves_a_draining_node_at_once() {

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::record::PortRange;
+use zlayer_core::resources::{Affinity, PortDemand};
+use zlayer_core::rollout::Order;
+use zlayer_core::service::Kind;
+
 use super::{Demand, Labels, Node, NodeId, Phase, Spec, UpdatePolicy, World, node, spec, version};
-use crate::placement::{Affinity, PlacementReason, PortDemand, PortRange};
-use crate::rollout::Order;
-use crate::service::Kind;
+use crate::placement::PlacementReason;
 
 /// The same service with a probe of level 4.
 fn probed(spec: &Spec) -> Spec {

@@ -1,13 +1,14 @@
 //! The cluster causes no outage that nobody asked for. The simulator's search has all short histories; these are the examples.
 
+use zlayer_core::resources::PortDemand;
+use zlayer_core::rollout::Order;
+use zlayer_core::service::{ServiceVerb, StopCause};
+use zlayer_core::time::UnixMs;
+
 use super::{
     Affinity, Availability, Demand, Kind, NodeNames, Phase, Spec, Stage, UpdatePolicy, World,
     settled, spec, version,
 };
-use crate::placement::PortDemand;
-use crate::rollout::Order;
-use crate::service::{ServiceVerb, StopCause};
-use crate::time::UnixMs;
 
 fn stop_first() -> Spec {
     Spec { update: UpdatePolicy { order: Order::StopFirst, ..spec().update }, ..spec() }

@@ -1,10 +1,11 @@
 //! Updates keep the spread, also where there is no room to spare.
 
+use zlayer_core::resources::PortDemand;
+
 use super::{
     Affinity, Availability, Demand, Kind, Labels, Phase, Spec, UpdatePolicy, World, node, spec,
     version,
 };
-use crate::placement::PortDemand;
 
 fn placed(place: Demand) -> Spec {
     Spec { place, ..spec() }

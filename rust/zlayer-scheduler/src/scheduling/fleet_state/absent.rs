@@ -1,8 +1,9 @@
 //! What the leader makes of replicas whose workers are out of contact.
 
+use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::time::MonoMs;
+
 use super::{FleetState, HEAR_MS};
-use crate::service::{Kind, ReplicaRecord, ServiceRecord, Spec};
-use crate::time::MonoMs;
 
 impl FleetState {
     /// Whether what this leader knows of a replica may be out of date. An announced restart of the worker changes no replica.

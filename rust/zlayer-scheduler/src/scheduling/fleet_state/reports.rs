@@ -3,18 +3,19 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::assignment::Assignment;
+use zlayer_core::job::{Lane, TaskOutcome};
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Cause, Exits, Stage};
+use zlayer_core::service::Spec;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+
 use super::{Failed, FleetState, is_below_history_level, names_of, services_on};
-use crate::assignment::Assignment;
-use crate::job::{Lane, TaskOutcome};
 use crate::reconcile::{Observed, View};
-use crate::record::NodeId;
-use crate::rollout::{Cause, Exits, Stage};
 use crate::scheduling::cause::{cause_of, exit_count, lacks_program};
 use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::scheduling::stopped_tasks::doubt_last_success;
-use crate::service::Spec;
-use crate::state::State;
-use crate::time::MonoMs;
 
 impl FleetState {
     /// Note if a report shows that nothing from before a restore is left on a node.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use zlayer_core::command::Command;
+use zlayer_core::events::incident::Stall;
+use zlayer_core::record::NodeId;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+
 use super::{FleetState, Touched, services_on};
-use crate::command::Command;
-use crate::incident::Stall;
-use crate::record::NodeId;
-use crate::state::State;
-use crate::time::MonoMs;
 
 impl FleetState {
     /// Return the stalled workers.

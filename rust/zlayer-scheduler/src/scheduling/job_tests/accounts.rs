@@ -1,12 +1,13 @@
 //! Members whose tokens have accounts of their own.
 
+use zlayer_core::access::api_token::{ApiScope, ApiSecret};
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::job::{JobSpec, JobVerb, RunState};
+use zlayer_core::project::{Member, ProjectRecord};
+use zlayer_core::schedule::Schedule;
+use zlayer_core::service::{ServiceVerb, Spec, Volume};
+
 use super::rig::{Rig, array, job};
-use crate::api_token::{ApiScope, ApiSecret};
-use crate::command::{Command, Outcome};
-use crate::job::{JobSpec, JobVerb, RunState};
-use crate::project::{Member, ProjectRecord};
-use crate::schedule::Schedule;
-use crate::service::{ServiceVerb, Spec, Volume};
 
 const ADA: Member<'_> = Member { name: "ada", user: Some("u-ada") };
 const BOB: Member<'_> = Member { name: "bob", user: Some("u-bob") };

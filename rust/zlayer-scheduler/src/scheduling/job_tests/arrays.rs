@@ -1,9 +1,10 @@
 //! Tasks that are independent of each other: hand-out, retries, losses and drains.
 
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::{COUNT_MAX, Halt, JobSpec, JobVerb, RunState, TaskEnd};
+
 use super::rig::{Rig, array, job};
 use super::worker::status;
-use crate::event_record::EventKind;
-use crate::job::{COUNT_MAX, Halt, JobSpec, JobVerb, RunState, TaskEnd};
 use crate::scheduling::{ReplicaCause, ReplicaState, ReplicaStatus};
 
 fn all(count: u32) -> Vec<u32> {

@@ -1,11 +1,12 @@
 //! Nodes on which the tasks of a run fail, while they succeed on others.
 
+use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::record::{Liveness, NodeId, Reason};
+use zlayer_core::service::Spec;
+
 use super::rig::{Rig, array, gang, job};
 use super::worker::status;
-use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
-use crate::record::{Liveness, NodeId, Reason};
 use crate::scheduling::ReplicaState;
-use crate::service::Spec;
 
 const FAILED: TaskEnd = TaskEnd::Exit(1);
 

@@ -1,11 +1,12 @@
 //! A change costs what it changes: which services the planner looks at, and when.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{Run, ServiceVerb, Spec};
+use zlayer_core::time::MonoMs;
+
 use super::rig::Rig;
-use crate::command::{Command, Outcome};
-use crate::record::NodeId;
 use crate::scheduling::{NodeReport, ReplicaState};
-use crate::service::{Run, ServiceVerb, Spec};
-use crate::time::MonoMs;
 use crate::verdict::{Tallies, Tally};
 
 fn apply(replicas: u32) -> ServiceVerb {

@@ -1,12 +1,13 @@
 //! The preview of a drain agrees with what the drain then does.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Affinity;
+use zlayer_core::rollout::Order;
+use zlayer_core::service::{Spec, StopCause};
+
 use super::rig::{Rig, quick_service};
-use crate::command::{Command, Outcome};
-use crate::placement::Affinity;
-use crate::record::NodeId;
-use crate::rollout::Order;
 use crate::scheduling::DrainQuery;
-use crate::service::{Spec, StopCause};
 
 fn singleton() -> Spec {
     Spec { singleton: true, ..quick_service(1) }

@@ -1,11 +1,12 @@
 //! Data that the log has no volume for: after a restore, a new enrolment, or a changed declaration.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{DiskNote, DiskVolume, Run, ServiceVerb, Spec, Volume};
+use zlayer_core::time::MonoMs;
+
 use super::rig::Rig;
-use crate::command::{Command, Outcome};
-use crate::record::NodeId;
 use crate::scheduling::Wanted;
-use crate::service::{DiskNote, DiskVolume, Run, ServiceVerb, Spec, Volume};
-use crate::time::MonoMs;
 use crate::verdict::{HealthState, ServiceFacts};
 
 const AWAY: NodeId = 1_000;

@@ -1,12 +1,13 @@
 //! Gangs start, fail and succeed as a whole.
 
+use zlayer_core::assignment::{Desired, Update};
+use zlayer_core::command::Command;
+use zlayer_core::job::{JobSpec, RunState, TaskEnd};
+use zlayer_core::record::{Device, Inventory, NodeId};
+use zlayer_core::resources::DeviceDemand;
+
 use super::reasons::shortage;
 use super::rig::{Rig, gang, job};
-use crate::assignment::{Desired, Update};
-use crate::command::Command;
-use crate::job::{JobSpec, RunState, TaskEnd};
-use crate::placement::DeviceDemand;
-use crate::record::{Device, Inventory, NodeId};
 
 #[test]
 fn none_starts_until_all_can_and_each_gets_its_place() {

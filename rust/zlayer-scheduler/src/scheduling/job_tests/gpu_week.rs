@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::job::{JobSpec, TaskEnd};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Affinity;
+
 use super::rig::{Rig, gpu_job};
-use crate::job::{JobSpec, TaskEnd};
-use crate::placement::Affinity;
-use crate::record::NodeId;
 
 const HOUR: u64 = 3_600_000;
 const WEEK: u64 = 7 * 24 * HOUR;

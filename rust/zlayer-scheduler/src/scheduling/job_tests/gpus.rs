@@ -1,13 +1,14 @@
 //! Placement that keeps GPUs usable, and the label of their model.
 
+use zlayer_core::command::Command;
+use zlayer_core::job::RunState;
+use zlayer_core::project::{ProjectRecord, Quota};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Affinity;
+use zlayer_core::service::Spec;
+
 use super::rig::{Rig, gpu_job};
-use crate::command::Command;
-use crate::job::RunState;
-use crate::placement::Affinity;
-use crate::project::{ProjectRecord, Quota};
-use crate::record::NodeId;
 use crate::scheduling::Wanted;
-use crate::service::Spec;
 
 fn start(rig: &mut Rig, name: &str, spec: Spec) -> NodeId {
     rig.apply(name, spec);

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use zlayer_core::job::{JobSpec, RunState, TaskEnd};
 
 use super::rig::{Rig, array, gang, job};
-use crate::job::{JobSpec, RunState, TaskEnd};
 
 #[derive(Debug, Clone)]
 enum Fault {

@@ -1,11 +1,12 @@
 //! Tasks that are ended from outside: none has succeeded, and each starts again under a higher fence.
 
+use zlayer_core::command::Command;
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::schedule::{Overlap, Schedule};
+use zlayer_core::time::UnixMs;
+
 use super::rig::{Rig, array, gang, job};
-use crate::command::Command;
-use crate::event_record::EventKind;
-use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
-use crate::schedule::{Overlap, Schedule};
-use crate::time::UnixMs;
 
 /// Make a cluster of three nodes whose workers report a task that they stop as succeeded, as those of level 4 may.
 fn with_old_workers(task_ms: u64) -> Rig {

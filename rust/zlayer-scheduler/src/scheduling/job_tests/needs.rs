@@ -1,15 +1,16 @@
 //! Runs and versions that wait for their needs, and the addresses of needed services.
 
+use zlayer_core::command::Command;
+use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::resources::PortDemand;
+use zlayer_core::schedule::Schedule;
+use zlayer_core::service::{Run, ServiceRecord, ServiceVerb, Spec};
+use zlayer_core::time::MonoMs;
+
 use super::rig::{Rig, array, job};
 use super::worker::status;
-use crate::command::Command;
-use crate::container_support::ContainerSupport;
-use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
-use crate::placement::PortDemand;
-use crate::schedule::Schedule;
 use crate::scheduling::{ReplicaState, ReplicaStatus};
-use crate::service::{Run, ServiceRecord, ServiceVerb, Spec};
-use crate::time::MonoMs;
 use crate::verdict::{HealthState, ServiceFacts};
 
 fn needing(needs: &[&str], release: u32, mut spec: Spec) -> Spec {

@@ -3,17 +3,18 @@
 use core::net::Ipv4Addr;
 use std::collections::BTreeSet;
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
+use zlayer_core::project::ProjectRecord;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::PortDemand;
+use zlayer_core::service::{Network, PublishedPort, Route, ServiceVerb, Spec};
+
 use super::releases::{SHOP, ask, of, release};
 use super::rig::{Rig, array, gang, job, quick_service};
-use crate::command::{Command, Outcome};
-use crate::container_support::ContainerSupport;
 use crate::network_map::{Neighbourhood, NetworkMap};
-use crate::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
-use crate::placement::PortDemand;
-use crate::project::ProjectRecord;
-use crate::record::NodeId;
 use crate::scheduling::{ReplicaCause, ReplicaState};
-use crate::service::{Network, PublishedPort, Route, ServiceVerb, Spec};
 use crate::verdict::{HealthState, ServiceFacts};
 
 const A: NodeId = 1_000;

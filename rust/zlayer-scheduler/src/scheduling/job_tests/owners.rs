@@ -1,15 +1,16 @@
 //! Colleagues in one project, whose jobs have the same names.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::{JobSpec, JobVerb, RunState};
+use zlayer_core::project::ProjectRecord;
+use zlayer_core::record::Value;
+use zlayer_core::record::secret::SealedSecret;
+use zlayer_core::schedule::{Overlap, Schedule};
+use zlayer_core::service::{ServiceVerb, Spec};
+
 use super::rig::{Rig, array, job};
-use crate::command::{Command, Outcome};
-use crate::event_record::EventKind;
-use crate::job::{JobSpec, JobVerb, RunState};
-use crate::project::ProjectRecord;
-use crate::record::Value;
-use crate::schedule::{Overlap, Schedule};
 use crate::scheduling::MIN_RUN_MS;
-use crate::secret::SealedSecret;
-use crate::service::{ServiceVerb, Spec};
 
 const BOB: (&str, bool) = ("bob", false);
 

@@ -1,13 +1,14 @@
 //! The policy of a project: longest time, defaults, the quota of each owner, and settings that were withdrawn.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::job::{JobSpec, JobVerb, RunState};
+use zlayer_core::project::{Defaults, ProjectRecord, Quota};
+use zlayer_core::resources::PortDemand;
+use zlayer_core::schedule::Schedule;
+use zlayer_core::service::{Limit, ServiceVerb, Spec};
+
 use super::rig::{Rig, array, job};
-use crate::command::{Command, Outcome};
-use crate::job::{JobSpec, JobVerb, RunState};
-use crate::placement::PortDemand;
-use crate::project::{Defaults, ProjectRecord, Quota};
-use crate::schedule::Schedule;
 use crate::scheduling::{MIN_RUN_MS, Wanted};
-use crate::service::{Limit, ServiceVerb, Spec};
 
 fn put(rig: &mut Rig, project: ProjectRecord) -> Outcome {
     rig.commit(Command::PutProject { project: Box::new(project), if_revision: None })

@@ -1,11 +1,12 @@
 //! Projects: what they admit, whose runs may be ended, and what they keep apart.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::job::{JobSpec, JobVerb};
+use zlayer_core::project::ProjectRecord;
+use zlayer_core::service::{Artifact, Run, ServiceVerb, Spec};
+use zlayer_core::state::EventsQuery;
+
 use super::rig::{Rig, array, job};
-use crate::command::{Command, Outcome};
-use crate::job::{JobSpec, JobVerb};
-use crate::project::ProjectRecord;
-use crate::service::{Artifact, Run, ServiceVerb, Spec};
-use crate::state::EventsQuery;
 
 fn put(rig: &mut Rig, project: ProjectRecord) {
     let command = Command::PutProject { project: Box::new(project), if_revision: None };

@@ -1,10 +1,11 @@
 //! Who gets room first.
 
+use zlayer_core::job::{JobSpec, RunState, TaskEnd};
+use zlayer_core::rollout::Order;
+use zlayer_core::service::Spec;
+
 use super::rig::{Rig, array, gang, job, quick_service};
-use crate::job::{JobSpec, RunState, TaskEnd};
-use crate::rollout::Order;
 use crate::scheduling::next_reconcile::ROOM_LOOK_MS;
-use crate::service::Spec;
 
 #[test]
 fn runs_go_by_priority_and_then_by_age() {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::command::Command;
+use zlayer_core::job::JobSpec;
+use zlayer_core::resources::{Affinity, PortDemand};
+use zlayer_core::service::{Run, ServiceVerb, Spec};
+
 use super::rig::{Rig, array, gang, job};
-use crate::command::Command;
-use crate::job::JobSpec;
-use crate::placement::{Affinity, PortDemand};
 use crate::scheduling::Wanted;
-use crate::service::{Run, ServiceVerb, Spec};
 
 pub(super) fn shortage(rig: &Rig, name: &str) -> String {
     let service = rig.state.service(name).unwrap();

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use zlayer_core::access::api_token::{ApiScope, ApiSecret};
+use zlayer_core::application::{
+    ApplicationRecord, Failure, PARTS_MAX, RELEASES_KEPT, ReleaseState,
+};
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::job::{JobSpec, JobVerb, TaskEnd};
+use zlayer_core::project::ProjectRecord;
+use zlayer_core::record::Value;
+use zlayer_core::record::secret::SealedSecret;
+use zlayer_core::rollout::OnFailure;
+use zlayer_core::service::{Artifact, Run, ServiceVerb, Spec, VersionNote, Volume};
+use zlayer_core::time::{MonoMs, UnixMs};
+
 use super::rig::{Rig, array, job};
-use crate::api_token::{ApiScope, ApiSecret};
-use crate::application::{ApplicationRecord, Failure, PARTS_MAX, RELEASES_KEPT, ReleaseState};
-use crate::command::{Command, Outcome};
-use crate::job::{JobSpec, JobVerb, TaskEnd};
-use crate::project::ProjectRecord;
-use crate::record::Value;
-use crate::rollout::OnFailure;
 use crate::scheduling::{ApplicationRequest, ApplicationVerb, Declaration, Undecided};
-use crate::secret::SealedSecret;
-use crate::service::{Artifact, Run, ServiceVerb, Spec, VersionNote, Volume};
-use crate::time::{MonoMs, UnixMs};
 use crate::verdict::{HealthState, MemberFacts, ServiceFacts};
 
 pub(super) const SHOP: &str = "shop";
@@ -128,7 +131,11 @@ fn health(rig: &Rig) -> HealthState {
             .map(|one| (&**one, ServiceFacts::of(&rig.planner, one, MonoMs(rig.now)).verdict()));
         MemberFacts::of(shop(rig), name, found)
     };
-    shop(rig).verdict(&shop(rig).members.keys().map(facts).collect::<Vec<_>>()).health
+    crate::verdict::judge_application(
+        shop(rig),
+        &shop(rig).members.keys().map(facts).collect::<Vec<_>>(),
+    )
+    .health
 }
 
 #[test]

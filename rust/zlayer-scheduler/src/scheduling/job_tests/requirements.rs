@@ -1,9 +1,10 @@
 //! Which versions get the exact rules for their packages, and the check of their route, through an upgrade.
 
+use zlayer_core::command::Command;
+use zlayer_core::resources::PortDemand;
+use zlayer_core::service::{Requirements, Run, ServiceVerb, Spec};
+
 use super::rig::{Rig, gang, job};
-use crate::command::Command;
-use crate::placement::PortDemand;
-use crate::service::{Requirements, Run, ServiceVerb, Spec};
 
 fn with(package: &str, spec: &Spec) -> Spec {
     Spec { requirements: Some(Requirements::List(vec![package.into()])), ..spec.clone() }

@@ -1,13 +1,14 @@
 //! Files that tasks leave, outputs that wait or are gone, and how long they keep a run.
 
+use zlayer_core::access::scope::Scope;
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::{JobSpec, JobVerb, LeftFiles, Output, RESULTS_LEVEL, RunState};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{ServiceVerb, Spec};
+use zlayer_core::time::MonoMs;
+
 use super::rig::{Rig, array, job};
-use crate::event_record::EventKind;
-use crate::job::{JobSpec, JobVerb, LeftFiles, Output, RESULTS_LEVEL, RunState};
-use crate::record::NodeId;
 use crate::scheduling::{NodeReport, ReplicaCause, ServiceRequest};
-use crate::scope::Scope;
-use crate::service::{ServiceVerb, Spec};
-use crate::time::MonoMs;
 use crate::verdict::{ClusterFacts, Disk, HealthState, JobFacts, NodeFacts, Survey};
 
 const PLAIN_MS: u64 = 2_000;

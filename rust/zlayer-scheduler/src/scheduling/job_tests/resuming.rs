@@ -1,10 +1,11 @@
 //! Going on instead of starting over: checkpoints, runs of only some tasks, and retries through a pipeline.
 
+use zlayer_core::job::{JobSpec, JobVerb, Only, RESUME_LEVEL, RunState, TaskEnd};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{ServiceVerb, Spec};
+
 use super::rig::{Rig, array, gang, job};
-use crate::job::{JobSpec, JobVerb, Only, RESUME_LEVEL, RunState, TaskEnd};
-use crate::record::NodeId;
 use crate::scheduling::cancelled_for;
-use crate::service::{ServiceVerb, Spec};
 
 const RETRY: JobVerb = JobVerb::Retry { run: None };
 
@@ -306,7 +307,7 @@ fn an_upgrade_revives_nothing_by_itself() {
     fail(&mut rig, "", &[]);
     rig.tell("a", RETRY).unwrap();
     rig.pass(1_000);
-    rig.commit(crate::command::Command::RaiseFeatureLevel { to: RESUME_LEVEL });
+    rig.commit(zlayer_core::command::Command::RaiseFeatureLevel { to: RESUME_LEVEL });
     rig.fail_over(true);
     rig.pass(1_000);
     assert_eq!(order(&rig), "aa");

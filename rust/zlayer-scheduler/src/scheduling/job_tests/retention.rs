@@ -1,10 +1,11 @@
 //! Workers that have long been gone are removed, but never on doubt, and never from under their work.
 
+use zlayer_core::command::Command;
+use zlayer_core::record::{Labels, Liveness, NodeId, Reason};
+use zlayer_core::state::retention::{Moment, Overdue, Retention};
+use zlayer_core::time::{MonoMs, UnixMs};
+
 use super::rig::{Rig, array, job};
-use crate::command::Command;
-use crate::record::{Labels, Liveness, NodeId, Reason};
-use crate::retention::{Moment, Overdue, Retention};
-use crate::time::{MonoMs, UnixMs};
 
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::worker::{Program, Start, Worker};
-use crate::command::{Command, Entry, Outcome, Refusal, Transition};
-use crate::event_record::EventKind;
-use crate::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
-use crate::placement::{Affinity, DeviceDemand};
-use crate::record::{
+use zlayer_core::command::{Command, Entry, Outcome, Refusal, Transition};
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
+use zlayer_core::record::{
     CertificateRecord, Device, Inventory, Labels, Liveness, NodeId, PortRange, Profile, Reason,
     TokenRole,
 };
+use zlayer_core::resources::{Affinity, DeviceDemand};
+use zlayer_core::service::{Run, ServiceVerb, Spec};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+
+use super::worker::{Program, Start, Worker};
 use crate::scheduling::{Decision, NodeReport, Planner, ServiceRequest, Undecided};
-use crate::service::{Run, ServiceVerb, Spec};
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
 
 /// Length of a step, milliseconds. A decision takes one to be committed.
 pub(super) const TICK: u64 = 20;

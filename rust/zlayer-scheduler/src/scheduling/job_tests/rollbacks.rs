@@ -1,8 +1,9 @@
 //! Rollbacks that name no version.
 
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::{Rollback, Run, ServiceRecord, ServiceVerb, Spec, VERSIONS_KEPT};
+
 use super::rig::Rig;
-use crate::rollout::Phase;
-use crate::service::{Rollback, Run, ServiceRecord, ServiceVerb, Spec, VERSIONS_KEPT};
 
 fn web(rig: &Rig) -> &ServiceRecord {
     rig.state.service("web").unwrap()

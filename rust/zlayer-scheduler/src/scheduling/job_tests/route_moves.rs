@@ -1,12 +1,13 @@
 //! Routes that move between the services of a release, or fall to a shorter path.
 
+use zlayer_core::application::ReleaseState;
+use zlayer_core::resources::PortDemand;
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::{Route, ServiceVerb, Spec};
+
 use super::releases::{SHOP, ask, begin, newest_cluster, of, release, running, service, state};
 use super::rig::Rig;
-use crate::application::ReleaseState;
-use crate::placement::PortDemand;
-use crate::rollout::Stage;
 use crate::scheduling::ApplicationVerb;
-use crate::service::{Route, ServiceVerb, Spec};
 
 fn routed(tag: &str, path: &str, middlewares: &[&str]) -> Spec {
     let mut spec = service(tag);

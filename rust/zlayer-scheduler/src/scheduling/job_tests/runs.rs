@@ -1,11 +1,12 @@
 //! Where runs come from and where they go: verbs, schedules, retention and restores.
 
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::{COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::schedule::{Overlap, Schedule};
+use zlayer_core::service::{ServiceVerb, Spec};
+use zlayer_core::time::{MonoMs, UnixMs};
+
 use super::rig::{Rig, array, gang, job};
-use crate::event_record::EventKind;
-use crate::job::{COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
-use crate::schedule::{Overlap, Schedule};
-use crate::service::{ServiceVerb, Spec};
-use crate::time::{MonoMs, UnixMs};
 
 fn each_second(overlap: Overlap) -> JobSpec {
     let schedule = Some(Schedule { overlap, ..Schedule::new("* * * * * *") });

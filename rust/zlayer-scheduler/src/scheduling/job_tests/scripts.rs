@@ -1,11 +1,12 @@
 //! What batch scripts rely on: needs that do not ask for success, lists of nodes, and a secret that belongs to its job.
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::job::{JobSpec, JobVerb, NeededEnd, RunState, TaskEnd};
+use zlayer_core::record::Value;
+use zlayer_core::record::secret::SealedSecret;
+use zlayer_core::service::{ServiceVerb, Spec};
+
 use super::rig::{Rig, array, gang, job};
-use crate::command::{Command, Outcome};
-use crate::job::{JobSpec, JobVerb, NeededEnd, RunState, TaskEnd};
-use crate::record::Value;
-use crate::secret::SealedSecret;
-use crate::service::{ServiceVerb, Spec};
 
 fn put(rig: &mut Rig, name: &str, number: u8, for_job: bool) -> bool {
     let id = format!("{number:032x}");

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::command::Outcome;
+use zlayer_core::record::{Liveness, NodeId, Reason};
+use zlayer_core::rollout::Stage;
+use zlayer_core::service::{Kind, Run, ServiceVerb, Spec};
+use zlayer_core::time::MonoMs;
+
 use super::rig::Rig;
-use crate::command::Outcome;
 use crate::reconcile::STARTS_MAX;
-use crate::record::{Liveness, NodeId, Reason};
-use crate::rollout::Stage;
 use crate::scheduling::{Decision, NodeReport, ReplicaState, ReplicaStatus};
-use crate::service::{Kind, Run, ServiceVerb, Spec};
-use crate::time::MonoMs;
 
 const NODES: usize = 20;
 /// Two full entries and half of a third.

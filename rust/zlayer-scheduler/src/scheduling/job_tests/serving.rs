@@ -1,9 +1,10 @@
 //! Which replicas count as ready.
 
+use zlayer_core::record::{Liveness, Reason};
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
+
 use super::rig::{Rig, quick_service};
-use crate::record::{Liveness, Reason};
 use crate::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
-use crate::service::{ServiceRecord, ServiceVerb};
 use crate::verdict::{HealthState, ServiceFacts};
 
 fn facts(rig: &mut Rig) -> ServiceFacts {

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use zlayer_core::command::{Command, Outcome};
+use zlayer_core::job::RunState;
+use zlayer_core::record::secret::SealedSecret;
+use zlayer_core::record::{NodeId, Value};
+use zlayer_core::resources::PortDemand;
+use zlayer_core::service::{Kind, Run, ServiceVerb, SlotCopies, Spec, Volume, VolumeChange};
+use zlayer_core::state::VolumeUse;
+use zlayer_core::time::MonoMs;
+
 use super::rig::{Rig, array, job};
-use crate::command::{Command, Outcome};
-use crate::job::RunState;
-use crate::placement::PortDemand;
-use crate::record::{NodeId, Value};
 use crate::scheduling::Announced;
-use crate::secret::SealedSecret;
-use crate::service::{Kind, Run, ServiceVerb, SlotCopies, Spec, Volume, VolumeChange};
-use crate::state::VolumeUse;
-use crate::time::MonoMs;
 
 /// Three nodes, 1000 to 1002, with the labels `n=0` to `n=2`.
 fn cluster(task_ms: u64) -> Rig {
@@ -65,7 +66,7 @@ fn users_that_are_placed_at_once_get_one_node_which_outlasts_them() {
     rig.ask("web", ServiceVerb::Remove).unwrap();
     assert_eq!(settled(&mut rig), [1_001; 2]);
     assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::InUse);
-    rig.tell("cron", crate::job::JobVerb::Remove).unwrap();
+    rig.tell("cron", zlayer_core::job::JobVerb::Remove).unwrap();
     assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::Unused);
     let refused = rig.commit(Command::RemoveNode { node_id: 1_001, force: false });

@@ -1,15 +1,16 @@
 //! Quotas, preemption, usage, and what the queue shows.
 
+use zlayer_core::command::Command;
+use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::project::{ProjectRecord, Quota};
+use zlayer_core::resources::Affinity;
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::{ServiceVerb, Spec};
+use zlayer_core::time::{MonoMs, UnixMs};
+
 use super::reasons::shortage;
 use super::rig::{Rig, array, gang, job, quick_service};
-use crate::command::Command;
-use crate::job::{JobSpec, JobVerb, RunState, TaskEnd};
-use crate::placement::Affinity;
-use crate::project::{ProjectRecord, Quota};
-use crate::rollout::Phase;
 use crate::scheduling::MIN_RUN_MS;
-use crate::service::{ServiceVerb, Spec};
-use crate::time::{MonoMs, UnixMs};
 
 fn limit(rig: &mut Rig, project: &str, cores: u64) {
     let quota = Quota { cpu_millicores: Some(cores * 1_000), ..Quota::default() };

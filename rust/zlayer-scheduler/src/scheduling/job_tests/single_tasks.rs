@@ -1,12 +1,12 @@
 //! Cancelling, requeuing and needing single tasks, and the count of their restarts.
 
 use proptest::prelude::*;
+use zlayer_core::command::Command;
+use zlayer_core::job::{JobSpec, JobVerb, NeededEnd, REQUEUES_MAX, RunState, TaskEnd};
+use zlayer_core::project::ProjectRecord;
+use zlayer_core::service::{ServiceVerb, Spec, StopCause};
 
 use super::rig::{Rig, TICK, array, gang, job};
-use crate::command::Command;
-use crate::job::{JobSpec, JobVerb, NeededEnd, REQUEUES_MAX, RunState, TaskEnd};
-use crate::project::ProjectRecord;
-use crate::service::{ServiceVerb, Spec, StopCause};
 
 fn cancel(tasks: &[[u32; 2]]) -> JobVerb {
     JobVerb::CancelTasks { run: None, tasks: tasks.to_vec(), now: false }

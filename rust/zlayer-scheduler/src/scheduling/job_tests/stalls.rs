@@ -1,16 +1,17 @@
 //! Workers that hold their leases but do no work, and guards that die.
 
+use zlayer_core::command::Command;
+use zlayer_core::events::incident::{GuardDeath, Incident, Stall};
+use zlayer_core::events::record::EventKind::{self, GuardDied, StallEnded, Stalled};
+use zlayer_core::job::RunState;
+use zlayer_core::record::{Liveness, NodeId, Reason};
+use zlayer_core::rollout::Phase;
+use zlayer_core::service::{Kind, Run, Spec};
+use zlayer_core::time::MonoMs;
+
 use super::rig::{Rig, array, job};
 use super::worker::{Worker, status};
-use crate::command::Command;
-use crate::event_record::EventKind::{self, GuardDied, StallEnded, Stalled};
-use crate::incident::{GuardDeath, Incident, Stall};
-use crate::job::RunState;
-use crate::record::{Liveness, NodeId, Reason};
-use crate::rollout::Phase;
 use crate::scheduling::{NodeReport, ReplicaState};
-use crate::service::{Kind, Run, Spec};
-use crate::time::MonoMs;
 use crate::verdict::{ClusterFacts, HealthState, NodeFacts, ServiceFacts, Survey};
 
 /// The node that work goes to first, and the second one.

@@ -1,13 +1,14 @@
 //! The cause of a stop reaches the worker, the events and the records that outlast the replica.
 
-use super::rig::{Rig, array, gang, job, quick_service};
-use crate::command::Command;
-use crate::event_record::EventKind;
-use crate::job::JobVerb;
-use crate::service::StopCause::{
+use zlayer_core::command::Command;
+use zlayer_core::events::record::EventKind;
+use zlayer_core::job::JobVerb;
+use zlayer_core::service::StopCause::{
     self, Cancelled, Drain, ForcedDrain, GangBroken, NodeLost, NodeRemoved,
 };
-use crate::service::{ServiceStep, ServiceVerb};
+use zlayer_core::service::{ServiceStep, ServiceVerb};
+
+use super::rig::{Rig, array, gang, job, quick_service};
 
 fn details(rig: &Rig) -> Vec<String> {
     let events = rig.state.events_after(0, usize::MAX).events.into_iter();

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use zlayer_core::command::{Command, Outcome, Refusal};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{Run, ServiceVerb, Spec, Volume, VolumeChange};
 
 use super::rig::Rig;
-use crate::command::{Command, Outcome, Refusal};
-use crate::record::NodeId;
-use crate::service::{Run, ServiceVerb, Spec, Volume, VolumeChange};
 
 fn apply(program: &str, replicas: u32) -> ServiceVerb {
     let mut spec = Spec::new(Run::Exec(vec![program.into()]));

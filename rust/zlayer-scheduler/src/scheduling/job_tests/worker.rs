@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::assignment::Assignment;
-use crate::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange};
-use crate::record::NodeId;
+use zlayer_core::assignment::Assignment;
+use zlayer_core::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::DiskVolume;
+use zlayer_core::state::State;
+
 use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
-use crate::service::DiskVolume;
-use crate::state::State;
 
 /// One start of a task.
 #[derive(Debug, Clone)]

@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
+use zlayer_core::advice::{Advice, AdviceVerb};
+use zlayer_core::command::{Command, Refusal};
+use zlayer_core::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
+use zlayer_core::names::qualified::local_name;
+use zlayer_core::rollout::{Phase, Preparation, WaitFor};
+use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
+use zlayer_core::state::{State, service_refusal};
+use zlayer_core::time::MonoMs;
+
 use super::Planner;
-use crate::advice::{Advice, AdviceVerb};
-use crate::command::{Command, Refusal};
-use crate::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
 use crate::placement::Failures;
-use crate::qualified_name::local_name;
 use crate::reconcile::{Change, PlanBug, rebalance, reconcile, reconcile_unheard, release};
-use crate::rollout::{Phase, Preparation, WaitFor};
 use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::needs::{NeedsLook, mark_retried};
 use crate::scheduling::next_reconcile::{next_reconcile_at, pause_ms};
 use crate::scheduling::{optional_keys, project_rules};
-use crate::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
-use crate::state::{State, service_refusal};
-use crate::time::MonoMs;
 
 /// Time for which the planner leaves a job to a request that found it busy, milliseconds. Chosen: several tries of a request.
 const REQUEST_TURN_MS: u64 = 200;

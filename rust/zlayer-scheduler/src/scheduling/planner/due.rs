@@ -6,14 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_core::rollout::Rollout;
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+
 use super::Planner;
 use crate::reconcile::QueuePosition;
-use crate::rollout::Rollout;
 use crate::scheduling::decision::Draft;
 use crate::scheduling::needs::watched;
 use crate::scheduling::next_reconcile::pause_ms;
-use crate::state::State;
-use crate::time::MonoMs;
 
 /// The scan for workers that have yet to report costs one in this many parts of a look, about.
 const SCAN_SHARE: usize = 10;

@@ -1,18 +1,19 @@
 //! The planner's decisions about jobs.
 
+use zlayer_core::record::NodeId;
+use zlayer_core::service::ServiceRecord;
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+
 use super::Planner;
 use crate::placement::Failures;
 use crate::reconcile::{Surroundings, reconcile_job};
-use crate::record::NodeId;
 use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
 use crate::scheduling::next_reconcile::{LOOK_MS, ROOM_LOOK_MS};
 use crate::scheduling::optional_keys::keeps_results;
 use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState};
-use crate::service::ServiceRecord;
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
 
 /// Longest time between two looks at a job that waits for a time of day, milliseconds. Chosen: the clock may be set meanwhile.
 const CALENDAR_LOOK_MS: u64 = 60_000;

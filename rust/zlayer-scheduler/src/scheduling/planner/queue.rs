@@ -1,13 +1,15 @@
 //! The planner's decisions about the queue, and what it shows of it.
 
+use zlayer_core::state::State;
+use zlayer_core::time::MonoMs;
+use zlayer_core::usage::Account;
+
 use super::Planner;
 use crate::reconcile::{PlanBug, Reservations};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::next_reconcile::ROOM_LOOK_MS;
 use crate::scheduling::queue::{Listed, ProjectTotals, Queued, Round};
-use crate::sharing::{Account, Quotas};
-use crate::state::State;
-use crate::time::MonoMs;
+use crate::sharing::Quotas;
 
 impl Planner {
     fn round<'a>(&'a self, state: &'a State, now: MonoMs) -> Round<'a> {

@@ -2,15 +2,19 @@
 
 use std::sync::Arc;
 
-use super::Planner;
-use crate::application::{
+use zlayer_core::application::{
     APPLICATIONS_LEVEL, ApplicationChange, ApplicationRecord, NewPart, Progress, Release,
     ReleaseState,
 };
-use crate::command::{Command, Entry, Outcome, Refusal};
-use crate::job::{JobVerb, RunState};
-use crate::needs::NeedsStep;
-use crate::qualified_name::{local_name, sibling};
+use zlayer_core::command::{Command, Entry, Outcome, Refusal};
+use zlayer_core::job::{JobVerb, RunState};
+use zlayer_core::names::qualified::{local_name, sibling};
+use zlayer_core::service::{ServiceRecord, ServiceVerb, VersionNote};
+use zlayer_core::state::{State, check_release_names};
+use zlayer_core::time::MonoMs;
+use zlayer_core::workload::needs::NeedsStep;
+
+use super::Planner;
 use crate::reconcile::PlanBug;
 use crate::scheduling::application_request::{
     ApplicationDecision, ApplicationRequest, ApplicationVerb, Declaration,
@@ -18,9 +22,6 @@ use crate::scheduling::application_request::{
 use crate::scheduling::decision::{Draft, Undecided};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::project_rules;
-use crate::service::{ServiceRecord, ServiceVerb, VersionNote};
-use crate::state::{State, check_release_names};
-use crate::time::MonoMs;
 
 /// Most characters of the reason why a release failed.
 const WHY_MAX: usize = 500;

@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::resources::{Allocation, Demand};
+use zlayer_core::rollout::Stage;
+
 use super::round::{HeldLane, Round, Waiter};
-use crate::placement::{Allocation, Demand, Fleet};
+use crate::placement::Fleet;
 use crate::reconcile::{QueuePosition, Reservations};
-use crate::rollout::Stage;
 
 /// Longest time for which later runs wait for a stopping lane, milliseconds. One that hangs must not idle the node.
 const CLEARING_MS: u64 = 30_000;

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zlayer_core::job::{JobRecord, JobSpec};
+use zlayer_core::service::{Kind, ServiceRecord};
+use zlayer_core::time::UnixMs;
+use zlayer_core::usage::Account;
+
 use super::line::{Key, Line, Queued};
-use crate::job::{JobRecord, JobSpec};
 use crate::reconcile::{Change, View};
 use crate::scheduling::memory::ServiceMemory;
-use crate::service::{Kind, ServiceRecord};
-use crate::sharing::Account;
-use crate::time::UnixMs;
 
 /// The priority of a run, the highest first; none for a service.
 pub(super) type Priority = Option<Reverse<i32>>;

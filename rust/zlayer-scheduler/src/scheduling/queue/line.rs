@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use crate::placement::Demand;
-use crate::record::NodeId;
-use crate::sharing::{Account, Age};
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Demand;
+use zlayer_core::usage::Account;
+
+use crate::sharing::Age;
 
 /// Groups of a line; entries with further demands are looked at one by one. Chosen: the steps of a large workflow.
 const GROUPS_MAX: usize = 64;
@@ -141,7 +143,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::time::UnixMs;
+    use zlayer_core::time::UnixMs;
 
     fn key(number: u64) -> Key {
         ((UnixMs(number), number, 1), "job".into())

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::Serialize;
+use zlayer_core::project::Quota;
+use zlayer_core::resources::Amounts;
+use zlayer_core::usage::Account;
 
 use super::line::Queued;
 use super::round::Round;
-use crate::placement::Amounts;
-use crate::project::Quota;
-use crate::sharing::Account;
 
 /// An entry of the queue, with its place.
 #[derive(Debug, Clone, Copy)]

@@ -8,10 +8,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Allocation;
+
 use super::round::{HeldLane, Round, Waiter};
-use crate::placement::{Allocation, Avoid, Fleet};
+use crate::placement::{Avoid, Fleet};
 use crate::reconcile::{PlanBug, Reservations};
-use crate::record::NodeId;
 use crate::sharing::Allowances;
 
 /// Time for which a lane runs before it can be preempted, milliseconds. Chosen: a program has set up its signal handlers by then.

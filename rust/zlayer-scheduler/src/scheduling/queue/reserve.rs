@@ -10,13 +10,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_core::record::NodeId;
+use zlayer_core::usage::Account;
+
 use super::clearing::Place;
 use super::line::{Line, Queued, Rest};
 use super::round::{HeldLane, Round, Waiter, held_lanes};
 use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
-use crate::record::NodeId;
-use crate::sharing::{Account, Allowances, Turns};
+use crate::sharing::{Allowances, Turns};
 
 /// Demands that are remembered as not fitting, and waiting runs for which any lane closes. Chosen: each is compared with many.
 const COMPARED_MAX: usize = 16;

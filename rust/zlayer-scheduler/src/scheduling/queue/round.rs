@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::job::JobRecord;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Allocation;
+use zlayer_core::service::{ServiceRecord, Spec};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_core::usage::Holder;
+
 use super::index::Queue;
 use super::line::Queued;
-use crate::job::JobRecord;
-use crate::placement::{Allocation, Avoid, Fleet};
+use crate::placement::{Avoid, Fleet};
 use crate::reconcile::{PlanBug, QueuePosition, View};
-use crate::record::NodeId;
 use crate::scheduling::memory::ServiceMemory;
-use crate::service::{ServiceRecord, Spec};
-use crate::sharing::{Holder, Turns};
-use crate::state::State;
-use crate::time::{MonoMs, UnixMs};
+use crate::sharing::Turns;
 
 /// Least and most time that a lane is charged in advance, milliseconds; between them, as long as the longest tasks take. A lane
 /// changes hands about that often, and the upper limit keeps the shares within a few percent.

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
+use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::{Order, Phase};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep};
 

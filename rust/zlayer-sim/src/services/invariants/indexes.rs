@@ -3,7 +3,7 @@
 //! A kept tally is dropped by the same notice that makes its service due. So a stale one also shows a change that no look follows.
 
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{Tallies, Tally};
+use zlayer_scheduler::verdict::{Tallies, Tally};
 
 use super::invariant::{CheckResult, Invariant, Moment};
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::Planner;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
 use zlayer_core::state::{RESUME_MARGIN, State};
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_scheduler::scheduling::Planner;
 
 use super::super::host::Host;
 use super::super::jobs::TaskFact;

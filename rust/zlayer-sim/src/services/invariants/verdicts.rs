@@ -7,12 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{Intent, Kind, ServiceRecord};
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{ClusterFacts, HealthState, NodeFacts, ServiceFacts, Survey, Verdict};
+use zlayer_scheduler::verdict::{
+    ClusterFacts, HealthState, NodeFacts, ServiceFacts, Survey, Verdict,
+};
 
 use super::convergence::is_settled;
 use super::invariant::{CheckResult, Invariant, Moment};

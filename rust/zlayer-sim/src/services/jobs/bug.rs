@@ -1,7 +1,7 @@
 //! Bugs that can be planted in the handling of jobs, to show that the invariants detect them.
 
 #[cfg(feature = "planted-bugs")]
-use zlayer_core::reconcile::PlanBug;
+use zlayer_scheduler::reconcile::PlanBug;
 
 /// One deliberate bug. Those of the leader's decisions need the feature `planted-bugs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::job::{self, TaskEnd, TaskOutcome};
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Spec;
 
 use super::bug::JobBug;

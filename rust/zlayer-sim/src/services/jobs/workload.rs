@@ -2,9 +2,9 @@
 
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::job::{HISTORY_LEVEL, JobStep, TaskEnd};
-use zlayer_core::scheduling::Planner;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_scheduler::scheduling::Planner;
 
 use super::bug::JobBug;
 use super::specs::{self, CLOCK_OFF_MS};

@@ -6,12 +6,12 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::MAX;
 use zlayer_core::job::JobSpec;
 use zlayer_core::project::{ProjectRecord, Quota};
-#[cfg(feature = "planted-bugs")]
-use zlayer_core::reconcile::PlanBug;
 use zlayer_core::record::{Inventory, Liveness, NodeId};
-use zlayer_core::scheduling::{Decision, Planner, ServiceRequest, Undecided};
 use zlayer_core::service::{Run, ServiceVerb, Spec};
 use zlayer_core::time::{MonoMs, UnixMs};
+#[cfg(feature = "planted-bugs")]
+use zlayer_scheduler::reconcile::PlanBug;
+use zlayer_scheduler::scheduling::{Decision, Planner, ServiceRequest, Undecided};
 
 use super::invariants::{Checked, Truth};
 use super::worker::Worker;

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::project::{project_of, sibling};
-use zlayer_core::scheduling::MIN_RUN_MS;
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::MIN_RUN_MS;
 
 use super::worker::Process;
 use crate::Ms;

@@ -18,7 +18,7 @@ mod worker;
 use std::fmt;
 
 #[cfg(feature = "planted-bugs")]
-use zlayer_core::reconcile::PlanBug;
+use zlayer_scheduler::reconcile::PlanBug;
 
 use super::failure::ServiceFailure;
 use crate::rng::{SimRng, Stream};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 
 use crate::Ms;
 use crate::services::jobs::{Lane, TaskFact};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zlayer_core::desired::{DesiredState, ItemKey};
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::NodeReport;
+use zlayer_scheduler::scheduling::NodeReport;
 
 use crate::Ms;
 use crate::rng::SimRng;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::command::Command;
-use zlayer_core::peer_view::{PeerView, StaticRules};
 use zlayer_core::record::{Liveness, NodeId};
-use zlayer_core::scheduling::Planner;
+use zlayer_core::servers::peer_view::{PeerView, StaticRules};
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::Planner;
 
 use super::bug::StaticBug;
 use super::network::Health;

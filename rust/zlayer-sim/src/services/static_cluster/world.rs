@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use zlayer_core::command::{Command, DeclaredNode, Outcome};
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
 use zlayer_core::record::{Labels, NodeId};
-use zlayer_core::scheduling::{Decision, NodeReport, Undecided};
 use zlayer_core::state::desired_key_of;
+use zlayer_scheduler::scheduling::{Decision, NodeReport, Undecided};
 
 use super::bug::StaticBug;
 use super::invariants::agreement::Agreement;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use zlayer_core::placement::{Demand, Fleet, Node};
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::Demand;
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
+use zlayer_scheduler::placement::{Fleet, Node};
 
 use super::scenario::Scenario;
 use crate::services::invariants::CheckResult;

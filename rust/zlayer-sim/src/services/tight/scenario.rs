@@ -1,7 +1,8 @@
 //! The fleet of a seed, its service, and the changes that are made.
 
-use zlayer_core::placement::{Demand, Device, DeviceDemand, PortDemand};
+use zlayer_core::record::Device;
 use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::resources::{Demand, DeviceDemand, PortDemand};
 use zlayer_core::rollout::UpdatePolicy;
 use zlayer_core::service::{Run, Spec};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 
 use super::scenario::Trouble;
 use crate::Ms;

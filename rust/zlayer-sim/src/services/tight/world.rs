@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use zlayer_core::command::{Command, Outcome};
-#[cfg(feature = "planted-bugs")]
-use zlayer_core::reconcile::PlanBug;
 use zlayer_core::record::{Labels, Liveness, NodeId};
 use zlayer_core::rollout::Phase;
-use zlayer_core::scheduling::{Draft, NodeReport, Planner, ServiceRequest};
 use zlayer_core::service::{ReplicaRecord, ServiceRecord, ServiceVerb};
 use zlayer_core::time::MonoMs;
+#[cfg(feature = "planted-bugs")]
+use zlayer_scheduler::reconcile::PlanBug;
+use zlayer_scheduler::scheduling::{Draft, NodeReport, Planner, ServiceRequest};
 
 use super::invariants;
 use super::scenario::{Scenario, Trouble, Verb, ZONE};

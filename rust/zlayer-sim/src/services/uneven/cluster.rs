@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::command::{Command, Outcome};
-#[cfg(feature = "planted-bugs")]
-use zlayer_core::reconcile::PlanBug;
 use zlayer_core::record::{Inventory, Liveness, NodeId};
-use zlayer_core::scheduling::{Decision, NodeReport, Planner, ServiceRequest};
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
+#[cfg(feature = "planted-bugs")]
+use zlayer_scheduler::reconcile::PlanBug;
+use zlayer_scheduler::scheduling::{Decision, NodeReport, Planner, ServiceRequest};
 
 use super::worker::{Fault, Worker};
 use crate::Ms;

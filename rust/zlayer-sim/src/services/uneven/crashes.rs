@@ -7,8 +7,8 @@
 //! * `flapping`: a fault that follows a slot moves it only a few times, and a fault of all nodes does not move it.
 //! * `recovery`: a service comes up without an operator once its database does.
 
-use zlayer_core::placement::{Affinity, PortDemand};
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{ReplicaRecord, Run, ServiceRecord, Spec};
 

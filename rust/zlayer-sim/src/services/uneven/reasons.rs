@@ -7,11 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_core::placement::{Demand, Device, DeviceDemand, PlacementReason, PortDemand};
+use zlayer_core::record::Device;
 use zlayer_core::record::{Inventory, NodeId};
-use zlayer_core::scheduling::{Obstacle, Wanted};
+use zlayer_core::resources::{Demand, DeviceDemand, PortDemand};
 use zlayer_core::service::{Run, ServiceRecord, Spec};
 use zlayer_core::state::State;
+use zlayer_scheduler::placement::PlacementReason;
+use zlayer_scheduler::scheduling::{Obstacle, Wanted};
 
 use super::cluster::{Checked, Cluster};
 use crate::rng::SimRng;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use zlayer_core::application::{APPLICATIONS_LEVEL, ReleaseState};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::rollout::Phase;
-use zlayer_core::scheduling::{ApplicationRequest, ApplicationVerb, Declaration, Undecided};
 use zlayer_core::service::{Intent, Run, Spec, VersionNote};
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb, Declaration, Undecided};
 
 use super::cluster::{Checked, Cluster};
 use super::worker::Fault;

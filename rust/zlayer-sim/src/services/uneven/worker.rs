@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::assignment::Assignment;
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Restart;
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 
 use crate::Ms;
 use crate::rng::SimRng;

@@ -5,12 +5,12 @@ use std::fmt;
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Inventory, Liveness, NodeId};
-use zlayer_core::scheduling::{Decision, Planner, ServiceRequest};
 use zlayer_core::service::{
     DISK_RECORDS_LEVEL, Run, ServiceVerb, SlotVolumes, Spec, VOLUME_IDENTITY_LEVEL, Volume,
     VolumeChange,
 };
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_scheduler::scheduling::{Decision, Planner, ServiceRequest};
 
 use super::bug::VolumeBug;
 use super::machine::{Machine, SERVICE, SHARED, VOLUME};
@@ -217,10 +217,10 @@ impl Cluster {
         #[cfg(feature = "planted-bugs")]
         self.planner.plant(match self.bug {
             Some(VolumeBug::FoundIgnored) => {
-                Some(zlayer_core::reconcile::PlanBug::FoundVolumeIgnored)
+                Some(zlayer_scheduler::reconcile::PlanBug::FoundVolumeIgnored)
             }
             Some(VolumeBug::MadeForgotten) => {
-                Some(zlayer_core::reconcile::PlanBug::MadeVolumeForgotten)
+                Some(zlayer_scheduler::reconcile::PlanBug::MadeVolumeForgotten)
             }
             _ => None,
         });

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
-use zlayer_core::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use zlayer_core::service::{DiskVolume, SlotVolumes};
 use zlayer_core::state::State;
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 
 use super::bug::VolumeBug;
 use super::truth::{Checked, Content, EMPTY, Truth};

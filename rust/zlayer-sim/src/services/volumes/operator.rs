@@ -2,10 +2,10 @@
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Liveness, NodeId};
-use zlayer_core::scheduling::Wanted;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
-use zlayer_core::verdict::{HealthState, ServiceFacts};
+use zlayer_scheduler::scheduling::Wanted;
+use zlayer_scheduler::verdict::{HealthState, ServiceFacts};
 
 use super::bug::VolumeBug;
 use super::cluster::Cluster;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use crate::advice::{Advice, AdviceVerb};
 use crate::application::{ApplicationRecord, NewPart, Part, ReleaseState};
 use crate::command::Refusal;
-use crate::event_record::EventKind;
+use crate::events::record::EventKind;
 use crate::job::{JobRecord, JobVerb};
 use crate::level_range::FeatureLevel;
-use crate::qualified_name::{local_name, sibling};
+use crate::names::qualified::{local_name, sibling};
 use crate::rollout::{Phase, Rollout};
 use crate::service::{Intent, Kind, ServiceRecord, ServiceStep, ServiceVerb, Spec};
 use crate::state::commands::services::refusal;
@@ -58,11 +58,10 @@ impl State {
     }
 
     /// Refuse a verb for a single service that the return of a failing release would undo, or be confused by.
-    pub(crate) fn check_member(
-        &self,
-        service: &ServiceRecord,
-        verb: &ServiceVerb,
-    ) -> Result<(), Refusal> {
+    ///
+    /// # Errors
+    /// The refusal, which names the release.
+    pub fn check_member(&self, service: &ServiceRecord, verb: &ServiceVerb) -> Result<(), Refusal> {
         if let Some(app) = verb.application() {
             return self.check_not_foreign(service, &sibling(&service.name, app));
         }
@@ -87,7 +86,10 @@ impl State {
     }
 
     /// Return a service or job as it is once a release has declared it.
-    pub(crate) fn with_part(
+    ///
+    /// # Errors
+    /// The refusal, if the part's declaration is invalid for the existing service or job.
+    pub fn with_part(
         &self,
         app: &str,
         part: &NewPart,
@@ -173,7 +175,7 @@ impl State {
     }
 
     /// Do the same after a verb for a single service, if a release waits for that service.
-    pub(crate) fn resume_release(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
+    pub fn resume_release(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
         let is_started = !known.wants_replicas() && service.wants_replicas();
         let app = is_started.then(|| self.application_of(known)).flatten();
         if app.and_then(|app| app.open()?.part(local_name(&known.name))).is_some_and(Part::decides)
@@ -192,7 +194,7 @@ impl State {
     }
 
     /// Store a service or job that an application has changed, if it has. Its replicas are as they were.
-    pub(crate) fn put_member(&mut self, mut service: ServiceRecord, detail: &str) {
+    pub fn put_member(&mut self, mut service: ServiceRecord, detail: &str) {
         let before = self.service(&service.name).cloned();
         if before.as_deref() == Some(&service) {
             return;
@@ -225,7 +227,7 @@ impl ServiceRecord {
     }
 
     /// Return the verb that removes it.
-    pub(crate) fn removal(&self) -> ServiceVerb {
+    pub fn removal(&self) -> ServiceVerb {
         if self.job.is_some() { ServiceVerb::Job(JobVerb::Remove) } else { ServiceVerb::Remove }
     }
 }

@@ -8,18 +8,21 @@ use std::sync::Arc;
 
 use crate::command::Refusal;
 use crate::level_range::FeatureLevel;
-use crate::needs::{Bound, Needs, WaitingVersion};
-use crate::qualified_name::{local_name, sibling};
+use crate::names::qualified::{local_name, sibling};
 use crate::service::{ServiceRecord, ServiceVerb};
 use crate::state::commands::routes::check_path;
 use crate::state::control_state::State;
+use crate::workload::needs::{Bound, Needs, WaitingVersion};
 
 /// Level from which on a release may move a route.
 const ROUTE_MOVES_LEVEL: FeatureLevel = 7;
 
 impl State {
     /// Check the route of one service of a release. Who has its path is decided for the release as a whole.
-    pub(crate) fn check_routes_of_part(
+    ///
+    /// # Errors
+    /// The refusal, which names the route.
+    pub fn check_routes_of_part(
         &self,
         service: &ServiceRecord,
         verb: &ServiceVerb,

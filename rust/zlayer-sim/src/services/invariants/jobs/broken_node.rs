@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::{JobRecord, JobStep, TaskEnd};
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
 
 use crate::Ms;

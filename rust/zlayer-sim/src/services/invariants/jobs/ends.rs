@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::job::RunRecord;
-use zlayer_core::placement::{PlacementReason, ServiceId};
-use zlayer_core::reconcile::QueuePosition;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::MonoMs;
+use zlayer_scheduler::placement::PlacementReason;
+use zlayer_scheduler::reconcile::QueuePosition;
 
 use crate::Ms;
 use crate::services::invariants::convergence::is_settled;

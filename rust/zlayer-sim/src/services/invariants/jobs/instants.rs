@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::job::JobRecord;
-use zlayer_core::placement::ServiceId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Intent;
 
 use crate::Ms;

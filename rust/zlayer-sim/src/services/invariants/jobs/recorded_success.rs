@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::job::RunRecord;
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 
 use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};

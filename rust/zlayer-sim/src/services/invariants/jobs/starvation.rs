@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 
 use zlayer_core::job::{JobSpec, RunRecord};
-use zlayer_core::placement::ServiceId;
 use zlayer_core::record::{Liveness, NodeId};
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 
 use crate::Ms;

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use zlayer_core::lease::{Expired, LeaseError, LeaseHandle, LeaseSlots, LeaseTable};
-use zlayer_core::time::MonoMs;
+use zlayer_lease::lease::{Expired, LeaseError, LeaseHandle, LeaseSlots, LeaseTable};
+use zlayer_lease::time::MonoMs;
 
 const RENEWERS: usize = 3;
 /// Leases at any time. Few, so that renewals and expiries meet at the same words.

@@ -6,9 +6,9 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use proptest::prelude::*;
-use zlayer_core::pacing::Pacer;
-use zlayer_core::time::MonoMs;
-use zlayer_core::ttl::AdaptiveTtlConfig;
+use zlayer_lease::pacing::Pacer;
+use zlayer_lease::time::MonoMs;
+use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 const SECOND: u64 = 1_000;
 

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use zlayer_core::lease::{Expired, LeaseError, LeaseHandle, LeaseTable};
-use zlayer_core::time::MonoMs;
+use zlayer_lease::lease::{Expired, LeaseError, LeaseHandle, LeaseTable};
+use zlayer_lease::time::MonoMs;
 
 const CAPACITY: u32 = 3_000;
 

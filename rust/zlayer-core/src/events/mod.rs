@@ -1,0 +1,5 @@
+//! The cluster's events, and the incidents that workers cause.
+
+pub mod incident;
+pub mod record;
+pub mod released_texts;

@@ -1,0 +1,4 @@
+//! The rules for names and labels, and names that are qualified by a project.
+
+pub mod labels;
+pub mod qualified;

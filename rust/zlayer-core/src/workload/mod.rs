@@ -1,0 +1,4 @@
+//! Types that services and jobs share.
+
+pub mod needs;
+pub(crate) mod stop_cause;
