@@ -13,9 +13,9 @@ from zlayer_native.errors import REFUSALS, CoreStopped, Overloaded, Refused
 from zlayer_native.node.enroll.rpc_status import status_for
 
 NAMES = load("names")
-COMMAND, RECORD = "zlayer-core/src/command.rs", "zlayer-core/src/record.rs"
+COMMAND, RECORD = "zlayer-core/src/command/mod.rs", "zlayer-core/src/record/mod.rs"
 OUTCOME, REFUSAL = "zlayer-core/src/command/outcome.rs", "zlayer-core/src/command/refusal.rs"
-EVENT = "zlayer-core/src/event_record.rs"
+EVENT = "zlayer-core/src/events/record.rs"
 
 #: Refusals of commands that no machine causes by joining.
 OPERATORS_ONLY = {

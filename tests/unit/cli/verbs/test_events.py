@@ -113,7 +113,7 @@ def test_every_kind_of_the_core_can_be_asked_for() -> None:
     import re
     from pathlib import Path
 
-    source = (Path(__file__).parents[4] / "rust/zlayer-core/src/event_record.rs").read_text()
+    source = (Path(__file__).parents[4] / "rust/zlayer-core/src/events/record.rs").read_text()
     body = source.partition("pub enum EventKind {")[2].partition("\n}")[0]
     names = re.findall(r"^    ([A-Z]\w+),", body, re.MULTILINE)
     snakes = [re.sub(r"(?<!^)(?=[A-Z])", "_", name).lower() for name in names]
