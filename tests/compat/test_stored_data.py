@@ -18,9 +18,9 @@ import pytest
 import zlayer_native
 from tests.builds import RECORDED, RELEASES, TODAY
 from tests.compat.record import STORED
-from tests.compat.stored import applications, guard, samples, team
+from tests.compat.stored import applications, guard, raft_log, samples, slurm, team
 from tests.compat.stored.site import READ_S, Site, address, differences, flat, site
-from tests.compat.stored.write import unpack
+from tests.compat.stored.write import BEFORE_0_4, unpack
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.requirements import require
@@ -120,6 +120,8 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
         check_team(opened)
     if "applications" in opened.written:
         applications.check(opened.site, opened.written["applications"])
+    if "slurm" in opened.written:
+        slurm.check(opened.site, opened.written["slurm"])
     eventually(
         lambda: (
             opened.site.get("first", f"cluster/nodes/{node['id']}")["profile"]["version"]
@@ -212,6 +214,13 @@ def test_credentials_work(opened: Opened) -> None:
         assert status["cluster_id"] == opened.site.get("first", "status")["cluster_id"]
     if (root / "client").exists():
         assert opened.site.run("-c", samples.CLIENT) == "kept\n"
+
+
+@pytest.mark.parametrize("commit", sorted({*RELEASES} - BEFORE_0_4))
+@pytest.mark.parametrize("folder", raft_log.FOLDERS)
+def test_a_raft_log_has_its_vote_and_entries(commit: str, folder: str, tmp_path: Path) -> None:
+    unpack(RECORDED / commit / STORED, tmp_path / "data")
+    raft_log.check(tmp_path / "data" / folder)
 
 
 @pytest.mark.parametrize("commit", [each for each in RELEASES if each != "2d6d296"])  # No guard.

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.compat.stored.site import Site, address
+from tests.compat.stored.site import Site
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 
@@ -40,7 +40,7 @@ exit $((SEED + $1))
 """
 
 #: A script can depend only on a number.
-_CHECKPOINTED = "7"
+CHECKPOINTED = "7"
 _UPLOAD, _NOTES = "a customer's picture", "what the task left"
 
 
@@ -49,21 +49,21 @@ def write(running: Site) -> dict[str, Any]:
     (running.root / "work/store.yaml").write_text(_APPLICATION)
     for tag in ("first", "second"):
         release = ("--app", "store", "--var", f"tag={tag}", "--message", tag)
-        _zlayerd(running, "apply", "-f", "work/store.yaml", *release, "--wait")
+        running.as_admin("apply", "-f", "work/store.yaml", *release, "--wait")
     _in_replica(running, "storefront", f'echo "{_UPLOAD}" > "$VOLUME_UPLOADS/picture"')
-    _zlayerd(running, "volume", "export", "uploads", "--file", "uploads.tar")
+    running.as_admin("volume", "export", "uploads", "--file", "uploads.tar")
 
     _apply_job(running, "notes", f"echo {_NOTES} > notes.txt", artifact="./app")
-    _zlayerd(running, "job", "wait", "notes")
-    _apply_job(running, _CHECKPOINTED, _STEPS, retries=3, checkpoint=["step"])
+    running.as_admin("job", "wait", "notes")
+    _apply_job(running, CHECKPOINTED, _STEPS, retries=3, checkpoint=["step"])
     eventually(
-        lambda: "waiting" in _log_of(running, _CHECKPOINTED),
+        lambda: "waiting" in _log_of(running, CHECKPOINTED),
         within=LONG_PATIENCE,
         what="the second attempt has started from the checkpoint",
     )
     (running.root / "work/waiting.sbatch").write_text(_SCRIPT)
-    script = (f"--dependency=afterok:{_CHECKPOINTED}", "work/waiting.sbatch", "2")
-    number = _zlayerd(running, "sbatch", "--parsable", *script).strip()
+    script = (f"--dependency=afterok:{CHECKPOINTED}", "work/waiting.sbatch", "2")
+    number = running.as_admin("sbatch", "--parsable", *script).strip()
     return {"script": number, "root": str(running.root)}
 
 
@@ -75,7 +75,7 @@ def relocate(root: Path, written: dict[str, Any]) -> None:
 
 def check(running: Site, written: dict[str, Any]) -> None:
     """Asserts that a later release, with its worker connected, goes on from all of it."""
-    _zlayerd(running, "cp", "notes.0:notes.txt", "notes.txt")
+    running.as_admin("cp", "notes.0:notes.txt", "notes.txt")
     assert (running.root / "notes.txt").read_text().strip() == _NOTES
 
     eventually(
@@ -83,20 +83,15 @@ def check(running: Site, written: dict[str, Any]) -> None:
         within=LONG_PATIENCE,
         what="the waiting script has run",
     )
-    assert "step of attempt 1" in _log_of(running, _CHECKPOINTED)
-    assert "code 42" in _zlayerd(running, "job", "ps", written["script"])
+    assert "step of attempt 1" in _log_of(running, CHECKPOINTED)
+    assert "code 42" in running.as_admin("job", "ps", written["script"])
 
-    _zlayerd(running, "app", "rollback", "store", "--wait")
+    running.as_admin("app", "rollback", "store", "--wait")
     assert _in_replica(running, "storefront", "echo $TAG") == "first"
     picture = '"$VOLUME_UPLOADS/picture"'
     assert _in_replica(running, "thumbnails", f"cat {picture} && rm {picture}") == _UPLOAD
-    _zlayerd(running, "volume", "import", "uploads", "--file", "uploads.tar", "--yes")
+    running.as_admin("volume", "import", "uploads", "--file", "uploads.tar", "--yes")
     assert _in_replica(running, "thumbnails", f"cat {picture}") == _UPLOAD
-
-
-def _zlayerd(running: Site, *args: str) -> str:
-    admin = {"ZLAYER_ADDR": address("first"), "ZLAYER_TOKEN_FILE": "first/admin.token"}
-    return running.zlayerd(*args, env=admin)
 
 
 def _log_of(running: Site, job: str) -> str:
@@ -109,10 +104,10 @@ def _in_replica(running: Site, service: str, script: str) -> str:
         within=LONG_PATIENCE,
         what=f"{service} serves",
     )
-    return _zlayerd(running, "exec", service, "--", "sh", "-c", script).strip()
+    return running.as_admin("exec", service, "--", "sh", "-c", script).strip()
 
 
 def _apply_job(running: Site, name: str, script: str, **keys: Any) -> None:
     keys |= {"name": name, "kind": "job", "select": "site=x", "exec": ["sh", "-c", script]}
     (running.root / f"work/{name}.json").write_text(json.dumps(keys))
-    _zlayerd(running, "job", "apply", "-f", f"work/{name}.json")
+    running.as_admin("job", "apply", "-f", f"work/{name}.json")

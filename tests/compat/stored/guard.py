@@ -70,6 +70,10 @@ state.update(lock=kept(lock), listener=kept(listener))
 (connection,), (replica,) = state["connections"], state["replicas"]
 connection["fd"] = kept(asker)
 replica.update(stdout=kept(child.stdout), stderr=kept(child.stderr), session=child.pid)
+if replica.get("start_report"):  # The end of this pipe says that the program has started.
+    report, unused = os.pipe2(os.O_NONBLOCK)
+    os.close(unused)
+    replica["start_report"] = report
 replica["replica"]["phase"]["pid"] = child.pid
 kept(answers), kept(child.stdin)  # The replica ends with the guard, which holds its input.
 memory = os.memfd_create("state", 0)

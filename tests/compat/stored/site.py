@@ -14,7 +14,7 @@ import os
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,7 @@ import httpx
 
 from tests.builds import Build
 from tests.cluster.support import wall_clock
-from tests.harness import Process, end_guards, eventually
+from tests.harness import Process, end_guards, eventually, placeable
 from tests.patience import LONG_PATIENCE
 from tests.ports import free_ports_for_replicas
 
@@ -72,11 +72,12 @@ class Site:
         self.processes: dict[str, Process] = {}
         self._client = httpx.Client(timeout=30)
 
-    def start(self, name: str, *args: str) -> Process:
-        """Starts a daemon on the data folder of this name."""
+    def start(self, name: str, *args: str, through: Sequence[str] = ()) -> Process:
+        """Starts a daemon on the data folder of this name; `through` wraps its command."""
         self.kill(name)
         args = (*args, "--data-dir", str(self.root / name))
-        self.processes[name] = Process(args, self.scratch / f"{name}.log", self.build.zlayerd)
+        program = [*through, *self.build.zlayerd]
+        self.processes[name] = Process(args, self.scratch / f"{name}.log", program)
         return self.processes[name]
 
     def start_server(self, name: str, *args: str) -> None:
@@ -90,12 +91,16 @@ class Site:
             args += ("--set", f"ca.passphrase_file={self.root / name}.passphrase")
         self.start(name, "server", *args)
 
-    def start_worker(self, name: str, *args: str, server: str = address("first", 1)) -> dict:
+    def start_worker(
+        self, name: str, *args: str, server: str = address("first", 1), through: Sequence[str] = ()
+    ) -> dict:
         """Starts a worker, and returns its node once it is connected."""
         if self.offers("services"):
             args += ("--set", f"services.ports={free_ports_for_replicas()}")
         (self.scratch / f"{name}.log").unlink(missing_ok=True)
-        worker = self.start(name, "worker", "--server", server, "--name", name, *args)
+        worker = self.start(
+            name, "worker", "--server", server, "--name", name, *args, through=through
+        )
 
         def connected() -> dict | None:
             assert worker.popen.poll() is None, worker.text()
@@ -117,6 +122,13 @@ class Site:
 
         eventually(has_all, within=LONG_PATIENCE, what=server.text)
 
+    def wait_placeable(self, *names: str) -> None:
+        eventually(
+            lambda: placeable(self.get("first", "cluster/nodes")["items"]) >= {*names},
+            within=LONG_PATIENCE,
+            what=f"{names} take replicas",
+        )
+
     def run(self, *args: str, stdin: str = "", env: dict[str, str] | None = None) -> str:
         """Runs the build's interpreter; returns its output."""
         command, env = [*self.build.python, *args], os.environ | (env or {})
@@ -128,6 +140,11 @@ class Site:
 
     def zlayerd(self, *args: str, stdin: str = "", env: dict[str, str] | None = None) -> str:
         return self.run("-m", "zlayer_native.cli", *args, stdin=stdin, env=env)
+
+    def as_admin(self, *args: str) -> str:
+        """Runs a command against the server `first`; returns its output."""
+        admin = {"ZLAYER_ADDR": address("first"), "ZLAYER_TOKEN_FILE": "first/admin.token"}
+        return self.zlayerd(*args, env=admin)
 
     def request(
         self, server: str, method: str, path: str, body: Any = None, secret: str = ""

@@ -11,13 +11,16 @@ from pathlib import Path
 from typing import Any
 
 from tests.builds import Build
-from tests.compat.stored import applications, guard, samples, team
+from tests.compat.stored import applications, guard, network, raft_log, samples, slurm, team
 from tests.compat.stored.site import WRITTEN_S, Site, address, flat, site
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 
 #: In the archive: what the release said that it had stored.
 WRITTEN = "written.json"
+
+#: The releases that have no `RaftLog`, private networks or `srun`.
+BEFORE_0_4 = {"2d6d296", "274068e", "a44bb0f0", "6179a854", "d1e3f06e"}
 
 #: What is kept of a guard's folder: the replicas' folders and volumes, kept files, and images.
 _USERS_DATA = {"work", "volumes-made", "kept", "leftovers", "images"}
@@ -29,7 +32,7 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
     root.mkdir(mode=0o700)
     for name, text in samples.SERVERS.items():
         (root / f"{name}.yaml").write_text(text)
-    with site(build, root, scratch, WRITTEN_S) as running:
+    with network.own_network(), site(build, root, scratch, WRITTEN_S) as running:
         running.start_server("first")
         running.wait("first")
         # The first release has none of services, clients, API tokens, contexts and sealed keys.
@@ -38,6 +41,8 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
         _cluster(running, written, is_later)
         for name in ("single", "static") if is_later else ("single",):
             _lone_server(running, name, written, is_later)
+        if raft_log.is_offered(running):
+            raft_log.write(running)
     if is_later:
         guard.write(build.guard(), root / "guard", scratch)
     if "next_run_ms" in written:
@@ -129,6 +134,12 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
         written["team"] = team.write(running)
     if running.offers("applications"):
         written["applications"] = applications.write(running)
+    if slurm.is_offered(running):
+        written["slurm"] = slurm.write(
+            running, _token(running, "pair", uses=2, labels=slurm.LABELS)
+        )
+    if network.is_offered(running):
+        written["network"] = network.write(running, _token(running, "net", labels=network.LABELS))
 
     running.kill("first")
     filled = _fill(running, "first", "joined")

@@ -40,6 +40,8 @@ def survey(
         address, identity = f"127.0.0.1:{cluster.worker_port}", folder / "c/worker/identity"
         facts += rpcs.served(paths, address, cluster.status()["cluster_id"], identity)
         for step in tour.STEPS:
+            if step == tour.REQUEUE:
+                visit.wait_for_running_task(tour.LONG_JOB["name"])
             facts += visit.request(step) if step[0].isupper() else visit.command(step)
         facts += documents.metrics(cluster.client.get("/metrics").text)
         if (described := cluster.client.get("/api/v1/openapi.json")).is_success:
@@ -59,6 +61,8 @@ class _Visit:
             "service": cluster.root / "web.json",
             "job": cluster.root / "shards.json",
             "database": cluster.root / "db.json",
+            "long-job": cluster.root / "long.json",
+            "networked": cluster.root / "shop.json",
             "archive": cluster.root / "db.tar",
             "token-file": cluster.root / "join.token",
             "url": cluster.url,
@@ -80,6 +84,8 @@ class _Visit:
         values["service"].write_text(json.dumps(tour.SERVICE))
         values["job"].write_text(json.dumps(tour.JOB))
         values["database"].write_text(json.dumps(tour.DATABASE))
+        values["long-job"].write_text(json.dumps(tour.LONG_JOB))
+        values["networked"].write_text(json.dumps(tour.NETWORKED))
         with tarfile.open(values["archive"], "w") as archive:
             archive.add(values["database"], "rows")
         runs_web = ["--label", "gpu=a100"]
@@ -96,6 +102,15 @@ class _Visit:
         worker.terminate()
         cluster.wait_states({"c": "Left"}, within=LONG_PATIENCE)
         values |= {name: node["id"] for name, node in cluster.nodes().items()}
+
+    def wait_for_running_task(self, job: str) -> None:
+        """Waits until a job has a running task, unless the build has no jobs."""
+
+        def is_running() -> bool:
+            response = self._cluster.client.get(f"/api/v1/jobs/{job}")
+            return not response.is_success or response.json()["run"]["running"] > 0
+
+        eventually(is_running, within=LONG_PATIENCE, what=f"a task of {job} runs")
 
     def command(self, step: str) -> Facts:
         env = {

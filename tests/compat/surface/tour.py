@@ -34,6 +34,29 @@ DATABASE = {
     "update": {"healthy_for": "0s"},
 }
 
+#: It runs until it is cancelled.
+LONG_JOB = {
+    "name": "long",
+    "kind": "job",
+    "count": 2,
+    "select": "gpu=a100",
+    "exec": ["sleep", "600"],
+}
+
+#: The step that needs a running task of that job.
+REQUEUE = "job requeue long"
+
+#: No node matches, so no worker changes the network of the machine that runs the survey.
+NETWORKED = {
+    "name": "shop",
+    "sandbox": True,
+    "exec": ["sleep", "600"],
+    "select": "gpu=none",
+    "network": "shop",
+    "aliases": ["store"],
+    "publish": ["127.0.0.1:8080:80"],
+}
+
 #: A step in capitals is a request: method, path, body. The others get `-o json` from `zlayerd`.
 STEPS = """
 version
@@ -102,14 +125,25 @@ job ls
 job ls shards
 job ps shards
 job wait shards
+GET /api/v1/jobs?tasks=true
 job logs shards 0
 job trigger shards --wait
 job cancel shards
 GET /api/v1/artifacts
 job rm shards --yes --wait
 secret rm password
+job apply -f <long-job>
+job requeue long
+job cancel long --task 1
+job cancel long --now --wait
+job rm --ended --yes --wait
+service apply -f <networked>
+service inspect shop
+service ps shop --why
+service rm shop --yes --wait
 project create lab --quota cpu=8 --weight 2 --max-priority 5
 project update lab --weight 3
+project update lab --hard-limits --preemptible
 project ls
 project inspect lab
 api-token create ada --scope operate --project lab
@@ -138,6 +172,7 @@ apply -f <service> --app shop --message first --wait
 apply -f <service> -f <database> --app shop --wait
 app ls
 app status shop
+app logs shop
 GET /api/v1/applications
 GET /api/v1/applications/shop
 app rollback shop --to 1 --wait
@@ -156,6 +191,11 @@ node ls --status Ready
 node ls -l gpu=a100
 node ls --label gpu=a100
 node inspect a
+node drain a --dry-run
+POST /api/v1/cluster/drain-preview {"nodes":[<a>]}
+POST /api/v1/cluster/nodes/<a>/choose {"machine":"current"}
+node drain b --keep-serving
+node undrain b
 node drain b
 node undrain b
 node cordon b
