@@ -87,7 +87,7 @@ def _wait_room(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
     def have_room() -> bool:
         _check_load(swarm)
         reasons = cluster.change("PUT", _SERVICE, nowhere, dry_run=True)["reasons"]
-        return any(one["reason"] == "label" and one["nodes"] == workers for one in reasons)
+        return any(reason["reason"] == "label" and reason["nodes"] == workers for reason in reasons)
 
     wait_until(have_room, _READY_SECS, "every worker to have room for replicas", _READY_LOOK_SECS)
 

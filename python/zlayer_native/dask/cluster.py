@@ -153,7 +153,7 @@ class ZlayerCluster(SpecCluster):
         waiting = start(super()._wait_for_workers(n_workers, timeout))
         try:
             while not (await asyncio.wait([waiting], timeout=0.2))[0]:
-                failures = [one.failure for one in self.workers.values() if one.failure]
+                failures = [worker.failure for worker in self.workers.values() if worker.failure]
                 if failures and len(self.plan) - len(failures) < n_workers:
                     raise failures[0]
             await waiting

@@ -114,7 +114,7 @@ class DaskJobs:
 
     async def failure_of(self, job: JobView, run: JobRun) -> JobFailed:
         """Return the error for a run that has ended, with its last output."""
-        lines = [f"{job.name} {run.state}", *(one.text for one in job.failures)]
+        lines = [f"{job.name} {run.state}", *(failure.text for failure in job.failures)]
         with contextlib.suppress(ZLayerError):
             lines += [line.text async for line in self.cluster.jobs.logs(job.name, tail=20)]
         return JobFailed("\n".join(lines), run=run.run, state=run.state)
@@ -127,7 +127,9 @@ class DaskJobs:
             return job
         is_late = cluster_clock.now() - run.created_ms / 1000 > _QUIET_SECS
         # A task counts as running while its node tries again and again to prepare it.
-        faults = (one["detail"] for one in shown["lanes"] if one["detail"].startswith(NODE_FAULT))
+        faults = (
+            lane["detail"] for lane in shown["lanes"] if lane["detail"].startswith(NODE_FAULT)
+        )
         reason = next(faults, None) if run.running else run.message
         if is_late and reason and (kind := re.sub(r"[\d.]+", "", reason)) not in self._reasons:
             self._reasons.add(kind)
@@ -235,7 +237,7 @@ class WorkerJob(ProcessInterface):
         self._judged_ms = run.ended_ms
         has_joined, self.has_joined = self.has_joined, False
         self._has_ever_joined |= has_joined
-        is_timed_out = any(one.exit_code == _TIMED_OUT for one in job.failures)
+        is_timed_out = any(failure.exit_code == _TIMED_OUT for failure in job.failures)
         has_worked = has_joined and (is_timed_out or run.busy_ms >= _EARLY_SECS * 1000)
         self._early_ends = 0 if has_worked else self._early_ends + 1
         is_broken = run.state == "failed" and not (self._has_ever_joined or is_timed_out)

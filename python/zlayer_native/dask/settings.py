@@ -44,6 +44,6 @@ def _changed(
             if json.dumps(value) != json.dumps(defaults.get(key)) or key not in defaults:
                 found[key] = value
         except (TypeError, ValueError):
-            why = f"the setting {'.'.join(path)} is not JSON data, so the workers do not get it"
-            warnings.warn(why, stacklevel=2)
+            reason = f"the setting {'.'.join(path)} is not JSON data, so the workers do not get it"
+            warnings.warn(reason, stacklevel=2)
     return found

@@ -46,7 +46,7 @@ def zlayer_cluster(request: pytest.FixtureRequest) -> Iterator[TemporaryCluster]
     for marker in reversed(list(request.node.iter_markers("zlayer_cluster"))):
         if wrong := [
             *map(repr, marker.args),
-            *(one for one in marker.kwargs if one not in _OPTIONS),
+            *(kwarg for kwarg in marker.kwargs if kwarg not in _OPTIONS),
         ]:
             pytest.fail(
                 f"@pytest.mark.zlayer_cluster: unexpected {', '.join(wrong)}; it takes the keywords"
@@ -66,7 +66,9 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if call.excinfo.errisinstance((pytest.skip.Exception, pytest.xfail.Exception)):
         return
     values = (getattr(item, "funcargs", None) or {}).values()
-    for cluster in dict.fromkeys(one for one in values if isinstance(one, module.TemporaryCluster)):
+    for cluster in dict.fromkeys(
+        value for value in values if isinstance(value, module.TemporaryCluster)
+    ):
         for name, text in cluster.logs().items():
             item.add_report_section(call.when, f"zlayer {name}", text)
 

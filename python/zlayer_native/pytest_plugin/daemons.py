@@ -101,4 +101,6 @@ class Daemons:
 
     def incarnation(self, worker: str) -> int:
         """Return the number of the worker's process that the cluster last heard of."""
-        return next((int(one["incarnation"]) for one in self.nodes() if one["name"] == worker), 0)
+        return next(
+            (int(node["incarnation"]) for node in self.nodes() if node["name"] == worker), 0
+        )

@@ -53,7 +53,7 @@ def is_application(path: str | os.PathLike[str]) -> bool:
         sources = Sources([os.fspath(path)], {}, [])
     except ConfigError:
         return False
-    found = (one.data for one in sources.documents)
+    found = (document.data for document in sources.documents)
     return bool(sources.skipped) or any(one.get("kind") == "job" or "needs" in one for one in found)
 
 

@@ -19,7 +19,9 @@ def folder_id(folder: Path) -> str:
     So the clones of a repository agree, if their top folders have the same name.
     """
     folder = folder.resolve()
-    top = next((one for one in (folder, *folder.parents) if os.path.lexists(one / ".git")), None)
+    top = next(
+        (parent for parent in (folder, *folder.parents) if os.path.lexists(parent / ".git")), None
+    )
     place = (top.name, *folder.relative_to(top).parts) if top else (platform.node(), *folder.parts)
     return hashlib.sha256(os.fsencode("\0".join(place))).hexdigest()[:16]
 

@@ -70,7 +70,7 @@ class Document(NamedTuple):
         except ValueError as error:
             problems = [ConfigProblem(("env_file",), str(error))]
         place = Layer(self.data, self.places).origin_of
-        return [dataclasses.replace(one, origin=place(one.path)) for one in problems]
+        return [dataclasses.replace(problem, origin=place(problem.path)) for problem in problems]
 
 
 def name_of(path: str) -> str:

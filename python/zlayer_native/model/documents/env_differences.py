@@ -68,7 +68,7 @@ def _differences(line: EnvLine, given: Collection[str]) -> Iterator[str]:
         if "\\$" in escapes:
             yield "\\$, which keeps its backslash here: for a plain $, use single quotes"
             text = text.replace("\\$", "")
-        if any(one == "\\'" or one[2:] for one in escapes):
+        if any(escape == "\\'" or escape[2:] for escape in escapes):
             yield "\\' or an octal escape, which Compose reads otherwise: write the character"
     elif re.match(r"[^#]*\t#", line.written):
         yield "a # after a tab, which begins a comment here, but not in Compose: quote the value"

@@ -36,7 +36,7 @@ def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine
         return []
     names = given if isinstance(given, list) else [given]
     if len(names) > _FILES_MAX or not all(
-        isinstance(one, str) and one.isprintable() for one in names
+        isinstance(name, str) and name.isprintable() for name in names
     ):
         raise ValueError(f"got {shown(given)} (expected a path, or a list of up to {_FILES_MAX})")
     found: dict[str, str] = {}

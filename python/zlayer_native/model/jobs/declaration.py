@@ -218,13 +218,13 @@ class Job(Workload):
             told = f"all {self.count} tasks of a gang run at once, got {self.parallel}"
             yield ("parallel",), field_error(told, "no such key with gang", sibling="gang")
         if self.gang and self.network:
-            why = "the tasks of a gang reach each other on their nodes' network"
-            yield ("network",), field_error(why, "only one of them", sibling="gang")
+            reason = "the tasks of a gang reach each other on their nodes' network"
+            yield ("network",), field_error(reason, "only one of them", sibling="gang")
         if isinstance(self.each, str | tuple) and self.count != 1:
             yield ("count",), field_error("each sets the number of tasks", "only one of them")
         if self.checkpoint and self.workdir is not None:
-            why = "it would overwrite the files in workdir"
-            yield ("checkpoint",), field_error(why, "only one of them", sibling="workdir")
+            reason = "it would overwrite the files in workdir"
+            yield ("checkpoint",), field_error(reason, "only one of them", sibling="workdir")
         for key in ("needs_end", "needs_tasks"):
             for name in sorted(getattr(self, key).keys() - {*self.needs}):
                 yield (key, name), field_error(f"{name} is not in needs", "a name from needs")
@@ -236,8 +236,8 @@ class Job(Workload):
             told = "a job with a schedule would remove itself between two runs"
             yield ("temporary",), field_error(told, "only one of them")
         if self.keep_results_for is not None and not self.temporary:
-            why = "it is for a job with temporary: true"
-            yield ("keep_results_for",), field_error(why, "keep_for in its place")
+            reason = "it is for a job with temporary: true"
+            yield ("keep_results_for",), field_error(reason, "keep_for in its place")
 
     def _own_variables(self) -> tuple[str, ...]:
         given = ("TASK_INPUT",) * bool(self.each) + ("TASK_NEEDS",) * bool(self.needs)

@@ -25,8 +25,8 @@ def only_text(only: str | Iterable[int]) -> str:
     if (text := task_ranges.text_of(only)) is None:
         raise InvalidRequest(f"only: expected {FAILED!r}, or a list of indexes", code="invalid")
     if len(text) > CHARACTERS_MAX:
-        why = f"only: the list has more than {CHARACTERS_MAX} characters: use ranges, or failed"
-        raise InvalidRequest(why, code="invalid")
+        reason = f"only: the list has more than {CHARACTERS_MAX} characters: use ranges, or failed"
+        raise InvalidRequest(reason, code="invalid")
     if not re.fullmatch(PATTERN, text):
         raise InvalidRequest(f"only: expected {EXPECTED}, got {text[:80]!r}", code="invalid")
     return text

@@ -37,5 +37,5 @@ def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, 
 def joined(pages: Sequence[Any]) -> dict[str, Any]:
     """Return pages as one answer. An entry that has moved between them is listed once."""
     entries = (one for page in pages for one in page["items"])
-    items = {(one["project"], one["name"], one["run"]): one for one in entries}
+    items = {(entry["project"], entry["name"], entry["run"]): entry for entry in entries}
     return {**pages[-1], "items": [*items.values()]}

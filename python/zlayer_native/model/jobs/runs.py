@@ -40,8 +40,8 @@ def counts(run: Mapping[str, Any]) -> str:
 
 def progress(run: Mapping[str, Any]) -> str:
     """Describe a run: its state, its tasks, and why it waits or gave up."""
-    why = f": {run['message']}" if run["message"] else ""
-    return f"run {run['run']} {run['state']}, {counts(run)}{why}"
+    reason = f": {run['message']}" if run["message"] else ""
+    return f"run {run['run']} {run['state']}, {counts(run)}{reason}"
 
 
 def ranges_text(ranges: Sequence[Sequence[int]], count: int) -> str:

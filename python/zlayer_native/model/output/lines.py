@@ -118,7 +118,9 @@ class OutputLines:
     def take_blocks(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
         """As `take`, but the lines of one piece stay together, with line ends between them."""
         self._now = time.monotonic()
-        failing = dict.fromkeys((one["replica"], one["node_name"], one["text"]) for one in errors)
+        failing = dict.fromkeys(
+            (error["replica"], error["node_name"], error["text"]) for error in errors
+        )
         told, self._told = self._told, set(failing)
         for what in failing:
             if what not in told:

@@ -49,7 +49,9 @@ class OutputReader:
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
         """Return the wanted lines that have had no end for a while, unless more can be read."""
-        if self._last or any(one["position"] < (one["end"] or 0) for one in self._replicas):
+        if self._last or any(
+            replica["position"] < (replica["end"] or 0) for replica in self._replicas
+        ):
             return []
         return [*self._lines.take_waiting(is_wanted)]
 
@@ -63,7 +65,7 @@ class OutputReader:
                 yield block
             else:
                 texts = block["text"].rsplit("\n", tail)
-                self._last[block.get("fence")].extend({**block, "text": one} for one in texts)
+                self._last[block.get("fence")].extend({**block, "text": text} for text in texts)
         if self.is_at_end:
             yield from self._end_tail()
 
@@ -79,17 +81,17 @@ class OutputReader:
             return
         replicas = self._replicas = part["replicas"]
         self._ends = {
-            one["fence"]: end
-            for one in replicas
-            if (end := self._ends.get(one["fence"], one["end"])) is not None
+            replica["fence"]: end
+            for replica in replicas
+            if (end := self._ends.get(replica["fence"], replica["end"])) is not None
         }
-        behind = [one for one in replicas if self._is_behind(one)]
+        behind = [replica for replica in replicas if self._is_behind(replica)]
         self.is_at_end = all(one["failed"] for one in behind)
         self._has_failed = any(one["failed"] for one in behind)
-        self._has_gap |= any(one["gap"] for one in replicas)
-        for one in replicas:
-            if one["ended"]:
-                yield from self._lines.end_replica(one["fence"])
+        self._has_gap |= any(replica["gap"] for replica in replicas)
+        for replica in replicas:
+            if replica["ended"]:
+                yield from self._lines.end_replica(replica["fence"])
 
     def end(self) -> Iterator[Piece]:
         """Yield what has no end of line."""

@@ -107,7 +107,9 @@ class Contents:
             sizes[_top_of(entry.name)] += entry.size
         named: list[str] = []
         for top, size in sizes.most_common(_NAMED_MAX):
-            names = [one.name for one in self.entries if one.size and _top_of(one.name) == top]
+            names = [
+                entry.name for entry in self.entries if entry.size and _top_of(entry.name) == top
+            ]
             # As deep as it can be said: data/raw/ for a folder data/ that has nothing else.
             shared = posixpath.commonpath(names) if names else top.removesuffix("/")
             if not named or size * 100 >= self.size:
@@ -144,7 +146,11 @@ def pack(
         if source.is_dir():
             root = source.resolve()
             name, entries = FOLDER_NAME, _entries(root, warnings.setdefault)
-            kept = (one for one in entries if os.path.normpath(f"{root}/{one.name}") not in without)
+            kept = (
+                entry
+                for entry in entries
+                if os.path.normpath(f"{root}/{entry.name}") not in without
+            )
             entries = [*kept] or entries
             size = sum(map(_archived_size, entries)) + len(_END)
             chunks = functools.partial(_archive, root, entries)

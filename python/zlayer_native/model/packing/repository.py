@@ -81,15 +81,17 @@ def commit_of(folder: Path) -> str:
     """Return the commit of a folder's work tree, with `-dirty` if it differs; empty without one."""
     folder = folder.resolve()
     with contextlib.suppress(OSError, subprocess.SubprocessError, StopIteration):
-        top = str(next(one for one in (folder, *folder.parents) if (one / ".git").exists()))
+        top = str(
+            next(parent for parent in (folder, *folder.parents) if (parent / ".git").exists())
+        )
         # Comparing files would run the repository's filters.
         keys = git_lines(top, "config", "-z", "--list", "--name-only")
         off = [word for key in keys if key.startswith("filter.") for word in ("-c", f"{key}=")]
         if all(word.count("=") <= 1 for word in off):
             how = ("-z", "--porcelain=v2", "--branch", "--ignore-submodules=dirty")
             lines = git_lines(top, *off, "--no-optional-locks", "status", *how)
-            commit = next(one.split()[-1] for one in lines if one.startswith("# branch.oid "))
-            is_dirty = not all(one.startswith("# ") for one in lines)
+            commit = next(line.split()[-1] for line in lines if line.startswith("# branch.oid "))
+            is_dirty = not all(line.startswith("# ") for line in lines)
             return "" if commit == "(initial)" else commit + "-dirty" * is_dirty
     return ""
 
@@ -99,9 +101,9 @@ def is_true(setting: str) -> bool:
     return setting.lower() in ("", "true", "yes", "on", "1")
 
 
-def _without_git(top: str, why: str, knows_tracked: bool) -> str:
+def _without_git(top: str, reason: str, knows_tracked: bool) -> str:
     loss = "" if knows_tracked else ", also to tracked files"
-    return f"git did not list {top} ({why}); its ignore files are applied without it{loss}"
+    return f"git did not list {top} ({reason}); its ignore files are applied without it{loss}"
 
 
 def git_lines(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str]:

@@ -14,13 +14,16 @@ def done_in_ms(service: Mapping[str, Any]) -> int | None:
     if service["intent"] != "run":
         return 0 if service["intent"] == "stop" and not service["running"] else None
     replicas = service["replicas"]
-    is_changing = service.get("moving") or any(one["state"] == "stopping" for one in replicas)
+    is_changing = service.get("moving") or any(
+        replica["state"] == "stopping" for replica in replicas
+    )
     is_short = service["ready"] < service["wanted"] or service["pending"]
     if service["phase"] not in ("done", "rolled_back") or is_changing or is_short:
         return None
     left = [
-        (_RESTARTED_MS if one["restarts"] else _FIRST_RUN_MS) - int(one["since_ms_ago"] or 0)
-        for one in replicas
-        if one["state"] == "healthy" and service["waits"]
+        (_RESTARTED_MS if replica["restarts"] else _FIRST_RUN_MS)
+        - int(replica["since_ms_ago"] or 0)
+        for replica in replicas
+        if replica["state"] == "healthy" and service["waits"]
     ]
     return max([0, *left])

@@ -162,16 +162,19 @@ class Service(Workload):
 
     def _network_errors(self) -> Errors:
         if self.aliases and not self.network:
-            why = "they are names in a private network, and there is none"
-            yield ("aliases",), field_error(why, "network: NAME beside it")
+            reason = "they are names in a private network, and there is none"
+            yield ("aliases",), field_error(reason, "network: NAME beside it")
         if self.publish and not self.network:
-            why = "without a private network, the program listens on the node's ports itself"
-            yield ("publish",), field_error(why, "network: NAME beside it, or ports in its place")
+            reason = "without a private network, the program listens on the node's ports itself"
+            yield (
+                ("publish",),
+                field_error(reason, "network: NAME beside it, or ports in its place"),
+            )
         if self.name.lower() in map(str.lower, self.aliases):
             yield ("aliases",), field_error(f"{self.name} is the service's name", "other names")
         if self.network and self.name.lower() == "localhost":
-            why = "in a network, localhost is the replica itself"
-            yield ("name",), field_error(why, "another name")
+            reason = "in a network, localhost is the replica itself"
+            yield ("name",), field_error(reason, "another name")
 
     def _process_keys(self) -> Errors:
         """Yield an error for each key that only a service of processes can have."""

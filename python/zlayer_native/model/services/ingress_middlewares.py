@@ -49,8 +49,8 @@ def read_middlewares(path: Path) -> dict[str, Any]:
             raise ConfigError(f"{path}: {name}: expected one type with its settings, {_EXAMPLE}")
         # In this style, YAML itself has no braces side by side.
         if "{{" in yaml.safe_dump(definition, default_flow_style=False):
-            why = (
+            reason = (
                 "Traefik would run '{{' as a template: remove it, or use {secret: NAME} for a file"
             )
-            raise ConfigError(f"{path}: {name}: {why}")
+            raise ConfigError(f"{path}: {name}: {reason}")
     return found

@@ -70,8 +70,8 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
     if phase == "held":
         returns = "" if service["rollback_to"] is None else ", `rollback` returns"
         told = f"is held: `resume` continues it{returns}"
-    why = f": {service['message']}" if service["message"] else ""
-    return f"{service['name']} {told}{why}"
+    reason = f": {service['message']}" if service["message"] else ""
+    return f"{service['name']} {told}{reason}"
 
 
 def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
@@ -104,7 +104,9 @@ def awaited(service: Mapping[str, Any]) -> str:
         return "it is paused, `resume` continues it"
     serving = service.get("serving", service["ready"])
     told = service["message"] or f"{serving} of {service['wanted']} are ready"
-    if stopping := [one["name"] for one in service["replicas"] if one["state"] == "stopping"]:
+    if stopping := [
+        replica["name"] for replica in service["replicas"] if replica["state"] == "stopping"
+    ]:
         told = service["message"] or f"{stopping[0]} is still stopping"
     if troubled := in_trouble(service):
         told = f"{told}; {cause(troubled[0])}"

@@ -112,9 +112,11 @@ class ApplicationView(ApplicationSummary):
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ApplicationView:
         """Return the application that the core has described."""
-        members = ({**one, "verdict": Verdict.of(one)} for one in view["members"])
+        members = ({**member, "verdict": Verdict.of(member)} for member in view["members"])
         return cls(
             **vars(ApplicationSummary.of(view)),
             releases=tuple(map(Release.of, view["releases"])),
-            members=tuple(ApplicationMember(**of_view(ApplicationMember, one)) for one in members),
+            members=tuple(
+                ApplicationMember(**of_view(ApplicationMember, member)) for member in members
+            ),
         )

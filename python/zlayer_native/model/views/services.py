@@ -203,8 +203,8 @@ class ServiceView(ServiceSummary):
 
 def _version_of(view: Mapping[str, Any]) -> ServiceVersion:
     note = view.get("note") or {}
-    why = note.get("message", ""), note.get("commit", "")
-    return ServiceVersion(view["version"], view["at_ms"], view["by"], *why, view.get("proven"))
+    reason = note.get("message", ""), note.get("commit", "")
+    return ServiceVersion(view["version"], view["at_ms"], view["by"], *reason, view.get("proven"))
 
 
 def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
@@ -215,5 +215,5 @@ def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
     """Make reasons from the core's counts of them."""
-    named = ({"node_name": "", **one} for one in counts)  # An older leader gives no name.
+    named = ({"node_name": "", **count} for count in counts)  # An older leader gives no name.
     return tuple(PlacementReason(**of_view(PlacementReason, one)) for one in named)

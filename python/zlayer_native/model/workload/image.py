@@ -36,8 +36,8 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
     yield from _mount_errors(keys)
     if keys["image"] is None:
         if not keys["init"]:
-            why = "only the program of an image can be process 1"
-            yield ("init",), field_error(why, "image beside it")
+            reason = "only the program of an image can be process 1"
+            yield ("init",), field_error(reason, "image beside it")
         for key in filter(keys.get, ("args", "image_secret", "image_digests")):
             yield (key,), field_error("there is no image", "image beside it")
         if keys["pull"] != "always":
@@ -51,7 +51,10 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
     if keys["args"] and keys["exec"]:
         told = "exec replaces the image's entrypoint, and args are passed to it"
         yield ("args",), field_error(told, "only one of them", sibling="exec")
-    if not all(one.startswith(f"{keys['image']}@") for one in keys["image_digests"].values()):
+    if not all(
+        image_digest.startswith(f"{keys['image']}@")
+        for image_digest in keys["image_digests"].values()
+    ):
         told = f"they are not digests of {keys['image']}"
         yield ("image_digests",), field_error(told, "no such key, to have the tag looked up")
 
@@ -59,12 +62,15 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
 def _mount_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustomError]]:
     for name, volume in keys["volumes"].items():
         if volume.seed and (volume.host or not (volume.at and keys["image"])):
-            why = "it fills a named volume with the files that the image has at its path"
-            yield ("volumes", name, "seed"), field_error(why, "image and at with it, and no host")
+            reason = "it fills a named volume with the files that the image has at its path"
+            yield (
+                ("volumes", name, "seed"),
+                field_error(reason, "image and at with it, and no host"),
+            )
     for name, source in keys["files"].items():
         if "at" in source and not (keys["image"] or keys["sandbox"]):
-            why = "only a container can have a file at another path"
-            yield ("files", name, "at"), field_error(why, "image or sandbox with it")
+            reason = "only a container can have a file at another path"
+            yield ("files", name, "at"), field_error(reason, "image or sandbox with it")
 
 
 def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:

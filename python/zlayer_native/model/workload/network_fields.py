@@ -31,8 +31,8 @@ def _as_list(value: object) -> object:
 
 def _network_name(name: str) -> str:
     if name in ("host", "none"):
-        why = f"this would be a private network that is named {name}"
-        raise field_error(why, "another name; for the node's own network, leave the key out")
+        reason = f"this would be a private network that is named {name}"
+        raise field_error(reason, "another name; for the node's own network, leave the key out")
     return _not_localhost(name)
 
 

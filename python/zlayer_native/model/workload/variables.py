@@ -120,18 +120,20 @@ def addresses_used(service: Workload, need: str) -> set[str]:
 def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> str | None:
     """Warn of addresses in its texts that a need, declared as `needed`, does not give."""
     used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
-    given = [f"{_upper(need)}_{one}" for one in ("HOST", *map(port_variable, needed["ports"]))]
+    given = [f"{_upper(need)}_{port}" for port in ("HOST", *map(port_variable, needed["ports"]))]
     networks = needed.get("network", ())
     is_near = {*service.network} & ({networks} if isinstance(networks, str) else {*networks})
     if needed["kind"] == "job":
-        why = "is a job, and has no address"
+        reason = "is a job, and has no address"
     elif networks and not is_near:
-        why = f"is in a private network that this {service.noun} is not in: add it to `network`"
+        reason = f"is in a private network that this {service.noun} is not in: add it to `network`"
     elif (count := needed.get("replicas") or 1) > 1:
-        why = f"has {count} replicas, and gives new dependants no address; use a route or discovery"
+        reason = (
+            f"has {count} replicas, and gives new dependants no address; use a route or discovery"
+        )
     else:
-        used, why = used - {*given}, f"gives only {_listed(given)}"
-    return f"{_listed(sorted(used))}: {need} {why}" if used else None
+        used, reason = used - {*given}, f"gives only {_listed(given)}"
+    return f"{_listed(sorted(used))}: {need} {reason}" if used else None
 
 
 def _listed(names: Iterable[str]) -> str:

@@ -188,18 +188,21 @@ class Workload(Block):
                 told = "a job can't have a named volume of its own"
                 yield ("volumes", name), field_error(told, "shared: true, host: PATH, or outputs")
             if volume.shared and volume.host is not None:
-                why = "a path of the host is no shared volume"
-                yield ("volumes", name, "shared"), field_error(why, "either shared or host")
+                reason = "a path of the host is no shared volume"
+                yield ("volumes", name, "shared"), field_error(reason, "either shared or host")
             elif volume.shared and self.kind == "per_node":
-                why = "a shared volume is on one node, so a per_node service can't have it"
-                yield ("volumes", name, "shared"), field_error(why, "host: PATH, or kind: service")
+                reason = "a shared volume is on one node, so a per_node service can't have it"
+                yield (
+                    ("volumes", name, "shared"),
+                    field_error(reason, "host: PATH, or kind: service"),
+                )
             if volume.at is not None and not (self.image or self.sandbox):
                 told = "only a container can have a volume at another path"
                 yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")
         yield from image_errors(vars(self))
         if self.network and not (self.image or self.sandbox):
-            why = "only a container can be in a private network"
-            yield ("network",), field_error(why, "image or sandbox: true with it")
+            reason = "only a container can be in a private network"
+            yield ("network",), field_error(reason, "image or sandbox: true with it")
         for name, port in self.ports.items():
             other = next(one for one, same in self.ports.items() if same == port)
             if port != "auto" and other != name:

@@ -79,7 +79,10 @@ def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]
         if path is None:
             # Compared without the prefix: what all have in common makes everything look near.
             of_block = [each for each in known if each.startswith(f"{name}__")]
-            names = [each.removeprefix(PREFIX) for each in of_block or (*known, *OTHER_VARIABLES)]
+            names = [
+                other_variable.removeprefix(PREFIX)
+                for other_variable in of_block or (*known, *OTHER_VARIABLES)
+            ]
             near = nearest(name.removeprefix(PREFIX), names)
             hint = f", did you mean {PREFIX}{near}?" if near else ""
             problems.append(ConfigProblem((), f"unknown variable{hint}", _EXPECTED, origin=origin))

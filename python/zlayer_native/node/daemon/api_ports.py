@@ -155,9 +155,9 @@ class ApiPorts:
             ips = machine_addresses()[:_OFFERED_MAX]
             own = [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in ips]
         members = server.core.members()["items"]
-        others = [one["api_addr"] for one in members if one["id"] != server.node_id]
+        others = [member["api_addr"] for member in members if member["id"] != server.node_id]
         addresses = dict.fromkeys(filter(None, (*own, *others)))
-        return [f"https://{one}" for one in addresses if not is_loopback(split(one)[0])]
+        return [f"https://{address}" for address in addresses if not is_loopback(split(address)[0])]
 
 
 def _check_not_running(config: Config) -> None:

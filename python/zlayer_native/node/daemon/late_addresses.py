@@ -38,8 +38,10 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
         host, _ = split(address)
         if is_loopback(host) or is_wildcard(host):
             continue
-        while (config.cluster_id or host in used) and (why := await asyncio.to_thread(_lack, host)):
-            text = f"waiting for the address {address}: {why}; if it has changed, correct it"
+        while (config.cluster_id or host in used) and (
+            reason := await asyncio.to_thread(_lack, host)
+        ):
+            text = f"waiting for the address {address}: {reason}; if it has changed, correct it"
             # No more time is asked of systemd: the boot and this machine's worker wait for a start.
             notify.status(text)
             if repeats.due(text) is not None:
@@ -84,7 +86,7 @@ def _needed(config: Config) -> list[str]:
 
 def _lack(host: str) -> str:
     """Return why the machine has none of a host's addresses; empty if waiting would not help."""
-    why = ""
+    reason = ""
     try:
         addresses = outward_addresses(host)
     except socket.gaierror as error:
@@ -93,7 +95,9 @@ def _lack(host: str) -> str:
         try:
             bind_all(address, 0)[0].close()
         except OSError as error:
-            why = "this machine does not have it" if error.errno == errno.EADDRNOTAVAIL else why
+            reason = (
+                "this machine does not have it" if error.errno == errno.EADDRNOTAVAIL else reason
+            )
         else:
             return ""
-    return why
+    return reason

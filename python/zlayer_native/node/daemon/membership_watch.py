@@ -36,8 +36,8 @@ async def watch_membership(
         raft_addr: `host:port` at which the others dial this one.
         listed: the servers that the configuration expects as members.
     """
-    if why := await asyncio.to_thread(unreachable_name, raft_addr):
-        _log.warning(why, raft_addr=raft_addr)
+    if reason := await asyncio.to_thread(unreachable_name, raft_addr):
+        _log.warning(reason, raft_addr=raft_addr)
     loop = asyncio.get_running_loop()
     since, told = loop.time(), ""
     noted: list[str] = []
@@ -49,17 +49,17 @@ async def watch_membership(
                 if note not in noted:
                     _log.warning(note)
             noted = notes
-        why = missing(members, node_id, raft_addr)
-        if not why:
+        reason = missing(members, node_id, raft_addr)
+        if not reason:
             since = loop.time()
             if told:
                 _log.info("this server has a leader again")
                 notify.status("member of the cluster")
             told = ""
-        elif why != told and loop.time() - since >= _PATIENCE_SECS:
-            _log.warning(why, raft_addr=raft_addr)
-            notify.status(why)
-            told = why
+        elif reason != told and loop.time() - since >= _PATIENCE_SECS:
+            _log.warning(reason, raft_addr=raft_addr)
+            notify.status(reason)
+            told = reason
         await asyncio.sleep(_LOOK_SECS)
 
 

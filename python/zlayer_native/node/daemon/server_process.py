@@ -87,11 +87,11 @@ class ServerProcess:
         forbid_core_dumps(keep_hard_limit=True)
         raise_open_files_limit()
         files.make_private_dir(config.data_dir)
-        if why := why_passing(config.data_dir):
+        if reason := why_passing(config.data_dir):
             _log.warning(
                 "the state of this server will be lost: put data_dir on a disk or a volume",
                 data_dir=str(config.data_dir),
-                why=why,
+                why=reason,
             )
         # Before anything runs: a second server on the same address changes nothing.
         ports = ApiPorts.open(config)

@@ -49,11 +49,11 @@ def examine(config: Path | None = None) -> dict[str, list[Check]]:
         return {role: _as_daemon(daemon, 0)}
     if found := {role: checks for role in UNIT_NAMES if (checks := examine_unit(role))}:
         return found
-    why = "no daemon is set up here: see `zlayerd setup worker --help`, or pass --config FILE"
+    reason = "no daemon is set up here: see `zlayerd setup worker --help`, or pass --config FILE"
     checks = asyncio.run(check_replicas(Subject(role="worker", data_dir="/nonexistent")))
-    checks = [one for one in checks if one["name"] not in _OF_DAEMONS]
+    checks = [check for check in checks if check["name"] not in _OF_DAEMONS]
     checks += [check_installation("nobody")] if os.geteuid() == 0 else []
-    return {"machine": [warned("unit", why), *checks]}
+    return {"machine": [warned("unit", reason), *checks]}
 
 
 def examine_unit(role: str) -> list[Check]:
@@ -72,7 +72,7 @@ def examine_unit(role: str) -> list[Check]:
     if not (shared := _shared_folder(daemon)):
         return checks
     # A change of owner would take the files from the other daemon.
-    return [*(one for one in checks if one["name"] != shared["name"]), shared]
+    return [*(check for check in checks if check["name"] != shared["name"]), shared]
 
 
 def obstacles(checks: Iterable[Check]) -> list[Check]:
@@ -88,8 +88,8 @@ def _proxy(daemon: Daemon) -> Iterator[Check]:
         if proxy_in(daemon.env):
             yield passed("proxy", "downloads go through the proxy of the unit")
         elif shell_proxy():
-            why = f"this shell has a proxy and {daemon.unit} has none, so its downloads may fail"
-            yield warned("proxy", why, command("zlayerd", "setup", daemon.role, "--proxy"))
+            reason = f"this shell has a proxy and {daemon.unit} has none, so its downloads may fail"
+            yield warned("proxy", reason, command("zlayerd", "setup", daemon.role, "--proxy"))
 
 
 def _shared_folder(daemon: Daemon) -> Check | None:

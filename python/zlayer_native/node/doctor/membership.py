@@ -71,7 +71,7 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
     checks = await check_node(**asdict(subject))
     # The checks of a start would report these again.
     repeated = ("data-folder", "replica-account")
-    if not any(one["name"] in repeated and one["status"] == "failed" for one in checks):
+    if not any(check["name"] in repeated and check["status"] == "failed" for check in checks):
         try:
             check_start(found)
             checks.insert(0, passed("configuration", "it is valid, and its files can be used"))
@@ -115,10 +115,10 @@ async def _of_worker(
     except IdentityError:
         return []  # Another check has reported it.
     if identity is None:
-        why = "this machine has not joined: run `zlayerd setup worker --token-file FILE`"
+        reason = "this machine has not joined: run `zlayerd setup worker --token-file FILE`"
         if cluster_id:
-            why = f"{cluster.identity_dir} lacks this node's identity: mount or restore its disk"
-        return [failed("certificate", why)]
+            reason = f"{cluster.identity_dir} lacks this node's identity: mount or restore its disk"
+        return [failed("certificate", reason)]
     servers = ServerList(cluster.identity_dir).with_configured(cluster.servers)
     trust = Trust(identity.cluster_id, identity.ca_pem)
     errors = await reach(servers, trust)
@@ -128,8 +128,8 @@ async def _of_worker(
     if not problems:
         reached = passed("servers", f"{', '.join(servers)} can be reached")
     else:
-        why = f"{'; '.join(problems)}: {advice_for_worker(problems)}"
-        reached = (failed if len(problems) == len(servers) else warned)("servers", why)
+        reason = f"{'; '.join(problems)}: {advice_for_worker(problems)}"
+        reached = (failed if len(problems) == len(servers) else warned)("servers", reason)
     certificates = [(cluster.identity_dir / "cert.pem", subject.and_restart())]
     return [reached, *await check_packets(answering, trust), *_of_dates(certificates, skews)]
 

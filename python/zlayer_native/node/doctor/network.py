@@ -27,8 +27,8 @@ async def check_addresses(subject: Subject, config: Config, own: RaftPeer | None
     if config.advertise and is_own(config.advertise):
         found.append(passed("addresses", f"{config.advertise} is this machine's"))
     elif config.advertise:
-        why = f"{_not_own(config.advertise)}: unless NAT forwards it, {_move(subject)}"
-        found.append(warned("addresses", why))
+        reason = f"{_not_own(config.advertise)}: unless NAT forwards it, {_move(subject)}"
+        found.append(warned("addresses", reason))
     return _gravest(found)
 
 
@@ -51,27 +51,27 @@ async def _check_port(subject: Subject, advertised: str, listening: str) -> Chec
     setup = "zlayerd setup server" if subject.unit else ""
     ips = await asyncio.to_thread(resolve, host)
     if not ips:
-        why = f"the name {host} does not resolve here: add it to DNS, or {_move(subject)}"
-        return (failed if bound == host else warned)(name, why)
+        reason = f"the name {host} does not resolve here: add it to DNS, or {_move(subject)}"
+        return (failed if bound == host else warned)(name, reason)
     if not is_loopback(host) and all(map(is_loopback, ips)):
-        why = f"{host} resolves to {ips[0]} here"
+        reason = f"{host} resolves to {ips[0]} here"
         if bound == host:
-            return failed(name, f"{why}, so the server listens on loopback alone", setup)
-        return warned(name, f"{why}: make sure that other machines resolve it to this one")
+            return failed(name, f"{reason}, so the server listens on loopback alone", setup)
+        return warned(name, f"{reason}: make sure that other machines resolve it to this one")
     if not any(map(is_own, await asyncio.to_thread(resolve, bound))):
         return failed(name, f"{_not_own(bound)}: bring the address up, or {_move(subject)}")
     if not any(map(is_own, ips)) or port != split(listening)[1]:
         # Many routers do not forward what comes from inside, so a connection would prove nothing.
         return warned(name, f"NAT must forward {advertised} to {listening}; that is not tested")
     if is_wildcard(bound) and not any(covers(listening, f"[{ip}]:{port}") for ip in ips):
-        why = f"{advertised} needs IPv6, and the server listens on {listening}, which is IPv4"
-        return failed(name, why, setup)
+        reason = f"{advertised} needs IPv6, and the server listens on {listening}, which is IPv4"
+        return failed(name, reason, setup)
     if not subject.pid:
         return passed(name, f"{host} is this machine's")
-    if why := await why_closed(advertised):
-        why = f"{advertised} can't be reached from this machine itself ({why})"
+    if reason := await why_closed(advertised):
+        reason = f"{advertised} can't be reached from this machine itself ({reason})"
         causes = "a firewall closes the port, or the address has changed since the server started"
-        return failed(name, f"{why}: {causes}", subject.and_restart())
+        return failed(name, f"{reason}: {causes}", subject.and_restart())
     return passed(name, f"the server listens at {host}")
 
 
@@ -107,8 +107,8 @@ async def check_peers(own_id: int, members: Sequence[Member]) -> list[Check]:
     for member in members:
         if member["id"] == own_id and (ids := member.get("unreached_by")):
             callers = " and ".join(f"server {server_id}" for server_id in ids)
-            why = f"{callers} can't reach this server at {member['raft_addr']}"
-            found.append(failed("peers", f"{why}: open that port in the firewall"))
+            reason = f"{callers} can't reach this server at {member['raft_addr']}"
+            found.append(failed("peers", f"{reason}: open that port in the firewall"))
     return _gravest(found)
 
 
@@ -125,22 +125,22 @@ async def _check_peer(member: Member) -> Check:
         if address and (kind == "Raft" or not is_loopback(split(address)[0]))
     }
     answers = await asyncio.gather(*map(why_closed, ports.values()))
-    closed = {kind: why for kind, why in zip(ports, answers, strict=True) if why}
+    closed = {kind: reason for kind, reason in zip(ports, answers, strict=True) if reason}
     if not closed:
         return passed("peers", "the other servers can be reached")
-    listed = ", ".join(f"{kind} port {ports[kind]} ({why})" for kind, why in closed.items())
-    why = f"server {member['id']} can't be reached at its {listed}"
+    listed = ", ".join(f"{kind} port {ports[kind]} ({reason})" for kind, reason in closed.items())
+    reason = f"server {member['id']} can't be reached at its {listed}"
     if len(closed) == len(ports):
-        return warned("peers", f"{why}: start it, or open its firewall")
-    return (failed if "Raft" in closed else warned)("peers", f"{why}: open its firewall")
+        return warned("peers", f"{reason}: start it, or open its firewall")
+    return (failed if "Raft" in closed else warned)("peers", f"{reason}: open its firewall")
 
 
 async def check_packets(servers: Sequence[str], trust: Trust) -> list[Check]:
     """Return the check `packets` for worker ports that can be reached; nothing without any."""
     answers = await asyncio.gather(*(drops_large_packets(server, trust) for server in servers))
     if lossy := [server for server, drops in zip(servers, answers, strict=True) if drops]:
-        why = f"the path to {', '.join(lossy)} drops large packets, so work would hang"
-        return [failed("packets", f"{why}: {LOWER_MTU}")]
+        reason = f"the path to {', '.join(lossy)} drops large packets, so work would hang"
+        return [failed("packets", f"{reason}: {LOWER_MTU}")]
     return [passed("packets", "no path to a server drops large packets")] if servers else []
 
 

@@ -301,8 +301,8 @@ class EnrollmentService:
                 node_id=error.node_id,
             )
         elif not self._log_rate.take(self._monotonic()):
-            why = printable(str(error.__cause__ or error))
-            _log.info("an enrolment call was refused", reason=answer.reason, why=why)
+            reason = printable(str(error.__cause__ or error))
+            _log.info("an enrolment call was refused", reason=answer.reason, why=reason)
 
 
 def _check_tls(context: Context) -> None:

@@ -75,7 +75,7 @@ def _check_encoding(content: bytes, key: ec.EllipticCurvePublicKey) -> None:
         raise _refused("the signature is malformed: its bit string has unused bits")
 
 
-def _refused(why: str) -> InvalidRequest:
+def _refused(reason: str) -> InvalidRequest:
     return InvalidRequest(
-        f"the certificate signing request (CSR) is refused: {why}", code="csr_refused"
+        f"the certificate signing request (CSR) is refused: {reason}", code="csr_refused"
     )

@@ -181,7 +181,7 @@ def not_admitted(jti: str, why: str) -> TokenInvalid:
 
 def expired(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
     """Return the error for a genuine token whose time is over. Times are Unix seconds."""
-    ended, now = (datetime.fromtimestamp(each, UTC) for each in (expires_s, now_s))
+    ended, now = (datetime.fromtimestamp(now_, UTC) for now_ in (expires_s, now_s))
     return not_admitted(jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster")
 
 

@@ -121,7 +121,7 @@ def check_move(old: Path, new: Path) -> None:
     without_links(cache_folder(source / "services"))
     if target.exists():
         raise ConfigError(f"both {source} and {target} hold a worker's files: remove one of them")
-    nearest = next(one for one in (new, *new.parents) if one.exists())
+    nearest = next(parent for parent in (new, *new.parents) if parent.exists())
     if nearest.stat().st_dev != source.stat().st_dev or new.is_relative_to(source):
         raise ConfigError(
             f"{source} can't be renamed to {target}: stop the worker, move it with `mv`, delete"

@@ -69,11 +69,11 @@ async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | 
             async with time_limit(_HANDSHAKE_SECS):
                 await check_server(normal_address(server), trust)
         except TimeoutError:
-            why = f"{server}: no answer within {_HANDSHAKE_SECS} s; is a firewall in the way?"
+            reason = f"{server}: no answer within {_HANDSHAKE_SECS} s; is a firewall in the way?"
             if not await why_closed(normal_address(server)):
-                why = f"{server}: it accepts connections, but TLS gets no answer; unless that"
-                why += f" server hangs, the path drops large packets: {LOWER_MTU}"
-            return EnrollmentError(why, code="DEADLINE_EXCEEDED", retryable=True)
+                reason = f"{server}: it accepts connections, but TLS gets no answer; unless that"
+                reason += f" server hangs, the path drops large packets: {LOWER_MTU}"
+            return EnrollmentError(reason, code="DEADLINE_EXCEEDED", retryable=True)
         except EnrollmentError as error:
             return error
         return None

@@ -96,8 +96,8 @@ class ManagedFile:
             # AppArmor would load a second profile from any other name.
             suffix = ".dpkg-old" if self.path.parent.name == "apparmor.d" else ".old"
             numbers = (f".{number}" if number else "" for number in itertools.count())
-            copies = (self.path.with_name(self.path.name + one + suffix) for one in numbers)
-            free = next(one for one in copies if not os.path.lexists(one))
+            copies = (self.path.with_name(self.path.name + number + suffix) for number in numbers)
+            free = next(copy for copy in copies if not os.path.lexists(copy))
             _replace(free, self.text, like=self.path)
 
 

@@ -83,7 +83,7 @@ def check(request: Request, target: Target, *, is_running: bool) -> str | None:
 
 def _check_folder(target: Target) -> None:
     folder = target.config.data_dir
-    if not next(one for one in (folder, *folder.parents) if os.path.lexists(one)).is_dir():
+    if not next(parent for parent in (folder, *folder.parents) if os.path.lexists(parent)).is_dir():
         raise ConfigError(f"{folder} can't be the data folder: a file is in the way")
     is_new = not (target.state.is_member or target.rejoin)
     if is_new and runs_replicas(target.config):

@@ -105,10 +105,10 @@ def known_servers(config: Config) -> list[Member]:
 
 def _closed_ports(config: Config) -> list[str]:
     return [
-        f"the Raft port of server {member['id']}, {address}, can't be reached ({why}): start that"
+        f"the Raft port of server {member['id']}, {address}, can't be reached ({reason}): start that"
         " server, or open its firewall"
         for member in known_servers(config)
-        if (address := member["raft_addr"]) and (why := asyncio.run(why_closed(address)))
+        if (address := member["raft_addr"]) and (reason := asyncio.run(why_closed(address)))
     ]
 
 

@@ -111,7 +111,7 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
         steps.append(Step(f"load the AppArmor profile {name}", load))
     guard = GUARD_NAMES[daemon.role] if units.runs_replicas(target.config) else None
     states = {daemon.unit: state} | ({guard: systemctl.state_of(guard)} if guard else {})
-    if written or any(one.needs_reload for one in states.values()):
+    if written or any(state.needs_reload for state in states.values()):
         steps.append(Step("reload systemd", partial(systemctl.run, "systemctl", "daemon-reload")))
     is_moved = target.moved_from is not None
     for unit, unit_state in states.items():
@@ -319,7 +319,7 @@ def _accounts(target: Target) -> Iterator[Step]:
 def _folders(target: Target) -> Iterator[Step]:
     data_dir, user = target.config.data_dir, target.daemon.user
     keys = [] if target.state.is_member else [target.state.folder]
-    for folder in (data_dir, *(one for one in keys if not one.is_relative_to(data_dir))):
+    for folder in (data_dir, *(key for key in keys if not key.is_relative_to(data_dir))):
         make = partial(folders.make_folder, folder, user)
         if not folder.exists():
             # Never what a move has put there.

@@ -72,8 +72,8 @@ def run(*words: str) -> str:
     except OSError as error:
         raise ZLayerError(f"{words[0]} can't be run: {error.strerror}") from None
     if done.returncode:
-        why = done.stderr.strip() or f"exit code {done.returncode}"
-        raise ZLayerError(f"`{shlex.join(words)}` failed: {why}")
+        reason = done.stderr.strip() or f"exit code {done.returncode}"
+        raise ZLayerError(f"`{shlex.join(words)}` failed: {reason}")
     return done.stdout
 
 

@@ -74,7 +74,9 @@ class OwnedFolder:
 
 def end_guards(data_dirs: Iterable[Path]) -> None:
     """Kill the replicas of workers that have ended: a guard would wait for the next daemon."""
-    folders = [path for one in data_dirs if (path := one / "worker" / "services").is_dir()]
+    folders = [
+        path for data_dir in data_dirs if (path := data_dir / "worker" / "services").is_dir()
+    ]
 
     async def end() -> None:
         with contextlib.suppress(TimeoutError):

@@ -80,7 +80,7 @@ def _missing(
         return "a leader"
     # Nobody votes in mode `static`, and nobody is a learner.
     members = _get(leader, "/api/v1/raft/peers")["items"] if len(servers) > 1 else []
-    full = {one["id"] for one in members if one["role"] != "learner"}
+    full = {member["id"] for member in members if member["role"] != "learner"}
     for server, status in said.items():
         if server is not leader and status["node_id"] not in full:
             return f"{server.name} to vote"

@@ -99,12 +99,12 @@ class Enroller:
     async def _enrol(self, asked: Mapping[str, str]) -> Membership:
         token = self._token.read(self._store.folder)
         _log.info("enrolling")
-        if why := why_passing(self._store.folder):
+        if reason := why_passing(self._store.folder):
             _log.warning(
                 "the identity will be lost: this machine then enrols again as another node, which"
                 " takes one more use of a token; put the folder on a disk or a volume",
                 folder=str(self._store.folder),
-                why=why,
+                why=reason,
             )
         on_failure = _log_failures("no server has admitted this machine yet", self._on_wait)
         while True:

@@ -101,13 +101,13 @@ class SessionMonitor:
         repeats = repeats or RepeatFilter()
         while True:
             await sleep(_LOOK_SECS)
-            why = session.state()["last_error"]
-            if self.is_connected.is_set() or why is None:
+            reason = session.state()["last_error"]
+            if self.is_connected.is_set() or reason is None:
                 continue
-            suppressed = repeats.due(why)
+            suppressed = repeats.due(reason)
             if suppressed is not None:
-                _log.warning("not connected; retrying", why=why, repeats=suppressed)
-                if _OTHER_CLUSTER in why:
+                _log.warning("not connected; retrying", why=reason, repeats=suppressed)
+                if _OTHER_CLUSTER in reason:
                     _log.warning(
                         "check the server's address. If a new cluster has replaced this worker's,"
                         " the worker must enrol again; it uses no token while it has an identity",
@@ -120,18 +120,18 @@ class SessionMonitor:
             case {"type": "connected", "server": server}:
                 self.is_connected.set()
                 _log.info("connected", server=server)
-            case {"type": "disconnected", "why": why}:
+            case {"type": "disconnected", "why": reason}:
                 self.is_connected.clear()
-                _log.warning("disconnected", why=why)
-            case {"type": "refused", "why": why, "removed": True}:
+                _log.warning("disconnected", why=reason)
+            case {"type": "refused", "why": reason, "removed": True}:
                 self.is_connected.clear()
-                raise removed_error(self._identity_dir, str(why))
-            case {"type": "refused", "why": why, "superseded": True}:
+                raise removed_error(self._identity_dir, str(reason))
+            case {"type": "refused", "why": reason, "superseded": True}:
                 self.is_connected.clear()
-                raise in_use_error(self._identity_dir, str(why))
-            case {"type": "refused", "why": why}:
+                raise in_use_error(self._identity_dir, str(reason))
+            case {"type": "refused", "why": reason}:
                 self.is_connected.clear()
-                _log.error("the cluster refuses this worker; retrying periodically", why=why)
+                _log.error("the cluster refuses this worker; retrying periodically", why=reason)
             case {"type": "assignments", "revision": revision}:
                 _log.debug("assignments", revision=revision)
                 self._on_assignments()

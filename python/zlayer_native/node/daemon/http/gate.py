@@ -134,7 +134,7 @@ class HttpGate:
 
     def _replace(self, candidates: Iterable[Connection], reason: str) -> bool:
         """Close the oldest connection without a request; False where every one has one."""
-        victims = [each for each in candidates if each.phase in _REPLACEABLE]
+        victims = [candidate for candidate in candidates if candidate.phase in _REPLACEABLE]
         if not victims:
             return False
         victim = min(victims, key=lambda each: (_REPLACEABLE.index(each.phase), each.since))

@@ -210,8 +210,8 @@ class HttpListener:
         """Wait until a part of it ends, which none does before `stop`; return the error."""
         ended, _ = await asyncio.wait(self._tasks, return_when=asyncio.FIRST_COMPLETED)
         task = ended.pop()
-        why = "cancelled" if task.cancelled() else task.exception() or "it returned"
-        return ZLayerError(f"the HTTP API has stopped ({task.get_name()}): {why}")
+        reason = "cancelled" if task.cancelled() else task.exception() or "it returned"
+        return ZLayerError(f"the HTTP API has stopped ({task.get_name()}): {reason}")
 
     def reload(self, config: HttpConfig) -> None:
         """Read certificate and key again, from the files that `config` names."""

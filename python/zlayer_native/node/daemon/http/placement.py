@@ -76,7 +76,11 @@ class Placement:
     def hosts(self, config: Config) -> frozenset[str]:
         """Return the host names that requests may use for this server."""
         addresses = (*self.listening, self.api_addr, config.http.advertise)
-        names = {platform.node(), config.name, *(split(one)[0] for one in addresses if one)}
+        names = {
+            platform.node(),
+            config.name,
+            *(split(address)[0] for address in addresses if address),
+        }
         names.update(host.strip("[]") for host in config.http.allowed_hosts)
         return frozenset(name.lower() for name in names if name and not is_wildcard(name))
 

@@ -64,7 +64,7 @@ class TlsFiles:
             stats = [file.stat() for file in self._files]
         except OSError:  # Between two renames, say.
             return ()
-        return tuple((each.st_ino, each.st_mtime_ns, each.st_size) for each in stats)
+        return tuple((stat.st_ino, stat.st_mtime_ns, stat.st_size) for stat in stats)
 
 
 def _not_after(cert_file: Path) -> datetime:
