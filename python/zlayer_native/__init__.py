@@ -1,7 +1,7 @@
-"""Cluster membership and dispatch with a Rust core.
+"""A cluster manager with a Rust core.
 
-Public names load what they need when they are first used: importing this package pulls in neither
-grpc, nor pydantic, nor rich.
+Public names are imported on first use, so importing this package loads neither grpc, pydantic nor
+rich.
 
 PYTEST_DONT_REWRITE: otherwise pytest warns a program that imports this package and then calls it.
 """
@@ -9,7 +9,7 @@ PYTEST_DONT_REWRITE: otherwise pytest warns a program that imports this package 
 from zlayer_native import _moved
 from zlayer_native._lazy_exports import LazyExports
 
-# Not from `typing`, which takes longer to import than all the rest. Type checkers know the name.
+# Defined here because importing `typing` is slow. Type checkers recognize the name.
 TYPE_CHECKING = False
 
 __version__: str

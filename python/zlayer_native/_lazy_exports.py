@@ -1,4 +1,4 @@
-"""Names that a package exports, each imported when it is first used.
+"""Lazy package exports: each name is imported on first use.
 
 A package lists each name once, as an import that type checkers and editors follow:
 
@@ -13,12 +13,12 @@ This module imports nothing but `sys`: `import zlayer_native` has to stay quick.
 
 import sys
 
-#: The modules that an installation for macOS or Windows may be unable to import.
+#: Subpackages that may fail to import on macOS or Windows.
 _OF_LINUX = tuple(f"zlayer_native.{one}" for one in ("_bridge", "blocking", "node", "replicas"))
 
 
 class LazyExports:
-    """Gives the calling package `__getattr__`, `__dir__` and `__all__` for the imports it skipped.
+    """Adds `__getattr__`, `__dir__` and `__all__` to a package, from its type-only imports.
 
     Names from a module `compat` are in `__all__`, but not in `dir`.
 
@@ -36,7 +36,7 @@ class LazyExports:
         namespace.update(__getattr__=self._get, __dir__=self._current)
 
     def homes(self) -> dict[str, tuple[str, str]]:
-        """Return the module of each name, and what it is called there."""
+        """Map each exported name to its defining module and its name in that module."""
         if not self._homes:
             import dis
 
@@ -68,7 +68,7 @@ class LazyExports:
         value: object
         if name == "__all__":
             value = sorted(self.homes())
-        # Python asks for each submodule before it imports it; `co_names` answers that at once.
+        # Python looks up each submodule here before importing it; `co_names` rejects those cheaply.
         elif name in self._code.co_names and name in self.homes():
             from importlib import import_module
 

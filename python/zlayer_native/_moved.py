@@ -1,4 +1,4 @@
-"""Where the modules of earlier releases are today.
+"""Import aliases for modules that have moved since an earlier release.
 
 Programs have imported some of them, pickles name them, and a worker that was started before an
 upgrade of the package starts its helper programs by these names. An old name gives the same
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 _PACKAGE = "zlayer_native."
 
-#: Old and new names below the package. What is below a package has moved with it, unless it has
-#: a row of its own.
+#: Old and new module names, relative to the package. A submodule moves with its package, unless it
+#: has its own row.
 MOVED = {
     "_bridge.coordination": "model.coordination",
     "_bridge.generated": "model.generated",
@@ -209,14 +209,14 @@ def new_name(old: str) -> str:
 
 
 class MovedModules:
-    """The finder and the loader of old names.
+    """Import finder and loader that resolves old module names.
 
     It has to come first in `sys.meta_path`: the ordinary finder would load a second copy of a file
     below a package that has moved.
     """
 
     def find_spec(self, name: str, *_: object) -> "ModuleSpec | None":
-        """Return the specification of an old name; None for any other."""
+        """Return a module spec for an old name, or None for any other name."""
         if not name.startswith(_PACKAGE) or (new := self._target(name)) == name:
             return None
         from importlib.util import find_spec, spec_from_loader
@@ -230,13 +230,13 @@ class MovedModules:
         """Let Python make the placeholder that `exec_module` replaces."""
 
     def exec_module(self, module: "ModuleType") -> None:
-        """Put today's module under the old name."""
+        """Register the current module under its old name."""
         from importlib import import_module
 
         sys.modules[module.__name__] = import_module(self._target(module.__name__))
 
     def get_code(self, name: str) -> "CodeType":
-        """Return the code of today's module, for `python -m`."""
+        """Return the current module's code, for `python -m`."""
         from importlib.util import find_spec
 
         new = self._target(name)

@@ -19,7 +19,7 @@ class Advice:
         subject: what to do it to, by its name within the project; may be empty.
         argument: a further value, such as the number of a run; may be empty.
         project: the project that it acts in; None if it concerns the cluster.
-        needs_admin: whether it takes a token without a project.
+        whether the command needs a token that is not limited to a project.
         command: the command line. Words in upper case are for the reader to fill in.
     """
 

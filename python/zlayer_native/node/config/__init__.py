@@ -2,9 +2,9 @@
 
     defaults < implied < file < environment < flags
 
-`load_config` gives the values, `resolve` also where each one came from. Everything is validated
-once, and every problem is in one report. Public names load what they need when they are first
-used, because `labels` and `addresses` are also read by parts that need no pydantic.
+`load_config` returns the values, and `resolve` also returns the origin of each. Validation runs
+once and reports all problems together. Public names are imported lazily, because `labels` and
+`addresses` are also used by code that does not need pydantic.
 """
 
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""Advice on settings that work now and cause trouble later: never an error, with a figure."""
+"""Warnings about valid settings that are likely to cause trouble later."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def advise(config: Config, origin_of: Callable[[Path], Origin] = lambda _: DEFAU
 def advise_ignored(
     cluster: ClusterMode, written: object, origin_of: Callable[[Path], Origin]
 ) -> list[Advice]:
-    """Return one piece of advice for each value that is ignored, since another role has it.
+    """Return a warning for each value that is ignored because it belongs to another role.
 
     Args:
         cluster: a valid `cluster` block.
@@ -50,11 +50,11 @@ def advise_ignored(
 
 
 def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
-    """Return the fleet from which on `failover_heartbeat_ttl` is too short for a worker's lease.
+    """Return the fleet size at which `failover_heartbeat_ttl` becomes shorter than a lease.
 
     Returns the smallest number of workers with `compute_ttl(n) + heartbeat_grace` above it, and
-    that sum in seconds; None when no fleet is so large. Not asked of the core, which need not be
-    loaded to read a configuration.
+    that sum in seconds; None when no fleet is so large. Computed here, so that reading a
+    configuration does not load the core.
     """
     longest = cluster.failover_heartbeat_ttl - cluster.heartbeat_grace
     rate, grace = cluster.max_heartbeats_per_second, cluster.heartbeat_grace
@@ -68,7 +68,7 @@ def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
 
 
 def _cluster(cluster: ClusterMode) -> Iterator[tuple[str, str]]:
-    """Yield each piece of advice after its key in the block."""
+    """Yield `(key, warning)` for the `cluster` block."""
     if isinstance(cluster, Raft | WorkerTierServer):
         yield from _voters(len(cluster.peers))
     if isinstance(cluster, WorkerTierServer):

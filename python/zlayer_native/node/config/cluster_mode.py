@@ -1,4 +1,4 @@
-"""The `cluster` block: a union of the modes, told apart by `mode` (and worker-tier by `role`)."""
+"""The `cluster` block: a union of the modes, selected by `mode` and, in a worker tier, `role`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ClusterMode(Model):
     if TYPE_CHECKING:
         mode: str  # A field of each mode's class.
 
-    #: Set by the module `load`: a document is made of these classes, so they can't import it.
+    #: Set by the module `load`, which imports these classes and so can't be imported here.
     loader: ClassVar[Callable[..., ClusterMode]]
 
     @classmethod
@@ -124,7 +124,7 @@ class ClusterMode(Model):
     @model_validator(mode="before")
     @classmethod
     def _drop_ignored(cls, data: Any) -> Any:
-        """Ignore what belongs to the other roles of this mode, whether or not it is valid."""
+        """Drop the keys that belong to other roles of this mode, without validating them."""
         if not isinstance(data, dict):
             return data
         ignored = registry.ignored_keys(cls)

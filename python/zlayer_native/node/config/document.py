@@ -1,4 +1,4 @@
-"""The whole document: name, directories, HTTP, logging and cluster of one process."""
+"""The top-level configuration: name, directories, HTTP, logging and cluster of one process."""
 
 from __future__ import annotations
 
@@ -52,10 +52,10 @@ from zlayer_native.system.files.data_dir import default_data_dir
 #: Version of the document that this version of zlayer-native reads.
 CONFIG_VERSION = 1
 
-_HOSTS = Items(0, 64)  # Chosen.
+_HOSTS = Items(0, 64)
 _Entry = Annotated[str, choice("exec", "cp", "port-forward")]
 _NAME_CHARACTERS_MAX = 63
-_NAMELESS = "node"  # For a host whose own name has no character that a name may have.
+_NAMELESS = "node"  # Fallback for a host name that has no valid character.
 
 
 def host_name() -> str:
@@ -112,7 +112,7 @@ class HttpConfig(Model):
 
 
 def _tls_errors(raw: dict[str, Any]) -> Iterator[FieldError]:
-    """Yield the contradictions between the keys, whether or not each is right itself."""
+    """Yield an error if only one of the certificate and the key is set, valid or not."""
     for key, other in (("cert_file", "key_file"), ("key_file", "cert_file")):
         if is_null(raw.get(key)) and not is_null(raw.get(other)):
             problem = field_error(f"missing, and {other} is set", "both or neither", sibling=other)
@@ -152,7 +152,7 @@ class ServicesConfig(Model):
             use are never deleted.
         kept_files_size: disk space for the files that ended tasks have left. Beyond it the oldest
             are deleted, but never the newest folder.
-        refuse: what callers may not do in this node's replicas: any of `exec`, `cp` and
+        refuse: operations that are forbidden in this node's replicas: any of `exec`, `cp` and
             `port-forward`.
         network: settings of the private networks.
     """
@@ -176,8 +176,8 @@ class Config(Model):
 
     Attributes:
         name: display name of this node; defaults to the host name.
-        advertise: IP address at which others reach this node's replicas. Defaults to a worker's own
-            address on its way to the servers, or to a server's own in `cluster.peers`.
+        advertise: IP address at which others reach this node's replicas. Defaults to the local
+            address of a worker's route to the servers, or to a server's address in `cluster.peers`.
         data_dir: directory for all state; some subdirectories can be configured separately.
         http: settings of the HTTP API.
         dns: settings of a server's DNS port.

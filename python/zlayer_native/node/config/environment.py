@@ -1,4 +1,4 @@
-"""Values from variables: `ZLAYER_` and the key, in capitals, with `__` between block and key.
+"""Configuration from environment variables: `ZLAYER_` and the key in capitals, nested with `__`.
 
     ZLAYER_DATA_DIR=/srv/zlayer
     ZLAYER_HTTP__BIND=127.0.0.1:3669
@@ -6,13 +6,13 @@
     ZLAYER_CLUSTER__SERVERS=10.0.0.1:3670,10.0.0.2:3670
     ZLAYER_LOG=info,zlayer_raft=debug            # Short for ZLAYER_LOG__LEVEL.
 
-Variables that Kubernetes sets for Services, such as `ZLAYER_SERVICE_HOST`, are passed over, and so
-are those that the cluster gives to replicas and `zlayerd lock` to its command; any other name that
-is no key is a problem.
+Variables that Kubernetes sets for Services, such as `ZLAYER_SERVICE_HOST`, are ignored. So are
+those that the cluster sets for replicas, and `zlayerd lock` for its command. Any other unknown name
+is an error.
 
 The module `texts` describes how lists and labels are written. Labels are added to those of the
-file; lists replace it. A variable that is set to nothing is null: not set where a key may be
-left out, and a problem elsewhere.
+file; lists replace it. An empty variable means null: it unsets an optional key, and is an error for
+any other.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from zlayer_native.node.config.keys import kinds
 from zlayer_native.node.config.texts import put_text
 
 PREFIX = "ZLAYER_"
-#: Variables with which the command line finds a server, and a daemon its guard; they are no keys of
-#: the document.
+#: Variables that are not configuration keys: they tell the CLI where to find a server, and a daemon
+#: where to find its guard.
 OTHER_VARIABLES = frozenset(
     {
         "ZLAYER_ADDR",
@@ -41,19 +41,19 @@ OTHER_VARIABLES = frozenset(
         "ZLAYER_TOKEN_FILE",
     }
 )
-#: Begins the variables of the command line's options: `ZLAYER_CLI_NODE_DRAIN_DEADLINE`.
+#: Prefix of the variables for CLI options, such as `ZLAYER_CLI_NODE_DRAIN_DEADLINE`.
 _OF_OPTIONS = "ZLAYER_CLI_"
-#: Another name of the log level's variable, which goes before it.
+#: Alias of `ZLAYER_LOG__LEVEL`, which takes precedence.
 _LOG_VARIABLE = "ZLAYER_LOG"
 #: Variables that Kubernetes sets in every pod for a Service called `zlayer` or `zlayer-…`.
 _SERVICE = re.compile(
     r"ZLAYER_(?:[A-Z0-9_]+_)?"
     r"(?:SERVICE_HOST|SERVICE_PORT(?:_[A-Z0-9_]+)?|PORT_[0-9]+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?)"
 )
-#: One more of them, which only its value tells from a key that was misspelt.
+#: Also set by Kubernetes; only the value distinguishes it from a misspelt key.
 _SERVICE_PORT = re.compile(r"ZLAYER_(?:[A-Z0-9_]+_)?PORT")
 _SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://")
-#: Given to a process by the cluster or by `zlayerd lock`, always with the fence that it runs under.
+#: Always set when the cluster or `zlayerd lock` starts a process.
 _FENCE = "ZLAYER_FENCE"
 _OF_REPLICA = re.compile(
     r"ZLAYER_(?:FENCE|GUARD|REPLICA|SERVICE|SLOT|VERSION|NODE_ID|DEVICES_[A-Z0-9_]+)"
@@ -77,7 +77,7 @@ def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]
         if path is None and (is_of_kubernetes(name, env[name]) or _is_given(name, env)):
             continue
         if path is None:
-            # Compared without the prefix: what all have in common makes everything look near.
+            # Compare without the prefix, which would make all names look similar.
             of_block = [each for each in known if each.startswith(f"{name}__")]
             names = [
                 other_variable.removeprefix(PREFIX)
@@ -92,7 +92,7 @@ def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]
 
 
 def _is_given(name: str, env: Mapping[str, str]) -> bool:
-    """Whether this process is a replica, or holds a lock, and was told of it."""
+    """Whether the cluster or `zlayerd lock` set this variable for the process."""
     return _FENCE in env and _OF_REPLICA.fullmatch(name) is not None
 
 

@@ -1,4 +1,4 @@
-"""Values by dotted key, as programs and the command line's flags give them."""
+"""Configuration values by dotted key, from programs and from command-line flags."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def dotted_layer(
     else replaces them. Text is read as in a variable.
 
     Returns:
-        The layer, and the problems of its texts.
+        The layer, and the problems found while parsing its text values.
     """
     layer = Layer()
     problems: list[ConfigProblem] = []

@@ -1,4 +1,4 @@
-"""Keys of the document in every mode: their paths, and how a text for each is read."""
+"""The configuration keys of all modes: their paths, and how a text value is parsed for each."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ Kind: TypeAlias = Literal["text", "list", "blocks", "map"]
 
 @functools.cache
 def kinds() -> dict[Path, Kind]:
-    """Return every key that a text can set, and how the text is read. Blocks are set by key."""
+    """Return each key that can be set from text, and how that text is parsed. Blocks can't be."""
     return {path: _kind(type_) for path, type_ in _keys(Config, ()) if not registry.is_block(type_)}
 
 
 @functools.cache
 def blocks() -> dict[Path, type[BaseModel]]:
-    """Return every block of keys that is no item of a list, outer ones first."""
+    """Return all blocks except list items, outermost first."""
     return {path: type_ for path, type_ in _keys(Config, ()) if registry.is_block(type_)}
 
 

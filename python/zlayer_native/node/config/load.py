@@ -37,7 +37,7 @@ from zlayer_native.node.config.flags import dotted_layer
 from zlayer_native.node.config.keys import blocks
 from zlayer_native.node.config.private_paths import files_read
 
-#: Defaults that are derived from another value, and from which.
+#: Defaults that are derived from another value, and their source.
 _DERIVED: dict[Path, Origin] = {
     ("name",): Origin("default", "host name"),
     ("cluster", "worker_ca_dir"): Origin("default", "data_dir"),
@@ -62,10 +62,10 @@ class Resolved:
         return _DERIVED.get(path) or Origin("default")
 
     def error(self, problems: Iterable[tuple[Path, str]]) -> ConfigError:
-        """Return one error for problems that were found after the load, each with its place.
+        """Return one error for problems that were found after loading, each with its origin.
 
         Args:
-            problems: key and text of each, at least one.
+            the key and message of each problem; at least one.
         """
         found = [ConfigProblem(path, text) for path, text in problems]
         return report(found, self._layer, what=self.what)
@@ -115,7 +115,8 @@ def _load_cluster(
 
 ClusterMode.loader = _load_cluster
 
-# After the last class is made: pydantic looks up their annotations in the module that they name.
+# Must run after all classes are defined: pydantic resolves their annotations in `__module__`, which
+# `public` changes.
 for _class in (
     ca.CaConfig,
     ClusterMode,
@@ -171,7 +172,7 @@ def resolve(
     try:
         config = Config.model_validate(layer.data)
     except ValidationError as error:
-        # What could not be read is missing for the validation: that is reported once.
+        # An unreadable value also fails validation as missing; report it only once.
         unread = {problem.path for problem in problems if problem.unread}
         found = problems_of(error, Config, layer.data, layer)
         problems += [problem for problem in found if problem.path not in unread]
@@ -186,7 +187,7 @@ def is_document(data: Mapping[str, Any]) -> bool:
 
 
 def _as_document(file: Source) -> Source:
-    """Put a `cluster` block that stands alone in its file below the key `cluster`."""
+    """Wrap a file that contains only a `cluster` block in the key `cluster`."""
     layer = file.layer
     if "mode" not in layer.data or is_document(layer.data):
         return file
@@ -198,10 +199,10 @@ def _as_document(file: Source) -> Source:
 
 
 def _check_version(layer: Layer, what: str) -> None:
-    """Refuse a document of a later version by that alone: its keys may mean other things.
+    """Reject a newer document version before checking its keys, whose meaning may have changed.
 
     Raises:
-        ConfigError: it is one.
+        ConfigError: the version is too new.
     """
     path = ("config_version",)
     version = str(look_up(layer.data, path))
@@ -211,15 +212,16 @@ def _check_version(layer: Layer, what: str) -> None:
 
 
 def _is_ignored(problem: ConfigProblem, ignored: frozenset[str]) -> bool:
-    """Whether the problem is that of a value which another role of the mode would have."""
+    """Whether the problem concerns a key that belongs to another role of the mode."""
     path = problem.path
     return problem.unread and len(path) > 1 and path[0] == "cluster" and path[1] in ignored
 
 
 def _open_blocks(layer: Layer) -> list[ConfigProblem]:
-    """Put a block where another value has its place, so that layers can be merged over it.
+    """Replace non-mapping values of blocks with empty blocks, so that layers can be merged.
 
-    Null is a block whose keys are all comments; everything else is a problem.
+    Null is accepted, since it results from commenting out all keys of a block. Any other value is
+    reported.
     """
     found: list[ConfigProblem] = []
     for path in blocks():

@@ -1,23 +1,23 @@
-"""Variables that stand for options: `ZLAYER_CLI_NODE_DRAIN_DEADLINE` is `node drain --deadline`.
+"""Environment variables for options: `ZLAYER_CLI_NODE_DRAIN_DEADLINE` is `node drain --deadline`.
 
-It needs no typer: `zlayerd worker` has such variables, too.
+This module avoids typer, because `zlayerd worker` reads these variables too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-#: Begins the variables of options. The configuration passes them over.
+#: Prefix of option variables. The configuration loader ignores them.
 PREFIX = "ZLAYER_CLI_"
-#: What a variable is told that is no option's.
+#: Error message for a variable that matches no option.
 UNKNOWN = "no option has this variable"
-#: Begin the options that confirm what is dangerous: a variable that was left in a profile would
-#: confirm for ever.
+#: Prefixes of options that confirm a dangerous action. They have no variable, since one left in a
+#: shell profile would confirm every time.
 _CONFIRMING = ("--yes", "--even-", "--force")
 
 
 def has_variable(flag: str) -> bool:
-    """Return whether a variable may stand for an option, given by its long form."""
+    """Return whether an option, given by its long form, can be set by a variable."""
     return not flag.startswith(_CONFIRMING)
 
 
@@ -32,9 +32,9 @@ def variable_of(command: Collection[str], flag: str) -> str:
 
 
 def unknown_variable(verb: str, known: Collection[str], env: Mapping[str, str]) -> str | None:
-    """Return a variable that is set, belongs to a verb and to none of its options; None if none is.
+    """Return a set variable that has the verb's prefix but matches none of its options, or None.
 
-    Those that Kubernetes sets for a Service called `zlayer-cli` are passed over.
+    Variables that Kubernetes sets for a Service called `zlayer-cli` are ignored.
     """
     prefix = f"{_variable(verb)}_"
     unknown = [name for name in env if name.startswith(prefix) and name not in known]

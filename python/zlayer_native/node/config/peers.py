@@ -1,4 +1,4 @@
-"""Peers of a mode, and the checks between them."""
+"""The entries of `cluster.peers`, and consistency checks across them."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class StaticPeer(Model):
 def peer_checks(limits: Items) -> WrapValidator:
     """Return the validator of `peers`: their number, each peer, and each against the others.
 
-    The last check is made also when a peer is wrong itself.
+    The consistency check runs even if an individual peer is invalid.
     """
 
     def check(value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
@@ -66,7 +66,7 @@ def peer_checks(limits: Items) -> WrapValidator:
 
 
 def _fields_of(peer: object) -> dict[str, int | str]:
-    """Return the ids and addresses of a peer that are valid themselves, for the other checks."""
+    """Return those of a peer's id and addresses that are valid, for the consistency check."""
     raw = dict(peer) if isinstance(peer, Model | Mapping) else {}
     fields: dict[str, int | str] = {}
     given = raw.get("id")
@@ -83,7 +83,7 @@ def _fields_of(peer: object) -> dict[str, int | str]:
 
 
 def _contradictions(peers: Sequence[dict[str, int | str]], own: int | None) -> Iterator[FieldError]:
-    """Yield what is wrong between the peers; `own` is this node's id, if that is valid."""
+    """Yield the conflicts between the peers. `own` is this node's id, if that is valid."""
     for key in ("id", "raft_addr", "api_addr"):
         seen: Counter[int | str] = Counter()
         for index, peer in enumerate(peers):

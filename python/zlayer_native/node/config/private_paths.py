@@ -7,12 +7,12 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-#: The configuration files that this process has read. A `Config` does not know its own.
+#: The configuration files that this process has read; a `Config` does not record its file.
 files_read: set[Path] = set()
 
 
 def private_paths(config: BaseModel) -> tuple[str, ...]:
-    """Return the configuration's file, and every path in it."""
+    """Return the configuration files, and every path that the configuration names."""
     return tuple(sorted(str(one.absolute()) for one in {*files_read, *_paths(config)}))
 
 

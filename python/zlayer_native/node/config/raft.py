@@ -14,8 +14,8 @@ from zlayer_native.model.validation.fields import (
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import RaftPeer, peer_checks
 
-#: Most voters that are advised: every write waits for a majority of their disks. The core adds no
-#: server to a cluster that has as many.
+#: Recommended maximum number of voters, since every write waits for a majority of their disks. The
+#: core adds no server to a cluster of this size.
 VOTERS_ADVISED_MAX = 7
 
 _VOTERS = Items(1, 99)

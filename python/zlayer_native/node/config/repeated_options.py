@@ -1,4 +1,4 @@
-"""The warning for an option that takes one value and was given several."""
+"""The warning for a single-valued option that was repeated."""
 
 from __future__ import annotations
 
@@ -6,6 +6,6 @@ import sys
 
 
 def warn_of_repeats(option: str, count: int) -> None:
-    """Say that only the last value counts. The values are not shown: they may be secrets."""
+    """Warn that only the last value is used. The values are not shown, as they may be secrets."""
     if count > 1:
         print(f"warning: {option} is given {count} times; only the last is used", file=sys.stderr)

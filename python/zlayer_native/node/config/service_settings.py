@@ -1,4 +1,4 @@
-"""From the block `services` to the settings with which a node runs replicas."""
+"""Conversion of the `services` block to a node's `ServiceSettings`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from zlayer_native.replicas.settings import CacheSettings, NetworkSettings, Serv
 def service_settings(
     config: ServicesConfig, *, advertise: str | None = None, private: tuple[str, ...] = ()
 ) -> ServiceSettings | None:
-    """Return the settings that a configuration stands for; None if nothing is to run here."""
+    """Return the settings for a `services` block, or None if services are disabled."""
     if not config.enabled:
         return None
     first, _, last = config.ports.partition("-")

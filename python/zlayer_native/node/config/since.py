@@ -1,4 +1,4 @@
-"""Version of zlayer-native that each key of the configuration came with."""
+"""The version of zlayer-native that introduced each configuration key."""
 
 from __future__ import annotations
 
@@ -34,5 +34,5 @@ _NEW_KEYS = {
     """,
 }
 
-#: Dotted name of each key, and the version that it came with.
+#: Maps each dotted key to the version that introduced it.
 SINCE = {key: version for version, keys in _NEW_KEYS.items() for key in keys.split()}

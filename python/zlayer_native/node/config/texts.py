@@ -1,11 +1,11 @@
-"""Values as text, in a variable or in a flag that takes any key.
+"""Parsing of values given as text, in an environment variable or a flag that takes any key.
 
 a list of addresses    10.0.0.1:3670,10.0.0.2:3670          or JSON
 labels                 zone=eu-1,gpu=a100                   or JSON
 a list of blocks       [{"id": 1, "raft_addr": …}, …]       JSON only
 everything else        as in YAML: 15, 15s, eu-1, null, nothing at all for null
 
-Blanks and line ends around a value are left out: files of variables and secrets have them.
+Surrounding whitespace is stripped, since environment files and secrets often have some.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from zlayer_native.node.config.keys import kinds
 
 
 def put_text(layer: Layer, path: Path, text: str, origin: Origin) -> list[ConfigProblem]:
-    """Put the value that a text stands for at `path`, if it can be read; return its problems."""
+    """Parse `text` and, if it is valid, store the value at `path`. Return any problems."""
     try:
         value, problems = _read(text, path, origin)
     except SyntaxProblem as problem:

@@ -1,4 +1,4 @@
-"""Limits of what one worker, and all of them, may use of a server's worker port."""
+"""Per-worker and total limits of a server's worker port."""
 
 from __future__ import annotations
 

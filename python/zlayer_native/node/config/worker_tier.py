@@ -42,13 +42,13 @@ from zlayer_native.system.files.data_dir import default_data_dir
 if TYPE_CHECKING:
     from zlayer_native._bridge.lease import AdaptiveTtlConfig
 
-_SERVERS = Items(1, 7)  # Contract: 3-7 servers; one alone is for development.
+_SERVERS = Items(1, 7)  # 3-7 servers, or a single one for development.
 _SERVERS_MIN = 3
-#: Servers that a worker is told of; names may stand for the same one. Chosen.
+#: Number of server addresses in a worker's configuration. Several may name the same server.
 _ADDRESSES = Items(1, 64)
-#: Seconds. The core's limit.
+#: In seconds; the same limit as in the core.
 _TOKEN_TTL_MAX = 365 * 86_400
-#: Seconds. Chosen: whoever keeps nodes for longer keeps them for ever.
+#: Ten years, in seconds. To keep nodes for longer, turn retention off.
 _RETENTION_MAX = 3650 * 86_400
 
 
@@ -63,7 +63,7 @@ class WorkerTierRole(enum.StrEnum):
 class WorkerTier(ClusterMode):
     """Mode `worker-tier`: settings common to servers and workers. `role` selects the subclass.
 
-    Every attribute can be read whatever the role is: those of the other role are None or empty.
+    Every attribute can be read in either role; those of the other role are None or empty.
 
     Attributes:
         role: whether this process is a server or a worker.
@@ -87,7 +87,7 @@ class WorkerTier(ClusterMode):
     labels: LabelMap = Labels()
 
     if TYPE_CHECKING:
-        # Fields of one role, and constants of the other one.
+        # Each of these is a field in one role's class, and a constant in the other's.
         node_id: int | None = None
         peers: tuple[RaftPeer, ...] = ()
         raft_bind: str | None = None
@@ -105,7 +105,7 @@ class WorkerTier(ClusterMode):
     else:
 
         def __new__(cls, **data: Any) -> WorkerTier:
-            """Make the class that the role says."""
+            """Create the subclass that `role` selects."""
             if cls is not WorkerTier:
                 return super().__new__(cls)
             data = {**data, "mode": cls.model_fields["mode"].default}

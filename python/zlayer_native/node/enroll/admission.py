@@ -2,7 +2,7 @@
 
 Checks run in this order: token (form, signature, time), its record, labels and names, the CSR. Only
 then is a command proposed, so a bad request costs no log entry. The certificate is signed after the
-commit; its serial and end are chosen before, so the log lists every certificate that may exist.
+commit; its serial and expiry are chosen before, so the log lists every certificate that may exist.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from zlayer_native.node.identity.csr import check_csr
 from zlayer_native.node.identity.keys import key_hash
 from zlayer_native.node.identity.validity import BACKDATE
 
-#: Longest text of a profile field, characters. Chosen.
+#: Maximum length of a profile field, in characters.
 _DESCRIPTION_CHARACTERS_MAX = 64
 
 
@@ -61,7 +61,7 @@ class WorkerJoinRequest:
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerGrant:
-    """The answer to an admitted worker. `certificate` is DER."""
+    """The response to an admitted worker. `certificate` is DER."""
 
     node_id: int
     token_jti: str
@@ -176,10 +176,10 @@ def check_clock(clock_ms: int, now_s: float, not_after: datetime) -> None:
     Args:
         clock_ms: the worker's wall clock, Unix milliseconds; 0 is unknown and passes.
         now_s: this server's wall clock, Unix seconds.
-        not_after: end of the certificate.
+        not_after: expiry of the certificate.
 
     Raises:
-        ClockSkew: it is not.
+        ClockSkew: the certificate would not be valid.
     """
     ahead_s = clock_ms / 1000 - now_s
     if clock_ms and not -BACKDATE.total_seconds() < ahead_s < not_after.timestamp() - now_s:
@@ -191,7 +191,7 @@ def check_clock(clock_ms: int, now_s: float, not_after: datetime) -> None:
 
 
 def _span(seconds: float) -> str:
-    """Return a span in its largest unit, so that the text stays the same for a while."""
+    """Format a duration in its largest unit, so that the text stays stable across retries."""
     for unit, unit_s in (("d", 86_400), ("h", 3600), ("min", 60)):
         if seconds >= unit_s:
             return f"{seconds / unit_s:.0f} {unit}"

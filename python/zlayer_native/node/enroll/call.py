@@ -1,4 +1,4 @@
-"""A call on one server, which is verified first."""
+"""A single gRPC call to a server whose identity is verified first."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ async def call_server(
     """Run `work` on a channel to the server.
 
     Raises:
-        EnrollmentError: it is not this cluster's, can't be reached, or refused.
+        EnrollmentError: the server is not this cluster's, is unreachable, or rejected the call.
     """
     verified = await check_server(address, trust)
     try:

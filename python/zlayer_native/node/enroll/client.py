@@ -1,7 +1,8 @@
 """Enrolment client: redeems a token, renews a certificate. The private key stays on this machine.
 
 The key is written to disk before the request is sent. A machine that crashes after the cluster has
-counted the token's use retries with the same key, and gets the same node id for no further use.
+counted the token's use retries with the same key, and gets the same node id without spending
+another use.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class PendingKeyStore(Protocol):
     """Keeps the key of a request on disk until the request is answered; see `IdentityStore`."""
 
     def has_pending_key(self) -> bool:
-        """Return whether the key of an earlier request is there."""
+        """Return whether the key of an earlier request is still on disk."""
 
     def pending_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the key, written to disk before this returns; make one if there is none."""
@@ -66,7 +67,7 @@ class Expectation:
 
     Attributes:
         cluster_id: the cluster's id.
-        role: what the machine is to become.
+        role: the role that the machine is to have.
         ca_fingerprints: SHA-256 of CA certificates in hex; colons and a prefix `sha256:` are fine.
             Each CA of the token must be among them.
     """
@@ -103,12 +104,12 @@ async def enroll(
         token_line: as `zlayerd token create` printed it.
         store: where the identity is saved.
         machine: this machine's name, profile and requested labels.
-        expect: what the operator knows of the cluster.
+        expect: facts about the cluster that the token must match.
         retry: how long and how often to try.
         on_failure: called with the last error of each round that is repeated.
 
     Raises:
-        TokenInvalid: the line is not a whole token; nothing was sent.
+        TokenInvalid: the line is not a complete token; nothing was sent.
         IdentityError: the identity folder can't be used, or belongs to another cluster.
         ClockSkew: this machine's clock is wrong; no use of the token was counted.
         EnrollmentError: no server admitted this machine; `retryable` says whether to try again.
@@ -153,9 +154,9 @@ async def renew(
 ) -> Identity:
     """Replace the certificate in the store by one for a new key.
 
-    A new certificate that is not valid at this machine's time is saved only if the old one is not
-    either: then this machine's clock decides nothing, and else the server's may be wrong.
-    `token` is for a certificate that expired beyond the cluster's grace.
+    A new certificate that is invalid by this machine's clock is saved only if the old one is
+    invalid too. In that case the local clock is probably wrong; otherwise the server's may be.
+    `token` is needed if the certificate expired longer ago than the cluster's grace period.
 
     Raises:
         IdentityError: there is no identity, or its folder can't be used.
@@ -166,7 +167,7 @@ async def renew(
     old = store.load()
     if old is None:
         raise IdentityError(f"{store.folder}: there is no identity to renew")
-    if token:  # Another cluster's secret is not sent to this one.
+    if token:  # Never send another cluster's token to this cluster.
         check_expectation(decode(token), Expectation(cluster_id=old.cluster_id))
     trust = Trust(old.cluster_id, old.ca_pem)
 
@@ -315,7 +316,7 @@ def _is_valid_now(identity: Identity) -> bool:
 
 
 def _check_valid_now(identity: Identity) -> None:
-    """Check the validity against this machine's clock: a server may not have compared it.
+    """Check the validity against this machine's clock, which the server may not have done.
 
     Raises:
         ClockSkew: the certificate is not valid at this machine's time.

@@ -1,6 +1,6 @@
-"""Release 2d6d296 at the join name: the name of its service, its statuses, and its tokens.
+"""Enrolment compatibility with release 2d6d296: its service name, status codes and tokens.
 
-Its messages have the field numbers and types of today's, so the same handlers serve both.
+Its messages have the same field numbers and types as the current ones, so the handlers are shared.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from zlayer_native.node.identity.token import not_admitted, refused
 
 SERVICE_NAME = "zlayer.cluster.v1.Enrollment"
 
-#: Reasons that are FAILED_PRECONDITION today.
+#: Reasons that release 2d6d296 reported as RESOURCE_EXHAUSTED, and later ones as
+#: FAILED_PRECONDITION.
 _EXHAUSTED = frozenset({Reason.TOKEN_USED_UP, Reason.LIMIT_REACHED})
 
 
@@ -47,12 +48,12 @@ async def refuse_server(_: pb.JoinServerRequest) -> pb.JoinServerResponse:
 async def check_token(state: ControlState, jti: str) -> None:
     """Check that a token in the format of release 2d6d296 may be used.
 
-    A stolen `token.key` is enough to make such a token for any id. So it is good only for a record
-    that this release wrote, and only until a rotation of the CA begins: a server that joined after
+    A stolen `token.key` is enough to make such a token for any id. So it is only valid for a record
+    which that release wrote, and only until a rotation of the CA begins: a server that joined after
     that would get the next CA's key.
 
     Raises:
-        TokenInvalid: it may not.
+        TokenInvalid: the token may not be used.
     """
     await state.read_barrier()  # Another server may have begun a rotation a moment ago.
     is_of_first_release, has_rotated = state.token_origin(jti)

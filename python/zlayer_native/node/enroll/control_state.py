@@ -1,4 +1,4 @@
-"""Access of enrolment to the control state: commands, and the records of tokens and nodes."""
+"""The part of the control state that enrolment uses: commands, and token and node records."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ class ControlState(Proposes, Protocol):
     """The control state as enrolment sees it."""
 
     async def read_barrier(self) -> None:
-        """Wait until the records here include all that was acknowledged before the call."""
+        """Wait until local reads reflect every write that was acknowledged before the call."""
 
     def token(self, jti: str) -> dict[str, Any] | None:
         """Return a token's record, which may be stale; None if there is none."""
 
     def token_node(self, jti: str, key_hash: str) -> int | None:
-        """Return the id that a token gave to the machine with this key, as far as is known here."""
+        """Return the node id that a token assigned to this key, if this server knows of one."""
 
     def token_origin(self, jti: str) -> tuple[bool, bool]:
         """Return whether release 2d6d296 wrote a token's record, and if a CA rotation began."""
@@ -41,36 +41,36 @@ class CoreControlState:
         self._core = core
 
     async def propose(self, command: Any) -> Any:
-        """Pass a command on; `ControlState` has the types."""
+        """Propose a command. See `ControlState` for the types."""
         return await self._core.propose(command)
 
     async def read_barrier(self) -> None:
-        """Implement `ControlState`."""
+        """Wait until local reads reflect all acknowledged writes."""
         await self._core.read_barrier()
 
     def token(self, jti: str) -> dict[str, Any] | None:
-        """Implement `ControlState`."""
+        """Return a token's record, or None."""
         return _document(self._core.token(jti))
 
     def token_node(self, jti: str, key_hash: str) -> int | None:
-        """Implement `ControlState`."""
+        """Return the node id that a token assigned to this key, or None."""
         return self._core.token_node(jti, key_hash)
 
     def token_origin(self, jti: str) -> tuple[bool, bool]:
-        """Implement `ControlState`."""
+        """Return whether release 2d6d296 wrote the token's record, and if a CA rotation began."""
         return self._core.token_origin(jti)
 
     def node(self, node_id: int) -> dict[str, Any] | None:
-        """Implement `ControlState`."""
+        """Return a node's record, or None."""
         return _document(self._core.node(node_id))
 
     def client(self, client_id: int) -> dict[str, Any] | None:
-        """Implement `ControlState`."""
+        """Return a client's record, or None."""
         items = json.loads(self._core.clients(max(0, client_id - 1), 1))["items"]
         return next((item for item in items if item["id"] == client_id), None)
 
     def feature_level(self) -> int:
-        """Implement `ControlState`."""
+        """Return the cluster's feature level."""
         level: int = json.loads(self._core.status())["feature_level"]["level"]
         return level
 

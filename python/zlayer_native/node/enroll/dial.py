@@ -22,7 +22,7 @@ from zlayer_native.node.enroll.retry import ClockSkew, WrongServer
 from zlayer_native.node.identity.names import join_name
 from zlayer_native.system.network.address_race import first_address
 
-#: Longest response, bytes. Chosen: one with a certificate and two CA certificates has 2 KiB.
+#: Maximum size of a response in bytes. A certificate with two CA certificates takes 2 KiB.
 _ANSWER_BYTES_MAX = 32 * 1024
 
 #: Texts for OpenSSL's X509_V_ERR_… codes.
@@ -37,7 +37,7 @@ _VERIFY_TEXTS = {
     62: "its certificate is for another name than this cluster's Enrollment service",
 }
 
-#: Those of a certificate that is good but for its dates. Most often this machine's clock is wrong.
+#: Codes for a certificate whose only fault is its dates. Usually this machine's clock is wrong.
 _TIME_CODES = {9, 10}
 
 

@@ -1,8 +1,8 @@
-"""Joining client of a new server: redeems a server token and saves the cluster's authority.
+"""Client with which a new server joins: redeems a server token and saves the authority.
 
-As with a worker the key is written to disk before anything is sent, so that a machine that crashes
-meanwhile retries with the same key and gets the same id. `server.json` is written last: where it
-exists, all other files do.
+As for a worker, the key is written to disk before anything is sent, so that a machine that crashes
+retries with the same key and gets the same id. `server.json` is written last: if it exists, all
+other files do.
 """
 
 from __future__ import annotations
@@ -62,12 +62,12 @@ async def join_server(
         token_line: as `zlayerd token create --role server` printed it.
         folder: the server's CA folder; made if it is missing.
         description: name, id and addresses of this server.
-        passphrase: seals the authority's keys on disk.
-        expect: what the operator knows of the cluster.
+        passphrase: encrypts the authority's keys on disk.
+        expect: facts about the cluster that the token must match.
         retry: how long and how often to try.
 
     Raises:
-        TokenInvalid: the line is not a whole server token; nothing was sent.
+        TokenInvalid: the line is not a complete server token; nothing was sent.
         IdentityError: the folder can't be used, or holds another cluster's authority.
         EnrollmentError: no server admitted this one; `retryable` says whether to try again.
     """
@@ -134,7 +134,7 @@ def _install(
     certificate = parse(response.certificate_der, "the answer")
     context = member_uri(trust.cluster_id, "server", response.node_id)
     exported = sealed.open_sealed(key, response.sealed_authority, context)
-    is_installed = is_there(folder)  # By an earlier join that was cut short.
+    is_installed = is_there(folder)  # By an earlier join that was interrupted.
     authority = (
         Authority.open(folder, passphrase=passphrase) if is_installed else Authority.parse(exported)
     )

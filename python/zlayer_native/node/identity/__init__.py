@@ -1,5 +1,5 @@
 """Identities: the cluster's CA, bootstrap tokens, requests, certificates, and their files.
 
-Uses no socket and no cluster state. Nothing here puts a key or a token line into a message, a log
-or a repr.
+This package uses no sockets and no cluster state, and never puts a key or a token into a message, a
+log or a repr.
 """

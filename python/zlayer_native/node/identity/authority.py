@@ -7,8 +7,8 @@
                   key of the services' secrets is derived from it
     cluster.json  {"cluster_id": …}
 
-The folder has mode 0700. It is made whole or not at all: while a file `creating` exists, nothing in
-the folder has been used.
+The folder has mode 0700, and is created atomically: as long as the file `creating` exists, nothing
+in the folder has been used.
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ def _utc_now() -> datetime:
 class Authority:
     """The signer of the certificates and tokens of one cluster.
 
-    Made with `create`, `open` or `open_or_create`. Any thread may use it: a TLS handshake of grpcio
-    may have a certificate issued on a thread of its own.
+    Made with `create`, `open` or `open_or_create`. Thread-safe, because grpcio may request a
+    certificate from its own thread during a TLS handshake.
     """
 
     def __init__(
@@ -85,12 +85,12 @@ class Authority:
         self._own_keys: set[str] = set()
         self._use(issuer, certificates)
         self._now = now
-        #: Newest time of a signature; None where the clock itself never follows a wrong one.
+        #: Time of the latest signature; None once cluster time is used, which needs no such check.
         self._last_signed: datetime | None = issuer.certificate.not_valid_before_utc
         self._lock = threading.Lock()
 
     def _use(self, issuer: profiles.Issuer, certificates: Sequence[x509.Certificate]) -> None:
-        # First: whoever sees the new certificates must not sign with the old key.
+        # Set first: a thread that sees the new certificates must not sign with the old key.
         self._issuer = issuer
         #: Trusted CA certificates, the signing one first.
         self.certificates = tuple(certificates)
@@ -112,10 +112,10 @@ class Authority:
     ) -> Authority:
         """Make a CA, a token signer and, unless given, a cluster id in a new or empty folder.
 
-        With a passphrase their keys are sealed on disk.
+        With a passphrase, the keys are encrypted on disk.
 
         Raises:
-            IdentityError: there is one already, or the folder can't be used.
+            IdentityError: the folder already has an authority, or can't be used.
         """
         cluster_id = check_cluster_id(cluster_id or new_cluster_id())
         if now() < profiles.EPOCH:
@@ -142,17 +142,18 @@ class Authority:
     ) -> Authority:
         """Write what `export` returned on another server into a new or empty folder.
 
-        With a passphrase, which may be another than there, the keys are sealed on disk.
+        With a passphrase, the keys are encrypted on disk. It may differ from the other server's.
 
         Raises:
-            IdentityError: there is an authority already, or this is none, or it can't be written.
+            IdentityError: the folder already has an authority, `exported` is invalid, or writing
+                failed.
         """
         write_whole(folder, cls.parse(exported, now)._contents(passphrase))
         return cls.open(folder, now, passphrase)
 
     @classmethod
     def parse(cls, exported: bytes, now: Callable[[], datetime] = _utc_now) -> Authority:
-        """Read what `export` returned on another server; write nothing.
+        """Parse the result of `export` on another server, without writing any file.
 
         Raises:
             IdentityError: it is not an authority, or its parts do not belong together.
@@ -160,7 +161,7 @@ class Authority:
         return cls.of_contents(exported_contents(exported), Path("the handed over authority"), now)
 
     def export(self) -> bytes:
-        """Return what another server of this cluster needs to sign. A secret: only ever sealed."""
+        """Serialize the keys for another server of this cluster. Send the result only encrypted."""
         contents = self._contents(passphrase=None)
         return json.dumps({name: each.decode() for name, each in contents.items()}).encode()
 
@@ -174,7 +175,7 @@ class Authority:
         }
 
     def seal(self, folder: Path) -> bool:
-        """Seal the keys that are on disk in the clear, if there is a passphrase; return whether.
+        """Encrypt any plaintext keys on disk if there is a passphrase; return whether any changed.
 
         Raises:
             IdentityError: a file can't be read or written.
@@ -196,12 +197,12 @@ class Authority:
         now: Callable[[], datetime] = _utc_now,
         passphrase: Passphrase | None = None,
     ) -> Authority:
-        """Read what `create` made.
+        """Load the authority from the files that `create` wrote.
 
         Raises:
-            IdentityError: something is missing, readable by others, a link, another user's, cut
-                short, sealed with another passphrase, or does not belong together; the message
-                names it.
+            IdentityError: a file is missing, readable by others, a link, owned by another user,
+                truncated, encrypted with another passphrase, or does not match the rest. The
+                message names the file.
         """
         return cls.of_contents(read_whole(folder), folder, now, passphrase)
 
@@ -213,7 +214,7 @@ class Authority:
         now: Callable[[], datetime] = _utc_now,
         passphrase: Passphrase | None = None,
     ) -> Authority:
-        """Put an authority together from the contents of its files; `folder` is for errors."""
+        """Build an authority from the contents of its files. `folder` is only used in errors."""
         cluster_id = parse_cluster_id(contents[CLUSTER], folder / CLUSTER)
         if is_sealed(contents[CA_KEY]) and passphrase is None:
             raise IdentityError(
@@ -235,10 +236,10 @@ class Authority:
         now: Callable[[], datetime] = _utc_now,
         passphrase: Passphrase | None = None,
     ) -> Authority:
-        """Open the authority of a cluster, or makes it at the first start.
+        """Open the cluster's authority, or create it on the first start.
 
         Raises:
-            IdentityError: as `open`, or the folder is of another cluster than `cluster_id`.
+            IdentityError: as `open`, or the folder belongs to another cluster than `cluster_id`.
         """
         if is_there(folder):
             authority = cls.open(folder, now, passphrase)
@@ -251,18 +252,18 @@ class Authority:
         return authority
 
     def make_next_ca(self) -> NextCa:
-        """Make a CA that can follow this one; nothing changes here."""
+        """Generate the successor CA for a rotation, without changing this authority."""
         return make_next_ca(self._issuer, self.cluster_id, self._now())
 
     def trust(self, folder: Path, others: Sequence[str]) -> bool:
-        """Trust the CA that signs and these others, no more; return whether that is a change.
+        """Trust exactly the signing CA and `others`; return whether the trusted set changed.
 
         Args:
             folder: where this authority's files are.
             others: certificates, PEM.
 
         Raises:
-            IdentityError: one is no CA certificate, or the file can't be written.
+            IdentityError: a certificate is not a CA, or the file can't be written.
         """
         own = self._issuer.certificate
         trusted = [own]
@@ -279,11 +280,11 @@ class Authority:
         return True
 
     def sign_with_next(self, folder: Path, ca: NextCa) -> bool:
-        """Sign with the next CA from now on, and trust both; return whether that is a change.
+        """Switch to signing with the next CA, and trust both; return whether anything changed.
 
         Raises:
-            IdentityError: this authority is neither the one before nor the next, or a file can't be
-                written.
+            IdentityError: this authority is neither the previous nor the next CA, or a file can't
+                be written.
         """
         changed = self.trust(folder, [ca.previous, ca.next])
         (next_certificate,) = parse_pem(ca.next.encode(), "the next CA")
@@ -294,7 +295,8 @@ class Authority:
             raise IdentityError("the next CA's key does not match its certificate")
         cross = profiles.cross_sign(self._issuer, next_certificate)
         files.write_private(folder / CROSS_PEM, profiles.pem(cross))
-        # One file decides who signs: the certificates are both there already.
+        # Both certificates are already on disk, so replacing the key switches the signer
+        # atomically.
         files.write_private(folder / CA_KEY, key_pem(key, self._passphrase))
         trusted = sorted(self.certificates, key=lambda each: each != next_certificate)
         self._use(profiles.Issuer(next_certificate, key), trusted)
@@ -364,9 +366,9 @@ class Authority:
         return KeyPair.of(key, certificate)
 
     def is_own_key(self, hashed: str) -> bool:
-        """Whether the key is the CA's or of one of its server and join certificates.
+        """Whether the key belongs to the CA, or to one of its server or join certificates.
 
-        Knows the certificates that this object issued or that were noted with `note_own_key`.
+        Only covers certificates that this object issued or that were passed to `note_own_key`.
         """
         return hashed in self._own_keys
 
@@ -381,8 +383,8 @@ class Authority:
     def use_cluster_clock(self, now: Callable[[], datetime]) -> None:
         """Issue by the cluster's time from now on, in place of this machine's clock.
 
-        It goes back only when a majority of the servers' clocks does: a time in which this
-        machine's clock was wrong is not remembered.
+        Cluster time only goes back if a majority of the servers' clocks does, so timestamps from
+        this machine's possibly wrong clock are forgotten.
         """
         self._now = now
         self._last_signed = None

@@ -1,4 +1,4 @@
-"""The files of a cluster's authority, which are written whole or not at all."""
+"""The files of a cluster's authority, which are written atomically."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from zlayer_native.system.files import private_files as files
 
 CA_KEY, CA_PEM, TOKEN_KEY, CLUSTER = "ca.key", "ca.pem", "token.key", "cluster.json"
 FILES = (CA_KEY, CA_PEM, TOKEN_KEY, CLUSTER)
-#: While it exists, nothing in the folder has been used.
+#: Marker file. As long as it exists, nothing in the folder has been used.
 _CREATING = "creating"
 
 
 def is_there(folder: Path) -> bool:
-    """Whether a cluster's files are in the folder. A set-up that was cut short is none."""
+    """Whether the folder has an authority's files. An interrupted set-up does not count."""
     if files.exists(folder / _CREATING):
         return False
     return any(files.exists(folder / name) for name in FILES)
@@ -31,8 +31,8 @@ def read_whole(folder: Path) -> dict[str, bytes]:
     """Read the contents of all files, by name.
 
     Raises:
-        IdentityError: something is missing, readable by others, a link, another user's, or cut
-            short; the message names it.
+        IdentityError: a file is missing, readable by others, a link, owned by another user, or
+            truncated. The message names the file.
     """
     files.check_private_dir(folder)
     check_format(folder)
@@ -57,7 +57,7 @@ def write_whole(folder: Path, contents: Mapping[str, bytes]) -> None:
     """Write an authority's files, all or none.
 
     Raises:
-        IdentityError: there is one already, or the folder can't be used.
+        IdentityError: the folder already has an authority, or can't be used.
     """
     files.make_private_dir(folder)
     check_format(folder)
@@ -74,7 +74,7 @@ def write_whole(folder: Path, contents: Mapping[str, bytes]) -> None:
 
 
 def _clear_unfinished(folder: Path) -> None:
-    """Remove what an interrupted set-up left: nothing was ever signed with it."""
+    """Remove the files of an interrupted set-up; nothing was ever signed with them."""
     if files.exists(folder / _CREATING):
         for name in (*FILES, _CREATING):
             files.remove(folder / name)
@@ -95,7 +95,7 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def exported_contents(exported: bytes) -> dict[str, bytes]:
-    """Return the files' contents in what another server exported.
+    """Parse another server's export into the contents of each file.
 
     Raises:
         IdentityError: it is not an authority.
@@ -108,10 +108,10 @@ def exported_contents(exported: bytes) -> dict[str, bytes]:
 
 
 def parse_cluster_id(content: bytes, path: Path) -> str:
-    """Read the id in `cluster.json`, which messages name as `path`.
+    """Parse the cluster id from `cluster.json`. `path` is only used in errors.
 
     Raises:
-        IdentityError: there is none.
+        IdentityError: the file has no valid id.
     """
     try:
         document = json.loads(content)

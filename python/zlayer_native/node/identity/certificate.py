@@ -1,4 +1,4 @@
-"""Check certificates that come from outside: exactly this cluster's profiles, all else is refused.
+"""Validation of untrusted certificates against this cluster's exact profiles.
 
 Sets are compared as a whole, never with "contains": an extra name or usage may be an attack.
 """
@@ -22,12 +22,12 @@ from zlayer_native.node.identity.profiles import CA_USAGE, LEAF_USAGE
 
 _Kind = TypeVar("_Kind", bound=x509.ExtensionType)
 
-#: Longest certificate in bytes. Ours have about 460. Chosen.
+#: Maximum size of a certificate in bytes. Ours are about 460.
 CERTIFICATE_BYTES_MAX = 2048
 #: CA certificates that are trusted at once: two during a rotation.
 CA_CERTIFICATES_MAX = 2
 
-#: What the library raises on bytes that are no certificate, or on an extension that it can't read.
+#: Exceptions that `cryptography` raises for an invalid certificate or extension.
 _UNREADABLE = (
     ValueError,
     TypeError,
@@ -83,10 +83,10 @@ def certificate_key_hash(certificate: x509.Certificate) -> str:
 
 
 def check_ca(certificate: x509.Certificate, what: str) -> x509.Certificate:
-    """Check that the certificate is a CA of our profile, signed by itself. Return it.
+    """Return the certificate if it is a self-signed CA that matches our profile.
 
     Raises:
-        IdentityError: it is not.
+        IdentityError: it is not such a CA.
     """
     try:
         fits = (
@@ -105,10 +105,10 @@ def check_ca(certificate: x509.Certificate, what: str) -> x509.Certificate:
 
 
 def check_cas(ders: Sequence[bytes], what: str) -> list[x509.Certificate]:
-    """Read the CA certificates that travel with a token or an answer.
+    """Parse and check the CA certificates in a token or a response.
 
     Raises:
-        IdentityError: none, too many, or one that is no CA of a cluster.
+        IdentityError: there are none or too many, or one is not a cluster CA.
     """
     if not 1 <= len(ders) <= CA_CERTIFICATES_MAX:
         raise IdentityError(f"{what}: {len(ders)} CA certificates, expected 1 or 2")
@@ -125,10 +125,10 @@ def check_worker(
     Args:
         content: DER.
         issuers: CA certificates.
-        cluster_id: the cluster that it must be of; None takes any that the issuers serve.
+        cluster_id: the cluster that the certificate must belong to; None accepts any.
 
     Raises:
-        IdentityError: it is anything else.
+        IdentityError: the certificate fails any of these checks.
     """
     certificate = parse(content, "the certificate")
     if not any(is_issued_by(certificate, issuer) for issuer in issuers):
@@ -170,7 +170,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
 
 
 def _worker_uri(certificate: x509.Certificate) -> str | None:
-    """Return the one URI, or None where something differs from the profile."""
+    """Return the certificate's only URI, or None if it deviates from the worker profile."""
     constraints = _extension(certificate, x509.BasicConstraints)
     usages = list(_extension(certificate, x509.ExtendedKeyUsage))
     names = list(_extension(certificate, x509.SubjectAlternativeName))

@@ -1,6 +1,6 @@
-"""Claims of a bootstrap token, and their one JSON form.
+"""Claims of a bootstrap token, and their canonical JSON form.
 
-Every field is checked, nothing extra is let in.
+Every field is validated, and unknown fields are rejected.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from zlayer_native.model.scalars.labels import LABELS_MAX, is_label_key, is_labe
 from zlayer_native.node.identity.names import check_cluster_id
 
 TTL_SECS_DEFAULT, TTL_SECS_MAX = 3600, 365 * 24 * 3600
-#: Most uses of one token: as many as a cluster holds nodes.
+#: Maximum uses of one token, equal to the maximum number of nodes in a cluster.
 USES_MAX = 100_000
 
 _JTI = re.compile(r"[0-9a-f]{32}")
@@ -33,7 +33,7 @@ def fault(why: str) -> InvalidRequest:
 
 
 class Claims(Protocol):
-    """The claims of a token to make; its id can't be chosen. Times are Unix seconds."""
+    """The claims for a new token, without its id, which is derived. Times are Unix seconds."""
 
     @property
     def created_s(self) -> int:
@@ -41,7 +41,7 @@ class Claims(Protocol):
 
     @property
     def expires_s(self) -> int:
-        """Time from which on the token admits nobody."""
+        """Time at which the token expires."""
 
     @property
     def role(self) -> str:
@@ -57,7 +57,7 @@ class Claims(Protocol):
 
     @property
     def labels_allowed(self) -> Sequence[str]:
-        """Keys of labels that a worker may set by itself."""
+        """Label keys that a worker may set itself."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -2,7 +2,7 @@
 
 They have today's layout, but their last 64 bytes are an Ed25519 signature and their id is random.
 Anyone with `token.key` can therefore make one for any id, and a good signature is not enough:
-`zlayer_native.node.enroll.compat.check_token` decides whether such a token admits.
+`zlayer_native.node.enroll.compat.check_token` decides whether such a token is accepted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Certificate signing requests: only the public key is used; the rest must be empty and right.
+"""Certificate signing requests. Only the public key is used; all other fields must be empty.
 
 The order of checks is fixed, cheap ones first: length, DER, exactly P-256, nothing requested,
 signature.
@@ -14,7 +14,7 @@ from zlayer_native.errors import InvalidRequest
 from zlayer_native.node.identity.der import element, elements
 from zlayer_native.node.identity.keys import is_p256, public_der
 
-#: Longest request in bytes. One for P-256 has about 200. Chosen.
+#: Maximum size of a request in bytes. A P-256 request has about 200.
 CSR_BYTES_MAX = 1024
 
 _NO_ATTRIBUTES = b"\xa0\x00"
@@ -22,7 +22,7 @@ _ECDSA_WITH_SHA256 = bytes.fromhex("300a06082a8648ce3d040302")
 
 
 def new_csr(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """Make a request for this key that asks for nothing, as DER."""
+    """Create a DER-encoded request for this key, with no subject or extensions."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.DER)
 
@@ -31,7 +31,7 @@ def check_csr(content: bytes) -> ec.EllipticCurvePublicKey:
     """Return the request's public key, after a check that its holder has the private one.
 
     Raises:
-        InvalidRequest: code `csr_refused`; anything about it is not as `new_csr` makes it.
+        InvalidRequest: code `csr_refused`; the request differs from what `new_csr` creates.
     """
     if len(content) > CSR_BYTES_MAX:
         raise _refused(f"it is longer than {CSR_BYTES_MAX} bytes")

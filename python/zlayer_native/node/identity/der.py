@@ -1,10 +1,10 @@
-"""A small DER reader that shows how something was encoded, which parsed objects do not."""
+"""A small DER reader that exposes the exact encoding, which parsed objects hide."""
 
 from __future__ import annotations
 
 
 class DerError(ValueError):
-    """Content that is not DER in its one allowed form."""
+    """The input is not canonical DER."""
 
 
 def element(content: bytes, offset: int = 0) -> tuple[int, bytes, bytes, int]:
@@ -14,7 +14,7 @@ def element(content: bytes, offset: int = 0) -> tuple[int, bytes, bytes, int]:
         Its tag, its whole encoding, its contents, and the offset after it.
 
     Raises:
-        DerError: cut short, a multi-byte tag, or a length that is not in its shortest form.
+        DerError: truncated input, a multi-byte tag, or a length that is not in its shortest form.
     """
     if len(content) < offset + 2:
         raise DerError("the DER data is truncated")

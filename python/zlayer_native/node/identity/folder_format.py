@@ -1,7 +1,7 @@
 """Version of the layout of a folder with an identity or a CA.
 
-A file `format` in the folder has its number; without one it is 1. A version that changes the layout
-writes that file first, so that an older one leaves the folder alone after a downgrade.
+The file `format` holds the version, which is 1 if the file is missing. A release that changes the
+layout writes that file first, so that an older release leaves the folder alone after a downgrade.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from zlayer_native.system.files import private_files as files
 FORMAT = 1
 
 _NAME = "format"
-#: Characters of the file that a message repeats.
+#: Maximum characters of the file to quote in an error.
 _SHOWN_MAX = 20
 
 
 def check_format(folder: Path) -> None:
-    """Refuse a folder of another layout, before anything in it is read or changed.
+    """Reject a folder with a different layout version, before anything in it is read or changed.
 
     Raises:
-        IdentityError: it has another format, or the file that says so can't be read.
+        IdentityError: the version differs, or the file `format` can't be read.
     """
     path = folder / _NAME
     if not files.exists(path):

@@ -13,10 +13,10 @@ def forbid_core_dumps(*, keep_hard_limit: bool = False) -> bool:
     """Make this process leave no core dump and refuse a debugger of the same user.
 
     Args:
-        keep_hard_limit: leave it to programs that this process starts to allow core dumps again.
+        keep_hard_limit: let child processes enable core dumps again.
 
     Returns:
-        False where the kernel did not take the second half (not Linux); core dumps are off anyway.
+        False if debuggers could not be blocked (not Linux). Core dumps are disabled either way.
     """
     hard = resource.getrlimit(resource.RLIMIT_CORE)[1] if keep_hard_limit else 0
     resource.setrlimit(resource.RLIMIT_CORE, (0, hard))

@@ -40,7 +40,7 @@ def encrypt(
     """Return the encapsulated key, followed by the ciphertext with its tag.
 
     Raises:
-        ValueError: the key is not of P-256.
+        ValueError: the key is not a P-256 key.
     """
     ephemeral = ec.generate_private_key(ec.SECP256R1())
     encapsulated = _point(ephemeral.public_key())
@@ -55,7 +55,7 @@ def decrypt(
     """Return the plaintext of what `encrypt` made.
 
     Raises:
-        ValueError: the key is not of P-256, or the message does not begin with a point of it.
+        ValueError: the key is not a P-256 key, or the message does not start with a P-256 point.
         cryptography.exceptions.InvalidTag: it is for another key or `info`, or was changed.
     """
     encapsulated, ciphertext = message[:_POINT_BYTES], message[_POINT_BYTES:]

@@ -1,6 +1,6 @@
 """The keys file: a cluster's authority as one file, to carry to another machine or to a backup.
 
-It has the authority's files as they are on disk, so sealed keys stay sealed.
+It contains the authority's files as they are on disk, so encrypted keys stay encrypted.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from zlayer_native.node.identity.authority_files import (
 from zlayer_native.node.identity.passphrase import Passphrase
 from zlayer_native.system.files import private_files as files
 
-#: Largest keys file, bytes. One has some 2,000.
+#: Maximum size of a keys file in bytes. A typical file has about 2,000.
 KEY_FILE_BYTES_MAX = 64 << 10
 
 
 def key_file_of(folder: Path) -> bytes:
-    """Return the contents of a keys file for the authority in `folder`. A secret.
+    """Return the contents of a keys file for the authority in `folder`. The result is secret.
 
     Raises:
         IdentityError: the authority's files can't be read.
@@ -48,17 +48,17 @@ def open_key_file(content: bytes, source: Path, passphrase: Passphrase | None) -
 def install_key_file(
     content: bytes, source: Path, folder: Path, passphrase: Passphrase | None
 ) -> Authority:
-    """Write the authority of a keys file into `folder`, unless that cluster's is there already.
+    """Write the authority from a keys file into `folder`, unless it is already installed.
 
     Args:
-        content: of the keys file.
+        content: contents of the keys file.
         source: its name, for errors.
         folder: directory of the CA's files; made if it is missing.
-        passphrase: opens sealed keys, and seals them on disk.
+        passphrase: decrypts the file's keys, and encrypts them on disk.
 
     Raises:
-        IdentityError: it is not a keys file, its keys can't be opened, or the folder is of another
-            cluster. Nothing is written then.
+        IdentityError: it is not a keys file, its keys can't be decrypted, or the folder belongs to
+            another cluster. Nothing is written then.
     """
     authority = open_key_file(content, source, passphrase)
     if not is_there(folder):

@@ -39,7 +39,7 @@ class KeyPair:
 
     @property
     def renew_at(self) -> datetime:
-        """Time at which the certificate is renewed: half of its life."""
+        """Time at which the certificate is renewed: halfway through its lifetime."""
         return self.not_before + (self.not_after - self.not_before) / 2
 
     def save(self, path: Path) -> None:
@@ -52,7 +52,7 @@ class KeyPair:
 
     @classmethod
     def load(cls, path: Path) -> tuple[KeyPair, x509.Certificate]:
-        """Read what `save` wrote.
+        """Load a pair from the file that `save` wrote.
 
         Raises:
             IdentityError: it can't be read, or the key does not match the certificate.

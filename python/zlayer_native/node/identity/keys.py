@@ -1,4 +1,4 @@
-"""Private keys: made and read here, never printed. P-256 for everything in TLS."""
+"""Generation and loading of private keys, which are never printed. TLS always uses P-256."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def key_pem(
     key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
     passphrase: Passphrase | None = None,
 ) -> bytes:
-    """Return the key as PKCS #8 PEM: encrypted with the passphrase, or a secret without one."""
+    """Return the key as PKCS #8 PEM, encrypted if there is a passphrase."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -45,11 +45,11 @@ def load_key(
 
     Args:
         pem: PEM.
-        what: the file or the thing, for the message.
-        passphrase: opens it if it is encrypted.
+        what: name of the key's source, for error messages.
+        passphrase: decrypts the key if it is encrypted.
 
     Raises:
-        IdentityError: no such key; the message never holds the bytes.
+        IdentityError: the PEM holds no such key. The message never includes its bytes.
     """
     key = _load(pem, what, passphrase)
     if not (isinstance(key, ec.EllipticCurvePrivateKey) and is_p256(key.public_key())):

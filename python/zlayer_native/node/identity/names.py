@@ -15,12 +15,12 @@ Role = Literal["server", "worker"]
 _CLUSTER_ID = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _LETTERS = "abcdefghijklmnopqrstuvwxyz"
 _BASE32 = _LETTERS + "234567"
-#: One letter and fifteen base32 digits: 79 bits, so that no two clusters meet.
+#: One letter and fifteen base32 digits: 79 bits, so that cluster ids don't collide.
 _RANDOM_CHARACTERS = 16
 
-#: One decimal form: no sign, no leading zero.
+#: The id has a single decimal form: no sign, no leading zero.
 _URI = re.compile(r"spiffe://([a-z0-9-]{1,63})/(server|worker)/([1-9][0-9]{0,18})")
-#: The largest node id that every language of the project holds.
+#: The largest node id that both Rust and Python code can represent everywhere.
 NODE_ID_MAX = 2**63 - 1
 
 
@@ -40,7 +40,7 @@ def new_cluster_id() -> str:
 
 
 def check_cluster_id(text: str) -> str:
-    """Return the cluster id if it is one.
+    """Return `text` if it is a valid cluster id.
 
     Raises:
         IdentityError: it is no DNS label of `[a-z0-9-]`.
@@ -75,7 +75,7 @@ def parse_uri(uri: str) -> IdentityUri:
     """Read an identity URI.
 
     Raises:
-        IdentityError: it is not in the one form that `member_uri` writes.
+        IdentityError: the URI is not exactly in the form that `member_uri` writes.
     """
     match = _URI.fullmatch(uri)
     if match is None or int(match[3]) > NODE_ID_MAX:

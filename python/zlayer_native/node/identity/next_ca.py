@@ -1,8 +1,8 @@
-"""The next CA of a rotation: made by one server, handed to the others in the control state.
+"""The next CA of a rotation, which one server creates and shares through the control state.
 
-Its private key is sealed for the key of the present CA, which every server has and nobody else.
-Whoever has stolen that key can open it, too: a rotation ends a theft only once the thief has no
-access to the servers and their backups any more.
+Its private key is encrypted to the current CA's key, which only the servers have. An attacker who
+stole that key can decrypt it too, so a rotation only helps once the attacker has lost access to the
+servers and their backups.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from zlayer_native.errors import IdentityError
 from zlayer_native.node.identity import profiles, sealed
 from zlayer_native.node.identity.keys import key_pem, load_key, new_key
 
-#: File of the CA's key as the CA before it certified it.
+#: File with the current CA's certificate, cross-signed by the previous CA.
 CROSS_PEM = "ca-cross.pem"
 
 _CONTEXT = "ca-rotation:"
@@ -25,18 +25,18 @@ _CONTEXT = "ca-rotation:"
 
 @dataclass(frozen=True)
 class NextCa:
-    """The next CA, as the control state has it. All texts are ASCII."""
+    """The next CA, as stored in the control state. All fields are ASCII."""
 
     #: Certificate of the present CA, PEM.
     previous: str
-    #: Certificate of the next one, PEM.
+    #: Certificate of the next CA, PEM.
     next: str
-    #: Its private key, sealed.
+    #: Private key of the next CA, encrypted.
     sealed_key: str
 
 
 def make_next_ca(issuer: profiles.Issuer, cluster_id: str, now: datetime) -> NextCa:
-    """Make a CA that can follow `issuer`."""
+    """Create a CA to succeed `issuer`."""
     key = new_key()
     certificate = profiles.sign_ca(key, cluster_id, now)
     box = sealed.seal(issuer.key.public_key(), key_pem(key), _CONTEXT + cluster_id)
@@ -53,9 +53,9 @@ def open_next_key(
     """Return the private key of the next CA.
 
     Args:
-        key: of the CA before it.
+        key: private key of the previous CA.
         sealed_key: as `make_next_ca` returned it.
-        cluster_id: of the cluster.
+        cluster_id: id of the cluster.
 
     Raises:
         IdentityError: it was sealed for another key.

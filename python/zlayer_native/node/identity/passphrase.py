@@ -1,4 +1,4 @@
-"""The passphrase that seals the keys of a cluster's authority on a server's disk."""
+"""The passphrase that encrypts the keys of a cluster's authority on a server's disk."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ CREDENTIAL = "zlayerd.ca-passphrase"
 #: Shortest and longest passphrase in bytes. PKCS #8 makes guesses cheap, so it has to be random:
 #: 20 characters of base64 are 120 bits.
 _BYTES_MIN, _BYTES_MAX = 20, 1000
-#: Seconds for a command to print it. Chosen: a key management service answers within one.
+#: Timeout of `passphrase_command` in seconds. A key management service needs about one.
 _COMMAND_SECS = 60.0
-#: Most bytes that the command may print. Chosen: a passphrase, and room for empty lines after it.
+#: Maximum output of the command in bytes: a passphrase plus trailing blank lines.
 _PRINTED_BYTES_MAX = 4096
 
 
@@ -37,7 +37,7 @@ class Passphrase:
 
 
 def read_passphrase(config: CaConfig) -> Passphrase | None:
-    """Read the passphrase that is configured; None where the keys are not to be sealed.
+    """Read the configured passphrase, or return None if the keys are not to be encrypted.
 
     Raises:
         IdentityError: it can't be read, others can read it, or it is too short.
@@ -55,7 +55,7 @@ def read_passphrase(config: CaConfig) -> Passphrase | None:
 def _content(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            # systemd gives a service its credentials by an access list, which shows as the group's.
+            # Group bits are allowed: systemd grants access by an ACL, which shows up in them.
             if os.fstat(file.fileno()).st_mode & stat.S_IRWXO:
                 raise IdentityError(
                     f"{path}: other users can read this passphrase: chmod 600 {path}"
@@ -72,7 +72,7 @@ def _printed(command: str) -> bytes:
         with subprocess.Popen(  # noqa: S603 - the operator's own command
             shlex.split(command),
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,  # What it says of errors goes to the log of this process.
+            stdout=subprocess.PIPE,  # Its stderr goes to this process's log.
         ) as process:
             try:
                 printed = _read_limited(process, deadline)

@@ -1,4 +1,4 @@
-"""The six certificate profiles. All of a certificate is decided here, nothing by a request.
+"""The six certificate profiles. A request influences nothing in a certificate but its key.
 
     CA      P-256, 10 years, CA:TRUE pathlen 0, keyCertSign + cRLSign, no names
     server  30 days, URI spiffe://<cluster>/server/<id> + DNS server.<cluster>…,
@@ -31,8 +31,8 @@ from zlayer_native.model.certificates import CA_LIFE
 from zlayer_native.node.identity.names import join_name, member_uri, server_name
 from zlayer_native.node.identity.validity import Validity
 
-#: Begin of every CA's validity. A clock before it was never set; a CA that was made by a clock that
-#: was ahead is valid all the same once the clock is right.
+#: Start of every CA's validity. A clock that shows an earlier time was never set. A fixed start
+#: keeps a CA valid even if it was created while the clock was ahead.
 EPOCH = datetime(2025, 1, 1, tzinfo=UTC)
 
 #: Characters of the cluster id in the CA's subject, enough for people to tell clusters apart.
@@ -60,13 +60,13 @@ class Issuer:
 
     @cached_property
     def key_id(self) -> x509.AuthorityKeyIdentifier:
-        """The extension by which its certificates name it."""
+        """The extension that identifies this CA in the certificates that it issues."""
         own = self.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own.value)
 
     @cached_property
     def name(self) -> x509.Name:
-        """Its subject; the certificate parses that anew for every caller."""
+        """The CA's subject, cached because `x509.Certificate` parses it on every access."""
         return self.certificate.subject
 
 
@@ -177,7 +177,8 @@ def sign_leaf(
         x509.SubjectKeyIdentifier.from_public_key(public_key),
         issuer.key_id,
     )
-    # All at once: `add_extension` copies the builder, and compares each with those before.
+    # Passed together, because `add_extension` copies the builder and scans for duplicates each
+    # time.
     extensions: list[x509.Extension[x509.ExtensionType]] = [
         x509.Extension(value.oid, is_critical, value)
         for is_critical, values in ((True, critical), (False, others))

@@ -21,7 +21,7 @@ NAME = b"zlayer-name-v1"
 #: An ECDSA P-256 signature in DER has at most 72 bytes.
 SIGNATURE_BYTES_MAX = 72
 
-#: Seconds that a nonce is valid. Chosen: a renewal takes well below one.
+#: Lifetime of a nonce in seconds. A renewal takes well under a second.
 NONCE_SECS = 60
 _EXPIRY_BYTES, _RANDOM_BYTES, _MAC_BYTES = 8, 16, 32
 NONCE_BYTES = _EXPIRY_BYTES + _RANDOM_BYTES + _MAC_BYTES
@@ -34,9 +34,9 @@ def signed_bytes(
 
     Args:
         cluster_id: id of the cluster.
-        certificate: of the worker, DER.
-        content: what is asked for: the CSR (DER) of a renewal, `label_change`, or a name.
-        nonce: of the server that is asked.
+        certificate: the worker's certificate, DER.
+        content: the request: the CSR (DER) of a renewal, `label_change`, or a name.
+        nonce: issued by the server that receives the request.
         domain: what the proof is for.
     """
     return b"".join(
@@ -67,7 +67,7 @@ def verify(key: ec.EllipticCurvePublicKey, signature: bytes, content: bytes) -> 
     """Check a proof.
 
     Raises:
-        ProofRefused: it does not hold.
+        ProofRefused: the signature is invalid.
     """
     if not 1 <= len(signature) <= SIGNATURE_BYTES_MAX:
         raise ProofRefused("the proof has the wrong length", code="UNAUTHENTICATED")
@@ -80,9 +80,9 @@ def verify(key: ec.EllipticCurvePublicKey, signature: bytes, content: bytes) -> 
 
 
 class Nonces:
-    """Nonces without stored state: each carries its end and a MAC of this process.
+    """Stateless nonces: each carries its expiry and a MAC under a per-process key.
 
-    They live on the monotonic clock: no jump of the wall clock makes an old one good again.
+    Expiry uses the monotonic clock, so a wall-clock jump can't revive an old nonce.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:

@@ -4,7 +4,7 @@
     suite = DHKEM(P-256, HKDF-SHA256), HKDF-SHA256, AES-256-GCM; base mode, no associated data
     info  = "zlayer-sealed-authority-v1" 0x00 context
 
-A box opens with its key and in its context only.
+A box can only be decrypted with the recipient's key and the same context.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Certificates of a server on disk: kept over restarts, replaced at half of their life."""
+"""A server's certificates on disk, kept across restarts and replaced at half their lifetime."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Kind: TypeAlias = Literal["server", "join"]
 
 
 class ServerCertificates:
-    """The certificates of the server `node_id`, in `folder` (mode 0700), for any thread."""
+    """The certificates of the server `node_id`, stored in `folder` (mode 0700). Thread-safe."""
 
     def __init__(
         self,
@@ -41,9 +41,10 @@ class ServerCertificates:
         self._lock = threading.Lock()
 
     def server(self) -> KeyPair:
-        """Return the pair for `server.<cluster>`: the same one until half of its life is over.
+        """Return the pair for `server.<cluster>`, reissuing it after half its lifetime.
 
-        One that begins in the future was issued by a wrong clock, and is replaced at once.
+        A certificate that is not valid yet was issued under a wrong clock, and is replaced
+        immediately.
 
         Raises:
             IdentityError: its file is open to others, a link, or can't be written.
@@ -60,7 +61,7 @@ class ServerCertificates:
         return self._current.copy()
 
     def client_context(self) -> ssl.SSLContext:
-        """Make a context that shows the server's certificate and takes any from the other side.
+        """Create a TLS context that presents the server's certificate and does not verify the peer.
 
         Raises:
             IdentityError: as `server`.
@@ -74,7 +75,7 @@ class ServerCertificates:
         return context
 
     def metrics(self) -> dict[str, float]:
-        """Return when each certificate in use ends, and the CA's, as gauges in Unix seconds."""
+        """Return the expiry of the CA and of each certificate in use, as gauges in Unix seconds."""
         ends: dict[str, datetime] = {kind: pair.not_after for kind, pair in self.in_use().items()}
         ends["ca"] = self._authority.certificates[0].not_valid_after_utc
         return {
@@ -82,7 +83,8 @@ class ServerCertificates:
         }
 
     def _get(self, kind: Kind, dns_name: str, issue: Callable[[int], KeyPair]) -> KeyPair:
-        # Of two handshakes at once each would issue a certificate and write the same file.
+        # Otherwise two concurrent handshakes would both issue a certificate and write the same
+        # file.
         with self._lock:
             return self._get_locked(kind, dns_name, issue)
 
@@ -114,7 +116,7 @@ def check_files(folder: Path, node_id: int) -> None:
     """Check that the stored certificates can be read and belong to their keys; change nothing.
 
     Raises:
-        IdentityError: a file is open to others, a link, or no pair.
+        IdentityError: a file is readable by others, a link, or not a matching pair.
     """
     for kind in ("server", "join"):
         path = _path(folder, kind, node_id)

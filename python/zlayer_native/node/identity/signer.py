@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from zlayer_native.node.identity.claims import Claims, SignedClaims
 from zlayer_native.node.identity.token import check_time, decode, encode, verify
 
-#: Genuine tokens that are remembered. Chosen: a fleet enrols with few tokens at a time.
+#: Size of the cache of verified tokens. A fleet enrols with few tokens at a time.
 _REMEMBERED_MAX = 16
 
 
@@ -23,7 +23,7 @@ class TokenSigner:
         self._cluster_id = cluster_id
         self._key = key
         self._ca_ders = ca_ders
-        #: What `verify` returned under these CAs, by the line's hash: the line itself is a secret.
+        #: Results of `verify` under the current CAs, keyed by hash because the token is a secret.
         self._genuine: dict[bytes, tuple[SignedClaims, bool]] = {}
 
     def __repr__(self) -> str:
@@ -35,7 +35,7 @@ class TokenSigner:
         return self._cluster_id
 
     def trust(self, ca_ders: Sequence[bytes]) -> None:
-        """Name these CAs in new tokens, in place of those before; the signing one first."""
+        """Replace the CAs that new tokens carry. The signing CA comes first."""
         self._ca_ders = ca_ders
         self._genuine = {}
 
@@ -57,7 +57,7 @@ class TokenSigner:
 
     def verify_with_format(self, line: str, now_s: float) -> tuple[SignedClaims, bool]:
         """As `verify`; also return whether the line has the format of release 2d6d296."""
-        genuine = self._genuine  # Before the CAs are read: `trust` replaces both.
+        genuine = self._genuine  # Read before the CAs, because `trust` replaces both.
         hashed = hashlib.sha256(line.encode(errors="surrogatepass")).digest()
         if (found := genuine.get(hashed)) is not None:
             check_time(found[0], now_s)

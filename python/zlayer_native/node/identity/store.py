@@ -1,12 +1,12 @@
-"""A worker's identity, and the folder where it survives restarts and crashes.
+"""A worker's identity, and its crash-safe storage in a folder.
 
     cert.pem  key.pem  ca.pem              the identity in use
     next-key.pem                           made before a request, so that a repeat has the same key
     next-ca.pem  next-cert.pem             the answer, until it has replaced the identity in use
 
-Replacing three files is not one step, so it is a small redo log: `next-cert.pem` is written last
-and renamed last. While it exists, the renames are done again, and each of them is harmless to
-repeat; until it exists, the old identity is whole. At no moment is there none that works.
+Three files can't be replaced atomically, so the `next-` files act as a redo log. `next-cert.pem` is
+written last and renamed last. Until it exists, the old identity is intact. While it exists,
+recovery repeats the renames, which are idempotent. There is always a working identity.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Identity:
 
     @classmethod
     def of(cls, cert_pem: str, key_pem: str, ca_pem: str, what: str = "the identity") -> Identity:
-        """Put an identity together; node and cluster are those in the certificate's URI.
+        """Build an identity from its parts. Node and cluster come from the certificate's URI.
 
         Raises:
             IdentityError: a part can't be read, or the parts do not belong together.
@@ -74,13 +74,13 @@ class Identity:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the fields as JSON data, for a process that believes this one; a secret."""
+        """Return the fields as JSON data, including the private key, for a trusting process."""
         times = {"not_before": str(self.not_before), "not_after": str(self.not_after)}
         return {**asdict(self), **times}
 
     @classmethod
     def of_json(cls, fields: Mapping[str, Any]) -> Identity:
-        """Return the identity that `to_json` was called for; nothing is checked."""
+        """Rebuild an identity from the result of `to_json`, without validation."""
         times = {key: datetime.fromisoformat(fields[key]) for key in ("not_before", "not_after")}
         return cls(**{**fields, **times})
 
@@ -116,7 +116,7 @@ class IdentityStore:
         return self._read_whole() is not None
 
     def peek(self) -> Identity | None:
-        """Read the identity in use and change nothing; None also while another one replaces it.
+        """Read the current identity without changing files; None also during a replacement.
 
         Raises:
             IdentityError: as `load`.
@@ -138,10 +138,10 @@ class IdentityStore:
         )
 
     def is_empty(self) -> bool:
-        """Whether there is nothing that `load` would read.
+        """Whether the folder has no identity files.
 
         Raises:
-            IdentityError: the folder is of another version's format.
+            IdentityError: the folder has another version's format.
         """
         check_format(self.folder)
         return not any(files.exists(self.folder / name) for name in (_CERT, _KEY, _CA, _NEXT_CERT))
@@ -150,11 +150,11 @@ class IdentityStore:
         """Read the identity in use, also if it has expired; None before the first enrolment.
 
         Args:
-            cluster_id: the cluster that is expected, if there is an expectation.
+            cluster_id: the expected cluster, if any.
 
         Raises:
-            IdentityError: the files are open to others, do not belong together, or are of another
-                cluster or of another version's format.
+            IdentityError: the files are readable by others, do not match, belong to another
+                cluster, or have another version's format.
         """
         if not files.exists(self.folder):
             return None
@@ -174,7 +174,7 @@ class IdentityStore:
     def pending_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the key for the next certificate, written to disk before its public half is used.
 
-        The same one until `save` or `discard_pending_key`.
+        Returns the same key until `save` or `discard_pending_key` is called.
 
         Raises:
             IdentityError: the folder or the file can't be used.
@@ -191,7 +191,7 @@ class IdentityStore:
         return key
 
     def has_pending_key(self) -> bool:
-        """Whether an earlier request left its key."""
+        """Whether the key of an earlier request is still on disk."""
         self._finish_replacing()
         return files.exists(self.folder / _NEXT_KEY)
 
@@ -205,7 +205,7 @@ class IdentityStore:
         files.remove(self.folder / _NEXT_KEY)
 
     def save(self, identity: Identity) -> None:
-        """Replace the identity in use, durably and at once.
+        """Replace the current identity, durably and atomically.
 
         Raises:
             IdentityError: the folder holds an identity of another cluster, or can't be written;
@@ -221,7 +221,7 @@ class IdentityStore:
         self._finish_replacing()
 
     def _finish_replacing(self) -> None:
-        """Complete a replacement that `save` began, whatever crashed in between."""
+        """Complete a replacement that `save` started, even after a crash."""
         if not files.exists(self.folder / _NEXT_CERT):
             return
         # A file that was renamed before the crash is found under its new name.

@@ -7,12 +7,13 @@
     signature = HMAC-SHA256 over "zlayer-bootstrap-token" 0x00 and every byte before it
     id      = 16 bytes of SHA-256 over "zlayer-token-id" 0x00 | CAs | secret
 
-The secret is random and in the line alone, so no key of a server makes a token of an id, or gives a
-token other CAs. The signature only keeps lines of strangers away from the control state.
+The secret is random and exists only in the token, so even a server's keys can't produce a token for
+a given id, or change a token's CAs. The signature only keeps forged tokens away from the control
+state.
 
 The magic makes every line of this version begin with `zlt1`. The version fixes the algorithm: there
-is no field for it that could be changed. The line is a secret; the control state, not the line,
-decides whether it still admits.
+is no field for it that could be changed. The line is a secret. The control state decides whether it
+is still accepted.
 """
 
 from __future__ import annotations
@@ -94,7 +95,7 @@ def decode(line: str) -> UnverifiedToken:
     """Read a line without checking its signature, on the machine that was given it.
 
     Raises:
-        TokenInvalid: it is not a whole token; the message says what is wrong with it.
+        TokenInvalid: the line is not a complete token; the message says why.
     """
     try:
         claims, ca_ders, _ = _split(_decode_base64(line))
@@ -115,24 +116,24 @@ def verify(
     Returns its claims, and whether it `has_first_format`: then its id can't be verified here.
 
     Args:
-        line: as it came.
+        line: the token as received.
         signer: key of the cluster's token signer.
-        cluster_id: of this cluster.
+        cluster_id: id of this cluster.
         ca_ders: CA certificates of this cluster, the signing one first.
         now_s: Unix seconds.
 
     Raises:
-        TokenInvalid: of a line that this cluster has not signed, with one text for every cause;
-            `__cause__` has the reason, for the log only. The holder of a genuine one is told. The
-            code is `wrong_cluster` where it names another cluster, and either carries that one's
-            CA or was signed by this one's signer.
+        TokenInvalid: the token is rejected. If this cluster did not sign it, the message is the
+            same for every cause, and `__cause__` has the reason for the log. A genuine token gets a
+            specific message. The code is `wrong_cluster` if the token names another cluster, and
+            either carries that cluster's CA or was signed by this cluster.
     """
     try:
         content = _decode_base64(line)
         claims, carried, secret = _split(content)
         token = parse_claims(claims)
-        # The signature of another cluster can't be checked here. One of our tokens with a changed
-        # cluster id carries our CA, and has no name of its own.
+        # Another cluster's signature can't be checked here. A token of ours with an altered cluster
+        # id still carries our CA, and gets no special error.
         if token.cluster_id != cluster_id and not set(carried) & set(ca_ders):
             raise _wrong_cluster()
         signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
@@ -159,7 +160,7 @@ def verify(
 
 
 def has_first_format(line: str) -> bool:
-    """Whether a whole line has the format of release 2d6d296: no secret in it gives its id."""
+    """Whether a token has the format of release 2d6d296, whose id is not derived from a secret."""
     claims, ca_ders, secret = _split(_decode_base64(line))
     return parse_claims(claims).jti != _jti(ca_ders, secret)
 
@@ -170,7 +171,7 @@ def refused() -> TokenInvalid:
 
 
 def not_admitted(jti: str, why: str) -> TokenInvalid:
-    """Return the error for a genuine token that admits nobody, or not this machine.
+    """Return the error for a genuine token that can't be used, at least by this machine.
 
     Args:
         jti: id of the token.
@@ -180,7 +181,7 @@ def not_admitted(jti: str, why: str) -> TokenInvalid:
 
 
 def expired(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
-    """Return the error for a genuine token whose time is over. Times are Unix seconds."""
+    """Return the error for a genuine token that has expired. Times are Unix seconds."""
     ended, now = (datetime.fromtimestamp(now_, UTC) for now_ in (expires_s, now_s))
     return not_admitted(jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster")
 
@@ -226,7 +227,7 @@ def _decode_base64(line: str) -> bytes:
         content = base64.urlsafe_b64decode(line + "=" * (-len(line) % 4))
     except binascii.Error:
         raise fault("it is truncated") from None
-    # The last character may carry bits that decoding ignores: one token has one line.
+    # Decoding ignores spare bits in the last character; allow only the canonical encoding.
     if base64.urlsafe_b64encode(content).rstrip(b"=") != line.encode():
         raise fault("its last character was altered")
     return content
@@ -249,7 +250,7 @@ def _split(content: bytes) -> tuple[bytes, list[bytes], bytes]:
 
 
 class _Reader:
-    """A reader that takes bytes from the front."""
+    """A cursor that consumes bytes from the front of a buffer."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content

@@ -1,4 +1,4 @@
-"""Validity periods of certificates. A worker plans its renewals by them, without cryptography."""
+"""Validity periods of certificates; a worker plans renewals by them without `cryptography`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conversion of a configuration to plain data, which is written, shown and compared."""
+"""Conversion of a configuration to plain data, for writing, display and comparison."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def to_data(value: object) -> Data:
     if isinstance(value, tuple):
         return [to_data(item) for item in value]
     if isinstance(value, pathlib.Path | str):
-        return str(value)  # Also of an enumeration, whose class a reader need not know.
+        return str(value)  # Also converts string enums, so that readers need not know their class.
     if value is None or isinstance(value, int):
         return value
     raise TypeError(f"a {type(value).__name__} is not a valid configuration value")

@@ -26,14 +26,14 @@ class Key:
 
     Attributes:
         key: dotted name; `[]` stands for an item of a list.
-        modes: the modes that have it, as `worker-tier/server`; all where there is none.
+        the modes that have this key, such as `worker-tier/server`; empty means all modes.
         kind: what kind of value it takes, such as `duration`.
-        values: which of them: a range, a form, or the words.
+        the accepted values: a range, a format, or a list of words.
         required: whether it has no default.
-        default: the value where nothing is set, in angle brackets where it depends on the machine.
-        since: the version that it came with.
+        the default value, in angle brackets if it depends on the machine.
+        the version that introduced the key.
         variable: the environment variable that sets it; empty within lists.
-        text: what it does.
+        description of the key.
     """
 
     key: str
@@ -48,15 +48,15 @@ class Key:
 
 
 def reference() -> list[Key]:
-    """Return every key in the order of the document; one that differs by mode is there for each."""
+    """Return all keys in document order. A key that differs by mode is listed once per variant."""
     found: dict[tuple[object, ...], Key] = {}
     for key in _keys(Config, ""):
-        # What it means is part of it: the peers of two modes are different things.
+        # The description is compared too: `peers` means different things in different modes.
         same = (key.key, key.kind, key.values, repr(key.default), key.text)
         before = found.get(same)
         modes = (*before.modes, *key.modes) if before else key.modes
         found[same] = Key(**{**vars(before or key), "modes": modes})
-    # The keys of an item belong below their list, also those that another mode has.
+    # List the keys of a list's items right below the list, even if they belong to different modes.
     order = list(dict.fromkeys(_list_of(key) for key in found.values()))
     return sorted(found.values(), key=lambda key: order.index(_list_of(key)))
 
@@ -94,7 +94,7 @@ def _key(dotted: str, field: FieldInfo, mode: tuple[str, ...], text: str) -> Key
 
 
 def _type(field: FieldInfo) -> tuple[str, str]:
-    """Return what kind of value a field takes, and which."""
+    """Return the kind of a field's value, and a description of the accepted values."""
     for each in field.metadata:
         if isinstance(each, Takes):
             return each.kind, each.values
@@ -102,7 +102,7 @@ def _type(field: FieldInfo) -> tuple[str, str]:
         return "map", f"at most {LABELS_MAX} labels"
     item = _item(field.annotation)
     if item is None:
-        return "word", ""  # Of `mode` and `role`, each class of which takes its own.
+        return "word", ""  # `mode` and `role`: each class accepts only its own value.
     count = next(f"{each.low}..{each.high}" for each in field.metadata if isinstance(each, Items))
     if typing.get_origin(item) is typing.Annotated:
         takes = next(each for each in typing.get_args(item) if isinstance(each, Takes))
@@ -117,6 +117,6 @@ def _default(field: FieldInfo) -> Data:
 
 
 def _item(annotation: object) -> object:
-    """Return the type of a list's items; None if it is no list."""
+    """Return the item type of a list annotation, or None for any other annotation."""
     is_list = typing.get_origin(annotation) is tuple
     return typing.get_args(annotation)[0] if is_list else None

@@ -1,4 +1,4 @@
-"""Rendering of a configuration as YAML, TOML or JSON that loads back as an equal one."""
+"""Rendering of a configuration as YAML, TOML or JSON that loads back unchanged."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from zlayer_native.model.reporting.origins import Path
 from zlayer_native.node.config.display.plain import Data, to_data
 from zlayer_native.node.config.document import Config
 
-#: The comment behind a value, given its path; "" for none.
+#: Returns the trailing comment for the value at a path, or "" for none.
 Comment: TypeAlias = Callable[[Path], str]
 
 _YAML_PLAIN = re.compile(r"[A-Za-z/][A-Za-z0-9_./-]*")
-#: Words that some YAML reader takes for something else than text.
+#: Words that some YAML parsers read as a boolean or null.
 _YAML_WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 _TOML_BARE = re.compile(r"[A-Za-z0-9_-]+")
 
@@ -63,7 +63,7 @@ def _yaml_block(data: Data, path: Path, comment: Comment) -> Iterator[str]:
 
 def _yaml_scalar(value: Data) -> str:
     if not isinstance(value, str):
-        return json.dumps(value)  # A map or a list is empty here.
+        return json.dumps(value)  # Maps and lists only get here when they are empty.
     plain = _YAML_PLAIN.fullmatch(value) and value.lower() not in _YAML_WORDS
     return value if plain else _quoted(value)
 
@@ -116,5 +116,5 @@ def _toml_scalar(value: Data) -> str:
 
 
 def _quoted(text: str) -> str:
-    # JSON's way of quoting is right in YAML and TOML too, as long as nothing needs a surrogate.
+    # JSON quoting is also valid in YAML and TOML, as long as it uses no surrogate pairs.
     return json.dumps(text, ensure_ascii=False)

@@ -23,7 +23,8 @@ def show_resolved(
     """Return every value and its origin: default, implied, file and line, variable or flag.
 
     YAML and TOML are documents with the origins as comments; JSON is a map of dotted key to
-    `{"value": …, "origin": …}`. No value is a secret: what looks like one is refused at load.
+    `{"value": …, "origin": …}`. The output has no secrets, because loading rejects values that look
+    like one.
 
     Args:
         resolved: the result of `resolve`.
