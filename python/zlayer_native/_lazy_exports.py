@@ -14,7 +14,7 @@ This module imports nothing but `sys`: `import zlayer_native` has to stay quick.
 import sys
 
 #: Subpackages that may fail to import on macOS or Windows.
-_OF_LINUX = tuple(f"zlayer_native.{one}" for one in ("_bridge", "blocking", "node", "replicas"))
+_LINUX_ONLY = tuple(f"zlayer_native.{name}" for name in ("_bridge", "blocking", "node", "replicas"))
 
 
 class LazyExports:
@@ -31,9 +31,9 @@ class LazyExports:
         self._namespace, self._first = namespace, first
         self._package = str(namespace["__name__"])
         self._code = sys._getframe(1).f_code
-        self._own = set(namespace)
+        self._eager_names = set(namespace)
         self._homes: dict[str, tuple[str, str]] = {}
-        namespace.update(__getattr__=self._get, __dir__=self._current)
+        namespace.update(__getattr__=self._get, __dir__=self._listed_names)
 
     def homes(self) -> dict[str, tuple[str, str]]:
         """Map each exported name to its defining module and its name in that module."""
@@ -41,27 +41,37 @@ class LazyExports:
             import dis
 
             homes, module, original = {}, "", ""
-            for step in dis.get_instructions(self._code):
-                if step.opname == "IMPORT_NAME":
-                    module = step.argval
-                elif step.opname == "STORE_NAME" and original and step.argval not in self._own:
-                    homes[step.argval] = module, original
-                original = step.argval if step.opname == "IMPORT_FROM" else ""
+            for instruction in dis.get_instructions(self._code):
+                if instruction.opname == "IMPORT_NAME":
+                    module = instruction.argval
+                elif (
+                    instruction.opname == "STORE_NAME"
+                    and original
+                    and instruction.argval not in self._eager_names
+                ):
+                    homes[instruction.argval] = module, original
+                original = instruction.argval if instruction.opname == "IMPORT_FROM" else ""
             self._homes = homes
         return self._homes
 
-    def _current(self) -> list[str]:
-        return [name for name, (home, _) in self.homes().items() if not home.endswith(".compat")]
+    def _listed_names(self) -> list[str]:
+        return [
+            name
+            for name, (module_name, _) in self.homes().items()
+            if not module_name.endswith(".compat")
+        ]
 
-    def _load(self, home: str, name: str) -> object:
+    def _load(self, module_name: str, name: str) -> object:
         from importlib import import_module
 
         try:
-            return import_module(home)
+            return import_module(module_name)
         except (ImportError, AttributeError) as error:  # Such as a constant that Windows lacks.
             core = import_module("zlayer_native.model.optional_core")
-            if home.startswith(_OF_LINUX) and not core.has_core():
-                raise ImportError(core.needs_linux(f"{self._package}.{name}"), name=home) from error
+            if module_name.startswith(_LINUX_ONLY) and not core.has_core():
+                raise ImportError(
+                    core.needs_linux(f"{self._package}.{name}"), name=module_name
+                ) from error
             raise
 
     def _get(self, name: str) -> object:
@@ -73,11 +83,11 @@ class LazyExports:
             from importlib import import_module
 
             import_module(self._first or self._package)
-            home, original = self.homes()[name]
-            if home == self._package:
-                value = import_module(f"{home}.{original}")
+            module_name, original = self.homes()[name]
+            if module_name == self._package:
+                value = import_module(f"{module_name}.{original}")
             else:
-                value = getattr(self._load(home, name), original)
+                value = getattr(self._load(module_name, name), original)
         else:
             raise AttributeError(f"module {self._package!r} has no attribute {name!r}")
         self._namespace[name] = value

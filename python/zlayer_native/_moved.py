@@ -221,10 +221,10 @@ class MovedModules:
             return None
         from importlib.util import find_spec, spec_from_loader
 
-        if (found := find_spec(new)) is None:
+        if (spec := find_spec(new)) is None:
             return None
-        is_package = found.submodule_search_locations is not None
-        return spec_from_loader(name, self, origin=found.origin, is_package=is_package)  # type: ignore[arg-type]
+        is_package = spec.submodule_search_locations is not None
+        return spec_from_loader(name, self, origin=spec.origin, is_package=is_package)  # type: ignore[arg-type]
 
     def create_module(self, _: "ModuleSpec") -> None:
         """Let Python make the placeholder that `exec_module` replaces."""

@@ -16,8 +16,8 @@ from zlayer_native.cli.app import App
 from zlayer_native.node.config.option_variables import (
     UNKNOWN,
     has_variable,
+    option_variable,
     unknown_variable,
-    variable_of,
 )
 from zlayer_native.node.config.repeated_options import warn_of_repeats
 
@@ -64,7 +64,7 @@ def name_variables(command: Command, verb: str) -> None:
             flag = next(flag for flag in option.opts if flag.startswith("--"))
             if not has_variable(flag):
                 continue
-            variable = variable_of(names, flag)
+            variable = option_variable(names, flag)
             known.add(variable)
             if option.envvar is None:
                 option.envvar, option.show_envvar = variable, variable in os.environ

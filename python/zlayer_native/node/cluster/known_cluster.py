@@ -6,7 +6,7 @@ from pathlib import Path
 
 from zlayer_native.errors import IdentityError
 from zlayer_native.node.config import Config, WorkerTierWorker
-from zlayer_native.node.identity.authority_files import is_there, read_cluster_id
+from zlayer_native.node.identity.authority_files import has_authority, read_cluster_id
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.system.files import private_files as files
 
@@ -29,7 +29,7 @@ def check_known_cluster(config: Config) -> None:
 
 
 def _check_server(cluster_id: str, ca_dir: Path, data_dir: Path) -> None:
-    if not is_there(ca_dir):
+    if not has_authority(ca_dir):
         raise _missing(ca_dir, cluster_id)
     _compare(ca_dir, read_cluster_id(ca_dir), cluster_id)
     log = data_dir / "control"  # It may be on another disk than the CA.

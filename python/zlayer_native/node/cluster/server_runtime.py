@@ -17,7 +17,7 @@ from zlayer_native.model.generated.server_options import ServerOptions
 from zlayer_native.node.cluster.last_start import note_start, refuse_copy
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.authority_files import CA_KEY, is_there, read_whole
+from zlayer_native.node.identity.authority_files import CA_KEY, has_authority, read_whole
 from zlayer_native.node.identity.keys import is_sealed
 from zlayer_native.node.identity.passphrase import Passphrase, read_passphrase
 from zlayer_native.node.identity.server_certificates import ServerCertificates, check_files
@@ -92,13 +92,13 @@ def check_authority(
     """
     _check_shared(folder, servers)
     files.check_usable_dir(folder)
-    if is_there(folder) and (passphrase or not is_sealed(read_whole(folder)[CA_KEY])):
+    if has_authority(folder) and (passphrase or not is_sealed(read_whole(folder)[CA_KEY])):
         Authority.open(folder, passphrase=passphrase)
     check_files(folder, node_id)
 
 
 def _check_shared(folder: Path, servers: int) -> None:
-    if servers > 1 and not is_there(folder):
+    if servers > 1 and not has_authority(folder):
         raise IdentityError(
             f"{folder} holds no CA, and all servers of a cluster must share the same one: run"
             " `zlayerd init --save-keys FILE` on one of them, and `zlayerd init --keys FILE` on"

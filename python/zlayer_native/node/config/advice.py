@@ -24,8 +24,8 @@ def advise(config: Config, origin_of: Callable[[Path], Origin] = lambda _: DEFAU
         config: a valid configuration.
         origin_of: returns the origin of a value, as `Resolved.origin_of`.
     """
-    found = [(("cluster", key), text) for key, text in _cluster(config.cluster)]
-    return [Advice(dotted(path), text, origin_of(path)) for path, text in found]
+    advice = [(("cluster", key), text) for key, text in _cluster_advice(config.cluster)]
+    return [Advice(dotted(path), text, origin_of(path)) for path, text in advice]
 
 
 def advise_ignored(
@@ -38,15 +38,15 @@ def advise_ignored(
         written: the block as it was written, in plain data.
         origin_of: returns the origin of a value.
     """
-    found: list[Advice] = []
+    advice: list[Advice] = []
     for key in sorted(registry.ignored_keys(type(cluster))):
         value = look_up(written, (key,))
         if is_null(value) or (isinstance(value, list | dict) and not value):
             continue
         path: Path = ("cluster", key)
         text = f"ignored, it belongs to {registry.owners(key, of_mode=type(cluster))}"
-        found.append(Advice(dotted(path), text, origin_of(path)))
-    return found
+        advice.append(Advice(dotted(path), text, origin_of(path)))
+    return advice
 
 
 def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
@@ -67,17 +67,17 @@ def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
     return longest * rate + 1, longest + 1 + grace
 
 
-def _cluster(cluster: ClusterMode) -> Iterator[tuple[str, str]]:
+def _cluster_advice(cluster: ClusterMode) -> Iterator[tuple[str, str]]:
     """Yield `(key, warning)` for the `cluster` block."""
     if isinstance(cluster, Raft | WorkerTierServer):
-        yield from _voters(len(cluster.peers))
+        yield from _voter_advice(len(cluster.peers))
     if isinstance(cluster, WorkerTierServer):
-        yield from _leases(cluster)
+        yield from _lease_advice(cluster)
     if isinstance(cluster, Static):
-        yield from _probes(cluster)
+        yield from _probe_advice(cluster)
 
 
-def _voters(count: int) -> Iterator[tuple[str, str]]:
+def _voter_advice(count: int) -> Iterator[tuple[str, str]]:
     if count > VOTERS_ADVISED_MAX:
         yield (
             "peers",
@@ -92,15 +92,16 @@ def _voters(count: int) -> Iterator[tuple[str, str]]:
         )
 
 
-def _leases(cluster: WorkerTierServer) -> Iterator[tuple[str, str]]:
+def _lease_advice(cluster: WorkerTierServer) -> Iterator[tuple[str, str]]:
     limit = failover_limit(cluster)
     if limit is not None:
-        workers, held = limit
+        workers, lease_secs = limit
         count = "1 worker" if workers == 1 else f"{workers:,} workers"
         yield (
             "failover_heartbeat_ttl",
             f"{cluster.failover_heartbeat_ttl} s is too short from {count} on: each may hold its "
-            f"lease for {held} s (TTL and grace), and a new leader will wait that long instead",
+            f"lease for {lease_secs} s (TTL and grace), and a new leader will wait that long"
+            " instead",
         )
     if cluster.max_heartbeats_per_second == 0:
         silent = cluster.heartbeat_max_ttl + cluster.heartbeat_grace
@@ -116,7 +117,7 @@ def _leases(cluster: WorkerTierServer) -> Iterator[tuple[str, str]]:
         )
 
 
-def _probes(cluster: Static) -> Iterator[tuple[str, str]]:
+def _probe_advice(cluster: Static) -> Iterator[tuple[str, str]]:
     count = len(cluster.peers)
     if count > 1 and count % 2 == 0 and cluster.quorum <= count // 2:
         yield (

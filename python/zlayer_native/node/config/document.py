@@ -53,16 +53,16 @@ from zlayer_native.system.files.data_dir import default_data_dir
 CONFIG_VERSION = 1
 
 _HOSTS = Items(0, 64)
-_Entry = Annotated[str, choice("exec", "cp", "port-forward")]
+_RefusableOperation = Annotated[str, choice("exec", "cp", "port-forward")]
 _NAME_CHARACTERS_MAX = 63
-_NAMELESS = "node"  # Fallback for a host name that has no valid character.
+_FALLBACK_NAME = "node"  # Fallback for a host name that has no valid character.
 
 
 def host_name() -> str:
     """Return this host's name, made a valid node name."""
     text = re.sub(r"[^a-z0-9_.-]+", "-", socket.gethostname().lower())
     name = re.sub(r"\.{2,}", ".", text)[:_NAME_CHARACTERS_MAX].strip("-_.")
-    return name if is_name(name) else _NAMELESS
+    return name if is_name(name) else _FALLBACK_NAME
 
 
 @registry.block("the block dns")
@@ -166,7 +166,7 @@ class ServicesConfig(Model):
     cache_size: Bytes = 5 << 30
     image_cache_size: Bytes = 50 << 30
     kept_files_size: Bytes = 50 << 30
-    refuse: Annotated[tuple[_Entry, ...], Items(0, 3)] = ()
+    refuse: Annotated[tuple[_RefusableOperation, ...], Items(0, 3)] = ()
     network: NetworkConfig = NetworkConfig()
 
 

@@ -42,7 +42,7 @@ OTHER_VARIABLES = frozenset(
     }
 )
 #: Prefix of the variables for CLI options, such as `ZLAYER_CLI_NODE_DRAIN_DEADLINE`.
-_OF_OPTIONS = "ZLAYER_CLI_"
+_OPTION_PREFIX = "ZLAYER_CLI_"
 #: Alias of `ZLAYER_LOG__LEVEL`, which takes precedence.
 _LOG_VARIABLE = "ZLAYER_LOG"
 #: Variables that Kubernetes sets in every pod for a Service called `zlayer` or `zlayer-…`.
@@ -55,7 +55,7 @@ _SERVICE_PORT = re.compile(r"ZLAYER_(?:[A-Z0-9_]+_)?PORT")
 _SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://")
 #: Always set when the cluster or `zlayerd lock` starts a process.
 _FENCE = "ZLAYER_FENCE"
-_OF_REPLICA = re.compile(
+_REPLICA_VARIABLE = re.compile(
     r"ZLAYER_(?:FENCE|GUARD|REPLICA|SERVICE|SLOT|VERSION|NODE_ID|DEVICES_[A-Z0-9_]+)"
 )
 _EXPECTED = "a key of the configuration, such as ZLAYER_DATA_DIR or ZLAYER_CLUSTER__MODE"
@@ -68,35 +68,41 @@ def read_environment(env: Mapping[str, str]) -> tuple[Layer, list[ConfigProblem]
     layer = Layer()
     problems: list[ConfigProblem] = []
     for name in sorted(env):
-        if not name.startswith(PREFIX) or name.startswith(_OF_OPTIONS) or name in OTHER_VARIABLES:
+        if (
+            not name.startswith(PREFIX)
+            or name.startswith(_OPTION_PREFIX)
+            or name in OTHER_VARIABLES
+        ):
             continue
         if len(problems) > PROBLEMS_MAX:
             break
         origin = Origin("env", name if name.isprintable() else ascii(name))
         path = known.get(name)
-        if path is None and (is_of_kubernetes(name, env[name]) or _is_given(name, env)):
+        if path is None and (
+            is_kubernetes_variable(name, env[name]) or _is_set_by_cluster(name, env)
+        ):
             continue
         if path is None:
             # Compare without the prefix, which would make all names look similar.
-            of_block = [each for each in known if each.startswith(f"{name}__")]
+            block_keys = [variable for variable in known if variable.startswith(f"{name}__")]
             names = [
-                other_variable.removeprefix(PREFIX)
-                for other_variable in of_block or (*known, *OTHER_VARIABLES)
+                variable.removeprefix(PREFIX)
+                for variable in block_keys or (*known, *OTHER_VARIABLES)
             ]
-            near = nearest(name.removeprefix(PREFIX), names)
-            hint = f", did you mean {PREFIX}{near}?" if near else ""
+            closest = nearest(name.removeprefix(PREFIX), names)
+            hint = f", did you mean {PREFIX}{closest}?" if closest else ""
             problems.append(ConfigProblem((), f"unknown variable{hint}", _EXPECTED, origin=origin))
             continue
         problems += put_text(layer, path, env[name], origin)
     return layer, problems
 
 
-def _is_given(name: str, env: Mapping[str, str]) -> bool:
+def _is_set_by_cluster(name: str, env: Mapping[str, str]) -> bool:
     """Whether the cluster or `zlayerd lock` set this variable for the process."""
-    return _FENCE in env and _OF_REPLICA.fullmatch(name) is not None
+    return _FENCE in env and _REPLICA_VARIABLE.fullmatch(name) is not None
 
 
-def is_of_kubernetes(name: str, value: str) -> bool:
+def is_kubernetes_variable(name: str, value: str) -> bool:
     """Return whether Kubernetes sets such a variable for a Service."""
     if _SERVICE.fullmatch(name):
         return True

@@ -39,12 +39,12 @@ def dotted_layer(
             continue
         origin = Origin(kind, flag.name if kind == "flag" else "")
         path: Path = tuple(key.split("."))
-        one, value = Layer(), _plain(flag.value)
+        flag_layer, value = Layer(), _plain(flag.value)
         if isinstance(value, UntypedText):
-            problems += put_text(one, path, value, origin)
+            problems += put_text(flag_layer, path, value, origin)
         else:
-            one.put(path, value, origin)
-        layer = one.over(layer)
+            flag_layer.put(path, value, origin)
+        layer = flag_layer.over(layer)
     return layer, problems
 
 

@@ -29,10 +29,10 @@ def blocks() -> dict[Path, type[BaseModel]]:
     return {path: type_ for path, type_ in _keys(Config, ()) if registry.is_block(type_)}
 
 
-def _keys(model: type[BaseModel], above: Path) -> Iterator[tuple[Path, typing.Any]]:
+def _keys(model: type[BaseModel], parent: Path) -> Iterator[tuple[Path, typing.Any]]:
     for cls in registry.modes().values() if registry.is_union(model) else (model,):
         for key, field in cls.model_fields.items():
-            path = (*above, key)
+            path = (*parent, key)
             yield path, field.annotation
             if registry.is_block(field.annotation):
                 yield from _keys(field.annotation, path)

@@ -156,17 +156,17 @@ def resolve(
     if path is not None:
         files_read.add(pathlib.Path(path).absolute())
     _check_version(file.layer, what)
-    problems = [*file.problems, *_open_blocks(file.layer)]
-    environment, wrong_variables = read_environment(os.environ if env is None else env)
-    given, wrong_flags = dotted_layer(flags or {}, "flag")
-    problems += [*wrong_variables, *wrong_flags]
+    problems = [*file.problems, *_normalize_blocks(file.layer)]
+    environment, variable_problems = read_environment(os.environ if env is None else env)
+    flag_layer, flag_problems = dotted_layer(flags or {}, "flag")
+    problems += [*variable_problems, *flag_problems]
     if file.broken:
         raise report(problems, file.layer, what=what)
-    layer = given.over(environment.over(file.layer))
+    layer = flag_layer.over(environment.over(file.layer))
     if is_null(look_up(layer.data, ("cluster", "mode"))):
-        below, wrong_implied = dotted_layer(implied or {}, "implied")
-        layer = layer.over(below)
-        problems += wrong_implied
+        implied_layer, implied_problems = dotted_layer(implied or {}, "implied")
+        layer = layer.over(implied_layer)
+        problems += implied_problems
     ignored = registry.ignored_keys_of(look_up(layer.data, ("cluster",)))
     problems = [problem for problem in problems if not _is_ignored(problem, ignored)]
     try:
@@ -174,8 +174,8 @@ def resolve(
     except ValidationError as error:
         # An unreadable value also fails validation as missing; report it only once.
         unread = {problem.path for problem in problems if problem.unread}
-        found = problems_of(error, Config, layer.data, layer)
-        problems += [problem for problem in found if problem.path not in unread]
+        invalid = problems_of(error, Config, layer.data, layer)
+        problems += [problem for problem in invalid if problem.path not in unread]
     if problems:
         raise report(problems, layer, what=what)
     return Resolved(config, what, layer)
@@ -207,8 +207,8 @@ def _check_version(layer: Layer, what: str) -> None:
     path = ("config_version",)
     version = str(look_up(layer.data, path))
     if re.fullmatch(r"[0-9]{1,9}", version) and int(version) > CONFIG_VERSION:
-        told = f"version {version} needs a newer zlayer-native"
-        raise report([ConfigProblem(path, told, f"up to {CONFIG_VERSION}")], layer, what=what)
+        message = f"version {version} needs a newer zlayer-native"
+        raise report([ConfigProblem(path, message, f"up to {CONFIG_VERSION}")], layer, what=what)
 
 
 def _is_ignored(problem: ConfigProblem, ignored: frozenset[str]) -> bool:
@@ -217,24 +217,24 @@ def _is_ignored(problem: ConfigProblem, ignored: frozenset[str]) -> bool:
     return problem.unread and len(path) > 1 and path[0] == "cluster" and path[1] in ignored
 
 
-def _open_blocks(layer: Layer) -> list[ConfigProblem]:
+def _normalize_blocks(layer: Layer) -> list[ConfigProblem]:
     """Replace non-mapping values of blocks with empty blocks, so that layers can be merged.
 
     Null is accepted, since it results from commenting out all keys of a block. Any other value is
     reported.
     """
-    found: list[ConfigProblem] = []
+    problems: list[ConfigProblem] = []
     for path in blocks():
-        above = look_up(layer.data, path[:-1])
+        parent = look_up(layer.data, path[:-1])
         key = path[-1]
-        if not isinstance(above, dict) or key not in above or isinstance(above[key], dict):
+        if not isinstance(parent, dict) or key not in parent or isinstance(parent[key], dict):
             continue
-        value = above[key]
+        value = parent[key]
         if not is_null(value):
-            told = f"got {shown(value)}"
-            found.append(ConfigProblem(path, told, "a block of keys", unread=True))
-        for below in walk(value, path):
-            if below != path:
-                layer.origins.pop(below, None)
-        above[key] = {}
-    return found
+            message = f"got {shown(value)}"
+            problems.append(ConfigProblem(path, message, "a block of keys", unread=True))
+        for child_path in walk(value, path):
+            if child_path != path:
+                layer.origins.pop(child_path, None)
+        parent[key] = {}
+    return problems

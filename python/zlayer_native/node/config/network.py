@@ -14,12 +14,12 @@ from zlayer_native.model.validation.model import Model
 
 #: Any other range would hide hosts of the internet from the node, or could not be routed.
 _PRIVATE = ("10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15")
-_FORM = re.compile(r"[0-9.]{7,15}/16")
+_RANGE_PATTERN = re.compile(r"[0-9.]{7,15}/16")
 _EXPECTED = "a private IPv4 /16, such as 10.199.0.0/16"
 
 
-def _range(value: object) -> str:
-    if not isinstance(value, str) or not _FORM.fullmatch(value):
+def _parse_range(value: object) -> str:
+    if not isinstance(value, str) or not _RANGE_PATTERN.fullmatch(value):
         raise field_error(f"got {shown(value)}", _EXPECTED)
     try:
         network = IPv4Network(value, strict=False)
@@ -45,6 +45,6 @@ class NetworkConfig(Model):
             bytes more, or 80 over IPv6.
     """
 
-    range: Annotated[str, Takes(_range, kind="range", values=_EXPECTED)] = "10.199.0.0/16"
+    range: Annotated[str, Takes(_parse_range, kind="range", values=_EXPECTED)] = "10.199.0.0/16"
     port: Annotated[int, whole(1, 65_535)] = 3672
     mtu: Annotated[int, whole(576, 9000)] = 1420

@@ -21,7 +21,7 @@ def has_variable(flag: str) -> bool:
     return not flag.startswith(_CONFIRMING)
 
 
-def variable_of(command: Collection[str], flag: str) -> str:
+def option_variable(command: Collection[str], flag: str) -> str:
     """Return the variable of an option.
 
     Args:
@@ -40,9 +40,9 @@ def unknown_variable(verb: str, known: Collection[str], env: Mapping[str, str]) 
     unknown = [name for name in env if name.startswith(prefix) and name not in known]
     if not unknown:
         return None
-    from zlayer_native.node.config.environment import is_of_kubernetes  # Loads pydantic.
+    from zlayer_native.node.config.environment import is_kubernetes_variable  # Loads pydantic.
 
-    return next((name for name in unknown if not is_of_kubernetes(name, env[name])), None)
+    return next((name for name in unknown if not is_kubernetes_variable(name, env[name])), None)
 
 
 def _variable(*words: str) -> str:

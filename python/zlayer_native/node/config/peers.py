@@ -59,21 +59,26 @@ def peer_checks(limits: Items) -> WrapValidator:
             return handler(value)
         if not limits.low <= len(value) <= limits.high:
             raise field_error(f"got {len(value)} peers", f"{limits.low}..{limits.high}")
-        peers = [_fields_of(peer) for peer in value]
-        return validated(handler, value, _contradictions(peers, info.data.get("node_id")))
+        peers = [_valid_fields(peer) for peer in value]
+        return validated(handler, value, _conflicts(peers, info.data.get("node_id")))
 
     return WrapValidator(check)
 
 
-def _fields_of(peer: object) -> dict[str, int | str]:
+def _valid_fields(peer: object) -> dict[str, int | str]:
     """Return those of a peer's id and addresses that are valid, for the consistency check."""
     raw = dict(peer) if isinstance(peer, Model | Mapping) else {}
     fields: dict[str, int | str] = {}
-    given = raw.get("id")
-    if isinstance(given, UntypedText) and given.isascii() and given.isdigit() and len(given) < 20:
-        given = int(given)
-    if isinstance(given, int) and not isinstance(given, bool):
-        fields["id"] = given
+    peer_id = raw.get("id")
+    if (
+        isinstance(peer_id, UntypedText)
+        and peer_id.isascii()
+        and peer_id.isdigit()
+        and len(peer_id) < 20
+    ):
+        peer_id = int(peer_id)
+    if isinstance(peer_id, int) and not isinstance(peer_id, bool):
+        fields["id"] = peer_id
     for key in ("raft_addr", "api_addr"):
         address = raw.get(key)
         if isinstance(address, str):
@@ -82,8 +87,8 @@ def _fields_of(peer: object) -> dict[str, int | str]:
     return fields
 
 
-def _contradictions(peers: Sequence[dict[str, int | str]], own: int | None) -> Iterator[FieldError]:
-    """Yield the conflicts between the peers. `own` is this node's id, if that is valid."""
+def _conflicts(peers: Sequence[dict[str, int | str]], own_id: int | None) -> Iterator[FieldError]:
+    """Yield the conflicts between the peers. `own_id` is this node's id, if that is valid."""
     for key in ("id", "raft_addr", "api_addr"):
         seen: Counter[int | str] = Counter()
         for index, peer in enumerate(peers):
@@ -91,13 +96,13 @@ def _contradictions(peers: Sequence[dict[str, int | str]], own: int | None) -> I
                 continue
             seen[peer[key]] += 1
             if seen[peer[key]] == 2:
-                told = f"two peers have the {key} {shown(peer[key])}"
-                yield (index, key), field_error(told, "one each")
+                message = f"two peers have the {key} {shown(peer[key])}"
+                yield (index, key), field_error(message, "one each")
     for index, peer in enumerate(peers):
         if "raft_addr" in peer and peer["raft_addr"] == peer.get("api_addr"):
-            told = "the same address as raft_addr"
-            yield (index, "api_addr"), field_error(told, "a port for each")
+            message = "the same address as raft_addr"
+            yield (index, "api_addr"), field_error(message, "a port for each")
     ids = [peer["id"] for peer in peers if "id" in peer]
-    if ids and own is not None and own not in ids:
-        told = ", ".join(shown(each) for each in ids[:10])
-        yield (), field_error(f"no peer has this node's id {own}", f"{own} among {told}")
+    if ids and own_id is not None and own_id not in ids:
+        message = ", ".join(shown(peer_id) for peer_id in ids[:10])
+        yield (), field_error(f"no peer has this node's id {own_id}", f"{own_id} among {message}")

@@ -13,7 +13,7 @@ files_read: set[Path] = set()
 
 def private_paths(config: BaseModel) -> tuple[str, ...]:
     """Return the configuration files, and every path that the configuration names."""
-    return tuple(sorted(str(one.absolute()) for one in {*files_read, *_paths(config)}))
+    return tuple(sorted(str(path.absolute()) for path in {*files_read, *_paths(config)}))
 
 
 def _paths(block: BaseModel) -> Iterator[Path]:

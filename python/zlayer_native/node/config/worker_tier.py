@@ -244,13 +244,13 @@ class WorkerTierWorker(WorkerTier):
         if isinstance(value, list | tuple) and not low <= len(value) <= high:
             raise field_error(f"got {len(value)} servers", f"{low}..{high} addresses as host:port")
         servers: tuple[str, ...] = handler(value)
-        again = [
+        duplicates = [
             ((index,), field_error(f"{server} is listed twice", "each server once"))
             for index, server in enumerate(servers)
             if server in servers[:index]
         ]
-        if again:
-            raise field_errors(again)
+        if duplicates:
+            raise field_errors(duplicates)
         return servers
 
     def is_worker_tier_worker(self) -> bool:

@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from zlayer_native.node.config.option_variables import UNKNOWN, unknown_variable, variable_of
+from zlayer_native.node.config.option_variables import UNKNOWN, option_variable, unknown_variable
 from zlayer_native.node.config.repeated_options import warn_of_repeats
 
 SUMMARY = "Run a worker. The first start enrols with a token; later starts use the saved identity."
@@ -133,4 +133,4 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def _variable(option: Option) -> str:
-    return option.variable or variable_of((_VERB,), option.flags[0])
+    return option.variable or option_variable((_VERB,), option.flags[0])

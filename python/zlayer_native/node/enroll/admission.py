@@ -183,14 +183,14 @@ def check_clock(clock_ms: int, now_s: float, not_after: datetime) -> None:
     """
     ahead_s = clock_ms / 1000 - now_s
     if clock_ms and not -BACKDATE.total_seconds() < ahead_s < not_after.timestamp() - now_s:
-        where = "ahead of" if ahead_s > 0 else "behind"
+        direction = "ahead of" if ahead_s > 0 else "behind"
         raise ClockSkew(
-            f"this machine's clock is {_span(abs(ahead_s))} {where} the server's: correct it; no "
-            "use of the token was counted"
+            f"this machine's clock is {_format_duration(abs(ahead_s))} {direction} the server's:"
+            " correct it; no use of the token was counted"
         )
 
 
-def _span(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     """Format a duration in its largest unit, so that the text stays stable across retries."""
     for unit, unit_s in (("d", 86_400), ("h", 3600), ("min", 60)):
         if seconds >= unit_s:
@@ -215,6 +215,6 @@ def check_description(name: str, profile: Mapping[str, Any]) -> None:
             )
 
 
-def label_not_permitted(key: str, why: str) -> LabelNotPermitted:
+def label_not_permitted(key: str, reason: str) -> LabelNotPermitted:
     """Make the error for a label that a machine may not have."""
-    return LabelNotPermitted(f"label {key}: {why}", code="label_not_permitted")
+    return LabelNotPermitted(f"label {key}: {reason}", code="label_not_permitted")

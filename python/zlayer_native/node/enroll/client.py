@@ -123,7 +123,7 @@ async def enroll(
     async def register(stub: Stub, key: ec.EllipticCurvePrivateKey) -> Enrolled:
         request = _register_request(token_line, key, machine)
         response = await stub.Register(request)
-        identity = _identity(response.certificate_der, response.ca_der, key, trust)
+        identity = _identity_from_response(response.certificate_der, response.ca_der, key, trust)
         _check_valid_now(identity)
         if (response.node_id, response.cluster_id) != (identity.node_id, identity.cluster_id):
             raise EnrollmentError(
@@ -176,7 +176,7 @@ async def renew(
         request = _renew_request(old, key, challenge.nonce)
         request.bootstrap_token = token
         response = await stub.Renew(request)
-        identity = _identity(response.certificate_der, response.ca_der, key, trust)
+        identity = _identity_from_response(response.certificate_der, response.ca_der, key, trust)
         if identity.node_id != old.node_id:
             raise EnrollmentError(
                 f"the new certificate for node {old.node_id} belongs to another node,"
@@ -248,10 +248,11 @@ def check_expectation(token: UnverifiedToken, expect: Expectation) -> None:
     if not expect.ca_fingerprints:
         return
     wanted = [_bare_fingerprint(text) for text in expect.ca_fingerprints]
-    for found in token.fingerprints():
-        if not any(hmac.compare_digest(found, one) for one in wanted):
+    for fingerprint in token.fingerprints():
+        if not any(hmac.compare_digest(fingerprint, expected) for expected in wanted):
             raise EnrollmentError(
-                f"the token's CA has the fingerprint sha256:{found}, which is not the expected one",
+                f"the token's CA has the fingerprint sha256:{fingerprint}, which is not the"
+                " expected one",
                 code="FAILED_PRECONDITION",
             )
 
@@ -293,7 +294,7 @@ def _renew_request(old: Identity, key: ec.EllipticCurvePrivateKey, nonce: bytes)
     )
 
 
-def _identity(
+def _identity_from_response(
     certificate: bytes, ca_ders: Sequence[bytes], key: ec.EllipticCurvePrivateKey, trust: Trust
 ) -> Identity:
     """Build the identity from a response, checked as if the server had not been verified.

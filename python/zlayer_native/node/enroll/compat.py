@@ -56,8 +56,8 @@ async def check_token(state: ControlState, jti: str) -> None:
         TokenInvalid: the token may not be used.
     """
     await state.read_barrier()  # Another server may have begun a rotation a moment ago.
-    is_of_first_release, has_rotated = state.token_origin(jti)
-    if not is_of_first_release:
+    is_from_first_release, has_rotated = state.token_origin(jti)
+    if not is_from_first_release:
         raise refused() from fault(
             "it is signed with this cluster's token.key in the format of release 2d6d296, but that"
             " release is not known to have made a token of its id"

@@ -23,7 +23,7 @@ from zlayer_native.node.identity.names import join_name
 from zlayer_native.system.network.address_race import first_address
 
 #: Maximum size of a response in bytes. A certificate with two CA certificates takes 2 KiB.
-_ANSWER_BYTES_MAX = 32 * 1024
+_RESPONSE_BYTES_MAX = 32 * 1024
 
 #: Texts for OpenSSL's X509_V_ERR_… codes.
 _VERIFY_TEXTS = {
@@ -81,14 +81,14 @@ async def check_server(address: str, trust: Trust) -> str:
     name = join_name(trust.cluster_id)
     loop = asyncio.get_running_loop()
 
-    async def shake_hands(ip: str) -> None:
+    async def handshake(ip: str) -> None:
         transport, _ = await loop.create_connection(
             asyncio.Protocol, ip, port, ssl=context, server_hostname=name
         )
         transport.abort()
 
     try:
-        ip = await first_address(host, port, shake_hands)
+        ip = await first_address(host, port, handshake)
     except ssl.SSLCertVerificationError as error:
         text = _VERIFY_TEXTS.get(error.verify_code, error.verify_message)
         if error.verify_code in _TIME_CODES:
@@ -123,7 +123,7 @@ def open_channel(address: str, trust: Trust) -> grpc.aio.Channel:
     options = [
         ("grpc.ssl_target_name_override", name),
         ("grpc.default_authority", name),
-        ("grpc.max_receive_message_length", _ANSWER_BYTES_MAX),
+        ("grpc.max_receive_message_length", _RESPONSE_BYTES_MAX),
         ("grpc.enable_http_proxy", 0),
         ("grpc.enable_retries", 0),
         ("grpc.service_config_disable_resolution", 1),

@@ -22,7 +22,7 @@ from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.enroll.retry import RetryPolicy
 from zlayer_native.node.identity import profiles, sealed
 from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.authority_files import is_there, read_cluster_id
+from zlayer_native.node.identity.authority_files import has_authority, read_cluster_id
 from zlayer_native.node.identity.certificate import is_issued_by, parse
 from zlayer_native.node.identity.csr import new_csr
 from zlayer_native.node.identity.keypair import KeyPair
@@ -114,11 +114,11 @@ def _request(
 def _check_folder(folder: Path, cluster_id: str) -> None:
     if JoinedServer.read(folder) is not None:
         raise IdentityError(f"{folder}: this server has already joined; start it without --join")
-    if is_there(folder):
-        there = read_cluster_id(folder)
-        if there != cluster_id:
+    if has_authority(folder):
+        installed_id = read_cluster_id(folder)
+        if installed_id != cluster_id:
             raise IdentityError(
-                f"{folder} belongs to cluster {there}, but the token is for another cluster"
+                f"{folder} belongs to cluster {installed_id}, but the token is for another cluster"
             )
 
 
@@ -134,7 +134,7 @@ def _install(
     certificate = parse(response.certificate_der, "the answer")
     context = member_uri(trust.cluster_id, "server", response.node_id)
     exported = sealed.open_sealed(key, response.sealed_authority, context)
-    is_installed = is_there(folder)  # By an earlier join that was interrupted.
+    is_installed = has_authority(folder)  # By an earlier join that was interrupted.
     authority = (
         Authority.open(folder, passphrase=passphrase) if is_installed else Authority.parse(exported)
     )

@@ -33,10 +33,10 @@ from zlayer_native.node.identity.authority_files import (
     CLUSTER,
     TOKEN_KEY,
     exported_contents,
-    is_there,
+    has_authority,
     parse_cluster_id,
     read_whole,
-    write_whole,
+    write_authority,
 )
 from zlayer_native.node.identity.certificate import (
     CA_CERTIFICATES_MAX,
@@ -129,7 +129,7 @@ class Authority:
             CA_PEM: profiles.pem(profiles.sign_ca(key, cluster_id, now())),
             CA_KEY: key_pem(key, passphrase),
         }
-        write_whole(folder, contents)
+        write_authority(folder, contents)
         return cls.open(folder, now, passphrase)
 
     @classmethod
@@ -148,7 +148,7 @@ class Authority:
             IdentityError: the folder already has an authority, `exported` is invalid, or writing
                 failed.
         """
-        write_whole(folder, cls.parse(exported, now)._contents(passphrase))
+        write_authority(folder, cls.parse(exported, now)._contents(passphrase))
         return cls.open(folder, now, passphrase)
 
     @classmethod
@@ -158,12 +158,14 @@ class Authority:
         Raises:
             IdentityError: it is not an authority, or its parts do not belong together.
         """
-        return cls.of_contents(exported_contents(exported), Path("the handed over authority"), now)
+        return cls.from_contents(
+            exported_contents(exported), Path("the handed over authority"), now
+        )
 
     def export(self) -> bytes:
         """Serialize the keys for another server of this cluster. Send the result only encrypted."""
         contents = self._contents(passphrase=None)
-        return json.dumps({name: each.decode() for name, each in contents.items()}).encode()
+        return json.dumps({name: content.decode() for name, content in contents.items()}).encode()
 
     def _contents(self, passphrase: Passphrase | None) -> dict[str, bytes]:
         """Return the contents of the files."""
@@ -183,12 +185,12 @@ class Authority:
         if self._passphrase is None:
             return False
         contents = self._contents(self._passphrase)
-        clear = [
+        plaintext = [
             name for name in (CA_KEY, TOKEN_KEY) if not is_sealed(files.read_private(folder / name))
         ]
-        for name in clear:
+        for name in plaintext:
             files.write_private(folder / name, contents[name])
-        return bool(clear)
+        return bool(plaintext)
 
     @classmethod
     def open(
@@ -204,10 +206,10 @@ class Authority:
                 truncated, encrypted with another passphrase, or does not match the rest. The
                 message names the file.
         """
-        return cls.of_contents(read_whole(folder), folder, now, passphrase)
+        return cls.from_contents(read_whole(folder), folder, now, passphrase)
 
     @classmethod
-    def of_contents(
+    def from_contents(
         cls,
         contents: Mapping[str, bytes],
         folder: Path,
@@ -241,7 +243,7 @@ class Authority:
         Raises:
             IdentityError: as `open`, or the folder belongs to another cluster than `cluster_id`.
         """
-        if is_there(folder):
+        if has_authority(folder):
             authority = cls.open(folder, now, passphrase)
         else:
             authority = cls.create(folder, cluster_id, now, passphrase)
@@ -265,10 +267,10 @@ class Authority:
         Raises:
             IdentityError: a certificate is not a CA, or the file can't be written.
         """
-        own = self._issuer.certificate
-        trusted = [own]
+        signing = self._issuer.certificate
+        trusted = [signing]
         for text in others:
-            trusted += [ca for ca in parse_pem(text.encode(), "the next CA") if ca != own]
+            trusted += [ca for ca in parse_pem(text.encode(), "the next CA") if ca != signing]
         if set(trusted) == set(self.certificates):
             return False
         if len(trusted) > CA_CERTIFICATES_MAX:
@@ -298,7 +300,7 @@ class Authority:
         # Both certificates are already on disk, so replacing the key switches the signer
         # atomically.
         files.write_private(folder / CA_KEY, key_pem(key, self._passphrase))
-        trusted = sorted(self.certificates, key=lambda each: each != next_certificate)
+        trusted = sorted(self.certificates, key=lambda certificate: certificate != next_certificate)
         self._use(profiles.Issuer(next_certificate, key), trusted)
         return True
 
@@ -368,11 +370,11 @@ class Authority:
     def is_own_key(self, hashed: str) -> bool:
         """Whether the key belongs to the CA, or to one of its server or join certificates.
 
-        Only covers certificates that this object issued or that were passed to `note_own_key`.
+        Only covers certificates that this object issued or that were passed to `record_own_key`.
         """
         return hashed in self._own_keys
 
-    def note_own_key(self, certificate: x509.Certificate) -> None:
+    def record_own_key(self, certificate: x509.Certificate) -> None:
         """Refuse enrolment with the key of this certificate from now on."""
         self._own_keys.add(certificate_key_hash(certificate))
 
@@ -407,7 +409,7 @@ class Authority:
         certificate = profiles.sign_leaf(
             self._issuer, leaf, key.public_key(), serial=profiles.new_serial(), validity=validity
         )
-        self.note_own_key(certificate)
+        self.record_own_key(certificate)
         return KeyPair.of(key, certificate)
 
     def _validity(self, life: timedelta) -> Validity:
@@ -439,7 +441,7 @@ def _parse_certificates(
     for certificate in certificates:
         check_ca(certificate, str(path))
     # During a rotation there are two; the key says which one signs.
-    certificates.sort(key=lambda each: each.public_key() != key.public_key())
+    certificates.sort(key=lambda certificate: certificate.public_key() != key.public_key())
     if certificates[0].public_key() != key.public_key():
         raise IdentityError(f"{path} does not belong to {path.parent / CA_KEY}")
     if now >= certificates[0].not_valid_after_utc:

@@ -20,7 +20,7 @@ FILES = (CA_KEY, CA_PEM, TOKEN_KEY, CLUSTER)
 _CREATING = "creating"
 
 
-def is_there(folder: Path) -> bool:
+def has_authority(folder: Path) -> bool:
     """Whether the folder has an authority's files. An interrupted set-up does not count."""
     if files.exists(folder / _CREATING):
         return False
@@ -53,7 +53,7 @@ def read_cluster_id(folder: Path) -> str:
     return parse_cluster_id(files.read_private(folder / CLUSTER), folder / CLUSTER)
 
 
-def write_whole(folder: Path, contents: Mapping[str, bytes]) -> None:
+def write_authority(folder: Path, contents: Mapping[str, bytes]) -> None:
     """Write an authority's files, all or none.
 
     Raises:
@@ -64,9 +64,9 @@ def write_whole(folder: Path, contents: Mapping[str, bytes]) -> None:
     with _locked(folder):
         _clear_unfinished(folder)
         files.clear_temporaries(folder)
-        found = [name for name in FILES if files.exists(folder / name)]
-        if found:
-            raise IdentityError(f"{folder} already holds a cluster's {', '.join(found)}")
+        existing = [name for name in FILES if files.exists(folder / name)]
+        if existing:
+            raise IdentityError(f"{folder} already holds a cluster's {', '.join(existing)}")
         files.write_private(folder / _CREATING, b"")
         for name, content in contents.items():
             files.write_private(folder / name, content)

@@ -89,17 +89,17 @@ def check_ca(certificate: x509.Certificate, what: str) -> x509.Certificate:
         IdentityError: it is not such a CA.
     """
     try:
-        fits = (
+        matches_profile = (
             is_p256(certificate.public_key())
             and certificate.signature_algorithm_oid == SignatureAlgorithmOID.ECDSA_WITH_SHA256
             and _extension(certificate, x509.BasicConstraints).ca
             and _extension(certificate, x509.KeyUsage) == CA_USAGE
         )
-        if fits:
+        if matches_profile:
             certificate.verify_directly_issued_by(certificate)
     except (*_UNREADABLE, x509.ExtensionNotFound, InvalidSignature) as error:
         raise IdentityError(f"{what} is not a CA certificate of a cluster") from error
-    if not fits:
+    if not matches_profile:
         raise IdentityError(f"{what} is not a CA certificate of a cluster")
     return certificate
 

@@ -99,7 +99,9 @@ def parse_claims(content: bytes) -> SignedClaims:
     try:
         # Decoded first: given bytes, the parser would also accept UTF-16 and byte order marks.
         text = content.decode()
-        document = json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
+        document = json.loads(
+            text, object_pairs_hook=_dict_without_duplicates, parse_constant=_reject_constant
+        )
     except (ValueError, RecursionError):
         raise fault("its claims are not JSON") from None
     if not isinstance(document, dict) or document.keys() != _NAMES:
@@ -127,21 +129,21 @@ def parse_claims(content: bytes) -> SignedClaims:
     )
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _dict_without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     document = dict(pairs)
     if len(document) != len(pairs):
         raise ValueError("a key is given twice")
     return document
 
 
-def _no_constant(text: str) -> Any:
+def _reject_constant(text: str) -> Any:
     raise ValueError(text)
 
 
-def _integer(document: dict[str, Any], key: str, least: int, most: int) -> int:
+def _integer(document: dict[str, Any], key: str, minimum: int, maximum: int) -> int:
     value = document[key]
-    if type(value) is not int or not least <= value <= most:
-        raise fault(f"its `{key}` is not a whole number within {least}..{most}")
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise fault(f"its `{key}` is not a whole number within {minimum}..{maximum}")
     return value
 
 

@@ -66,7 +66,7 @@ def _check_encoding(content: bytes, key: ec.EllipticCurvePublicKey) -> None:
     _version, _subject, (_, public, _), *attributes = elements(information)
     if public != public_der(key):
         raise _refused("the key is not an uncompressed point on a named curve")
-    if [whole for _, whole, _ in attributes] != [_NO_ATTRIBUTES]:
+    if [encoded for _, encoded, _ in attributes] != [_NO_ATTRIBUTES]:
         raise _refused("it requests an extension or an attribute")
     if algorithm != _ECDSA_WITH_SHA256:
         raise _refused("the signature is not ecdsa-with-SHA256")

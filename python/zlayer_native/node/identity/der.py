@@ -40,8 +40,8 @@ def elements(content: bytes) -> list[tuple[int, bytes, bytes]]:
     Raises:
         DerError: as `element`.
     """
-    found, offset = [], 0
+    items, offset = [], 0
     while offset < len(content):
-        tag, whole, inner, offset = element(content, offset)
-        found.append((tag, whole, inner))
-    return found
+        tag, encoded, inner, offset = element(content, offset)
+        items.append((tag, encoded, inner))
+    return items

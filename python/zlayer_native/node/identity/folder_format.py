@@ -28,9 +28,9 @@ def check_format(folder: Path) -> None:
     path = folder / _NAME
     if not files.exists(path):
         return
-    found = files.read_public(path).decode(errors="replace").strip()
-    if found != str(FORMAT):
+    version = files.read_public(path).decode(errors="replace").strip()
+    if version != str(FORMAT):
         raise IdentityError(
-            f"{folder} has format {found[:_SHOWN_MAX]!r}, and this version of zlayer-native reads"
+            f"{folder} has format {version[:_SHOWN_MAX]!r}, and this version of zlayer-native reads"
             f" format {FORMAT}: run the version that wrote it"
         )

@@ -12,7 +12,7 @@ from zlayer_native.errors import IdentityError
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.authority_files import (
     exported_contents,
-    is_there,
+    has_authority,
     read_cluster_id,
     read_whole,
 )
@@ -23,7 +23,7 @@ from zlayer_native.system.files import private_files as files
 KEY_FILE_BYTES_MAX = 64 << 10
 
 
-def key_file_of(folder: Path) -> bytes:
+def export_key_file(folder: Path) -> bytes:
     """Return the contents of a keys file for the authority in `folder`. The result is secret.
 
     Raises:
@@ -42,7 +42,7 @@ def open_key_file(content: bytes, source: Path, passphrase: Passphrase | None) -
             f"{source} is not a keys file, or is truncated; `zlayerd init --save-keys FILE` writes"
             " one on a machine of the cluster"
         ) from None
-    return Authority.of_contents(contents, source, passphrase=passphrase)
+    return Authority.from_contents(contents, source, passphrase=passphrase)
 
 
 def install_key_file(
@@ -61,12 +61,13 @@ def install_key_file(
             another cluster. Nothing is written then.
     """
     authority = open_key_file(content, source, passphrase)
-    if not is_there(folder):
+    if not has_authority(folder):
         return Authority.install(folder, authority.export(), passphrase=passphrase)
     files.make_private_dir(folder)
-    if (there := read_cluster_id(folder)) != authority.cluster_id:
+    if (installed_id := read_cluster_id(folder)) != authority.cluster_id:
         raise IdentityError(
-            f"{folder} belongs to cluster {there}, but {source} belongs to {authority.cluster_id};"
-            " to move this machine to that cluster, set its data folder aside first"
+            f"{folder} belongs to cluster {installed_id}, but {source} belongs to"
+            f" {authority.cluster_id}; to move this machine to that cluster, set its data folder"
+            " aside first"
         )
     return Authority.open(folder, passphrase=passphrase)

@@ -58,9 +58,9 @@ class KeyPair:
             IdentityError: it can't be read, or the key does not match the certificate.
         """
         content = files.read_private(path)
-        key_part, found, certificate_part = content.partition(_CERTIFICATE_BEGIN)
+        key_part, marker, certificate_part = content.partition(_CERTIFICATE_BEGIN)
         key = load_key(key_part, str(path))
-        certificate = parse_pem(found + certificate_part, str(path))[0]
+        certificate = parse_pem(marker + certificate_part, str(path))[0]
         if certificate.public_key() != key.public_key():
             raise IdentityError(f"{path}: the key does not match the certificate")
         return cls.of(key, certificate), certificate

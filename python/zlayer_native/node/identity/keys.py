@@ -69,16 +69,16 @@ def load_signer_key(
 
 def _load(pem: bytes, what: str, passphrase: Passphrase | None) -> object:
     read: Callable[..., Any] = serialization.load_pem_private_key
-    opener = passphrase if is_sealed(pem) else None
+    needed_passphrase = passphrase if is_sealed(pem) else None
     try:
-        return read(pem, password=opener and opener.value)
+        return read(pem, password=needed_passphrase and needed_passphrase.value)
     except TypeError:
         raise IdentityError(f"{what} is encrypted, and there is no passphrase configured") from None
     except (ValueError, UnsupportedAlgorithm):
-        if opener is not None:
+        if needed_passphrase is not None:
             raise IdentityError(
-                f"{what}: the passphrase of {opener.source} does not open it: the passphrase is"
-                " wrong, or the key is damaged"
+                f"{what}: the passphrase of {needed_passphrase.source} does not open it: the"
+                " passphrase is wrong, or the key is damaged"
             ) from None
         # The library's own message may quote what it read.
         raise IdentityError(f"{what} holds no readable private key (truncated?)") from None

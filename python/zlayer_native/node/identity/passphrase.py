@@ -25,7 +25,7 @@ _BYTES_MIN, _BYTES_MAX = 20, 1000
 #: Timeout of `passphrase_command` in seconds. A key management service needs about one.
 _COMMAND_SECS = 60.0
 #: Maximum output of the command in bytes: a passphrase plus trailing blank lines.
-_PRINTED_BYTES_MAX = 4096
+_OUTPUT_BYTES_MAX = 4096
 
 
 @dataclass(frozen=True)
@@ -43,16 +43,16 @@ def read_passphrase(config: CaConfig) -> Passphrase | None:
         IdentityError: it can't be read, others can read it, or it is too short.
     """
     if config.passphrase_file is not None:
-        return _checked(_content(config.passphrase_file), str(config.passphrase_file))
+        return _validate(_read_file(config.passphrase_file), str(config.passphrase_file))
     if config.passphrase_command is not None:
-        return _checked(_printed(config.passphrase_command), "ca.passphrase_command")
+        return _validate(_run_command(config.passphrase_command), "ca.passphrase_command")
     credentials = os.environ.get("CREDENTIALS_DIRECTORY")
     if credentials and (credential := Path(credentials) / CREDENTIAL).exists():
-        return _checked(_content(credential), str(credential))
+        return _validate(_read_file(credential), str(credential))
     return None
 
 
-def _content(path: Path) -> bytes:
+def _read_file(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
             # Group bits are allowed: systemd grants access by an ACL, which shows up in them.
@@ -65,7 +65,7 @@ def _content(path: Path) -> bytes:
         raise IdentityError(f"{path}: the CA's passphrase: {error.strerror}") from error
 
 
-def _printed(command: str) -> bytes:
+def _run_command(command: str) -> bytes:
     what = f"ca.passphrase_command {shlex.split(command)[0]}"
     deadline = time.monotonic() + _COMMAND_SECS
     try:
@@ -76,9 +76,9 @@ def _printed(command: str) -> bytes:
         ) as process:
             try:
                 printed = _read_limited(process, deadline)
-                if len(printed) > _PRINTED_BYTES_MAX:
+                if len(printed) > _OUTPUT_BYTES_MAX:
                     raise IdentityError(
-                        f"{what}: printed more than {_PRINTED_BYTES_MAX} bytes: it must print only"
+                        f"{what}: printed more than {_OUTPUT_BYTES_MAX} bytes: it must print only"
                         f" the passphrase, one line of at most {_BYTES_MAX} characters"
                     )
                 code = process.wait(max(0, deadline - time.monotonic()))
@@ -98,16 +98,16 @@ def _read_limited(process: subprocess.Popen[bytes], deadline: float) -> bytes:
     printed, output = b"", cast("IO[bytes]", process.stdout)
     with selectors.DefaultSelector() as selector:
         selector.register(output, selectors.EVENT_READ)
-        while len(printed) <= _PRINTED_BYTES_MAX:
+        while len(printed) <= _OUTPUT_BYTES_MAX:
             if not selector.select(deadline - time.monotonic()):
                 raise subprocess.TimeoutExpired(process.args, _COMMAND_SECS)
-            if not (piece := os.read(output.fileno(), _PRINTED_BYTES_MAX)):
+            if not (chunk := os.read(output.fileno(), _OUTPUT_BYTES_MAX)):
                 break
-            printed += piece
+            printed += chunk
     return printed
 
 
-def _checked(content: bytes, source: str) -> Passphrase:
+def _validate(content: bytes, source: str) -> Passphrase:
     value = content.rstrip(b"\r\n")
     if not _BYTES_MIN <= len(value) <= _BYTES_MAX or b"\n" in value:
         raise IdentityError(

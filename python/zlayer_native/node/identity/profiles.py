@@ -61,8 +61,10 @@ class Issuer:
     @cached_property
     def key_id(self) -> x509.AuthorityKeyIdentifier:
         """The extension that identifies this CA in the certificates that it issues."""
-        own = self.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
-        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own.value)
+        subject_key_id = self.certificate.extensions.get_extension_for_class(
+            x509.SubjectKeyIdentifier
+        )
+        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(subject_key_id.value)
 
     @cached_property
     def name(self) -> x509.Name:

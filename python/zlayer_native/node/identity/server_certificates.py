@@ -76,10 +76,13 @@ class ServerCertificates:
 
     def metrics(self) -> dict[str, float]:
         """Return the expiry of the CA and of each certificate in use, as gauges in Unix seconds."""
-        ends: dict[str, datetime] = {kind: pair.not_after for kind, pair in self.in_use().items()}
-        ends["ca"] = self._authority.certificates[0].not_valid_after_utc
+        expiries: dict[str, datetime] = {
+            kind: pair.not_after for kind, pair in self.in_use().items()
+        }
+        expiries["ca"] = self._authority.certificates[0].not_valid_after_utc
         return {
-            f"certificate_{kind}_expires_seconds": end.timestamp() for kind, end in ends.items()
+            f"certificate_{kind}_expires_seconds": expiry.timestamp()
+            for kind, expiry in expiries.items()
         }
 
     def _get(self, kind: Kind, dns_name: str, issue: Callable[[int], KeyPair]) -> KeyPair:
@@ -108,7 +111,7 @@ class ServerCertificates:
         issuer = self._authority.certificates[0]
         if not is_issued_by(certificate, issuer) or _dns_names(certificate) != [dns_name]:
             return None
-        self._authority.note_own_key(certificate)
+        self._authority.record_own_key(certificate)
         return pair
 
 

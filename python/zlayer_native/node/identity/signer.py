@@ -11,7 +11,7 @@ from zlayer_native.node.identity.claims import Claims, SignedClaims
 from zlayer_native.node.identity.token import check_time, decode, encode, verify
 
 #: Size of the cache of verified tokens. A fleet enrols with few tokens at a time.
-_REMEMBERED_MAX = 16
+_CACHE_SIZE_MAX = 16
 
 
 class TokenSigner:
@@ -24,7 +24,7 @@ class TokenSigner:
         self._key = key
         self._ca_ders = ca_ders
         #: Results of `verify` under the current CAs, keyed by hash because the token is a secret.
-        self._genuine: dict[bytes, tuple[SignedClaims, bool]] = {}
+        self._verified: dict[bytes, tuple[SignedClaims, bool]] = {}
 
     def __repr__(self) -> str:
         return f"TokenSigner({self._cluster_id!r})"
@@ -37,7 +37,7 @@ class TokenSigner:
     def trust(self, ca_ders: Sequence[bytes]) -> None:
         """Replace the CAs that new tokens carry. The signing CA comes first."""
         self._ca_ders = ca_ders
-        self._genuine = {}
+        self._verified = {}
 
     def issue(self, claims: Claims) -> str:
         """Return the line of a token with a new id: a secret, returned once and stored nowhere.
@@ -57,13 +57,13 @@ class TokenSigner:
 
     def verify_with_format(self, line: str, now_s: float) -> tuple[SignedClaims, bool]:
         """As `verify`; also return whether the line has the format of release 2d6d296."""
-        genuine = self._genuine  # Read before the CAs, because `trust` replaces both.
+        cache = self._verified  # Read before the CAs, because `trust` replaces both.
         hashed = hashlib.sha256(line.encode(errors="surrogatepass")).digest()
-        if (found := genuine.get(hashed)) is not None:
-            check_time(found[0], now_s)
-            return found
-        found = verify(line, self._key, self._cluster_id, self._ca_ders, now_s)
-        if len(genuine) >= _REMEMBERED_MAX:
-            genuine.clear()
-        genuine[hashed] = found
-        return found
+        if (result := cache.get(hashed)) is not None:
+            check_time(result[0], now_s)
+            return result
+        result = verify(line, self._key, self._cluster_id, self._ca_ders, now_s)
+        if len(cache) >= _CACHE_SIZE_MAX:
+            cache.clear()
+        cache[hashed] = result
+        return result

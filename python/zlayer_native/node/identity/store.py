@@ -113,7 +113,7 @@ class IdentityStore:
         check_format(self.folder)
         if files.exists(self.folder / _NEXT_CERT):
             return True
-        return self._read_whole() is not None
+        return self._read_if_present() is not None
 
     def peek(self) -> Identity | None:
         """Read the current identity without changing files; None also during a replacement.
@@ -122,7 +122,7 @@ class IdentityStore:
             IdentityError: as `load`.
         """
         check_format(self.folder)
-        return None if files.exists(self.folder / _NEXT_CERT) else self._read_whole()
+        return None if files.exists(self.folder / _NEXT_CERT) else self._read_if_present()
 
     def holds(self, identity: Identity) -> bool:
         """Whether `load` would return this identity, which was checked before.
@@ -131,7 +131,7 @@ class IdentityStore:
             IdentityError: a file is missing, or open to others.
         """
         files.check_private_dir(self.folder)
-        return not files.exists(self.folder / _NEXT_CERT) and self._texts() == (
+        return not files.exists(self.folder / _NEXT_CERT) and self._read_pems() == (
             identity.cert_pem,
             identity.key_pem,
             identity.ca_pem,
@@ -161,7 +161,7 @@ class IdentityStore:
         files.check_private_dir(self.folder)
         check_format(self.folder)
         self._finish_replacing()
-        identity = self._read_whole()
+        identity = self._read_if_present()
         if identity is None:
             return None
         if cluster_id is not None and identity.cluster_id != cluster_id:
@@ -211,13 +211,13 @@ class IdentityStore:
             IdentityError: the folder holds an identity of another cluster, or can't be written;
                 the identity in use before is still in use.
         """
-        whole = Identity.of(identity.cert_pem, identity.key_pem, identity.ca_pem)
+        checked = Identity.of(identity.cert_pem, identity.key_pem, identity.ca_pem)
         files.make_private_dir(self.folder)
-        self.load(cluster_id=whole.cluster_id)
+        self.load(cluster_id=checked.cluster_id)
         files.clear_temporaries(self.folder)
-        files.write_private(self.folder / _NEXT_KEY, whole.key_pem.encode())
-        files.write_private(self.folder / _NEXT_CA, whole.ca_pem.encode())
-        files.write_private(self.folder / _NEXT_CERT, whole.cert_pem.encode())
+        files.write_private(self.folder / _NEXT_KEY, checked.key_pem.encode())
+        files.write_private(self.folder / _NEXT_CA, checked.ca_pem.encode())
+        files.write_private(self.folder / _NEXT_CERT, checked.cert_pem.encode())
         self._finish_replacing()
 
     def _finish_replacing(self) -> None:
@@ -229,27 +229,27 @@ class IdentityStore:
             if files.exists(self.folder / next_name):
                 files.rename(self.folder / next_name, self.folder / name)
 
-    def _read_whole(self) -> Identity | None:
-        there = [name for name in (_CERT, _KEY, _CA) if files.exists(self.folder / name)]
-        if not there:
+    def _read_if_present(self) -> Identity | None:
+        present = [name for name in (_CERT, _KEY, _CA) if files.exists(self.folder / name)]
+        if not present:
             return None
-        if len(there) < 3:
+        if len(present) < 3:
             raise IdentityError(
-                f"{self.folder} holds an incomplete identity: only {', '.join(there)}"
+                f"{self.folder} holds an incomplete identity: only {', '.join(present)}"
             )
         return self._read()
 
     def _read(self) -> Identity:
-        return Identity.of(*self._texts(), str(self.folder))
+        return Identity.of(*self._read_pems(), str(self.folder))
 
-    def _texts(self) -> tuple[str, str, str]:
+    def _read_pems(self) -> tuple[str, str, str]:
         return (
-            self._text(_CERT, files.read_public),
-            self._text(_KEY, files.read_private),
-            self._text(_CA, files.read_public),
+            self._read_pem(_CERT, files.read_public),
+            self._read_pem(_KEY, files.read_private),
+            self._read_pem(_CA, files.read_public),
         )
 
-    def _text(self, name: str, read: Callable[[Path], bytes]) -> str:
+    def _read_pem(self, name: str, read: Callable[[Path], bytes]) -> str:
         try:
             return read(self.folder / name).decode("ascii")
         except UnicodeDecodeError as error:

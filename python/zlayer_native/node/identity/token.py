@@ -137,7 +137,7 @@ def verify(
         if token.cluster_id != cluster_id and not set(carried) & set(ca_ders):
             raise _wrong_cluster()
         signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
-        is_first = token.jti != _jti(carried, secret)
+        is_first_format = token.jti != _jti(carried, secret)
         if not hmac.compare_digest(signature, _signature(signer, signed)):
             from zlayer_native.node.identity import (
                 compat,  # Only an old or a forged token loads it.
@@ -145,7 +145,7 @@ def verify(
 
             if not compat.is_signed_token(signer, content):
                 raise fault("it was not signed by this cluster")
-        elif is_first:
+        elif is_first_format:
             raise fault(
                 "the token has this cluster's signature, but its id does not match its content"
             )
@@ -156,7 +156,7 @@ def verify(
     if ca_ders[0] not in carried:
         raise not_admitted(token.jti, "belongs to a CA that has been replaced: make a new token")
     check_time(token, now_s)
-    return token, is_first
+    return token, is_first_format
 
 
 def has_first_format(line: str) -> bool:
@@ -170,19 +170,19 @@ def refused() -> TokenInvalid:
     return TokenInvalid(_REFUSED, code="token_invalid")
 
 
-def not_admitted(jti: str, why: str) -> TokenInvalid:
+def not_admitted(jti: str, reason: str) -> TokenInvalid:
     """Return the error for a genuine token that can't be used, at least by this machine.
 
     Args:
         jti: id of the token.
-        why: continues a sentence that begins with the token.
+        reason: continues a sentence that begins with the token.
     """
-    return TokenInvalid(f"{_REFUSED}: {jti} {why}", code="token_invalid")
+    return TokenInvalid(f"{_REFUSED}: {jti} {reason}", code="token_invalid")
 
 
 def expired(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
     """Return the error for a genuine token that has expired. Times are Unix seconds."""
-    ended, now = (datetime.fromtimestamp(now_, UTC) for now_ in (expires_s, now_s))
+    ended, now = (datetime.fromtimestamp(seconds, UTC) for seconds in (expires_s, now_s))
     return not_admitted(jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster")
 
 
@@ -254,17 +254,17 @@ class _Reader:
 
     def __init__(self, content: bytes) -> None:
         self._content = content
-        self._at = 0
+        self._offset = 0
 
     def take(self, count: int) -> bytes:
-        taken = self._content[self._at : self._at + count]
+        taken = self._content[self._offset : self._offset + count]
         if len(taken) != count:
             raise fault("it is truncated")
-        self._at += count
+        self._offset += count
         return taken
 
     def number(self, width: int) -> int:
         return int.from_bytes(self.take(width), "big")
 
     def rest(self) -> bytes:
-        return self._content[self._at :]
+        return self._content[self._offset :]

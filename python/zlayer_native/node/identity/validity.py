@@ -19,8 +19,8 @@ class Validity:
     @classmethod
     def starting(cls, now: datetime, life: timedelta) -> Validity:
         """Return the period from `BACKDATE` before `now` to `life` after it."""
-        whole = now.astimezone(UTC).replace(microsecond=0)
-        return cls(whole - BACKDATE, whole + life)
+        start = now.astimezone(UTC).replace(microsecond=0)
+        return cls(start - BACKDATE, start + life)
 
     def until_at_most(self, end: datetime) -> Validity:
         """Return the same period, but ending at `end` at the latest."""

@@ -15,7 +15,7 @@ from typing import Any
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.daemon.settings import is_chosen
-from zlayer_native.node.identity.authority_files import is_there
+from zlayer_native.node.identity.authority_files import has_authority
 from zlayer_native.node.setup.daemon import Daemon, account, installed
 from zlayer_native.node.setup.links import delete, ensure_folder, make_public_folder, without_links
 from zlayer_native.replicas.workdir import cache_folder
@@ -85,7 +85,7 @@ def choose_folders(
 def _has(folder: Path, role: str) -> bool:
     if role == "worker":
         return (folder / _OF_WORKER / "identity").exists()
-    return is_there(folder / "cluster") or (folder / "control").exists()
+    return has_authority(folder / "cluster") or (folder / "control").exists()
 
 
 def is_shared(folder: Path, other_role: str) -> bool:

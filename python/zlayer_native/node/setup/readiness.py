@@ -105,8 +105,8 @@ def known_servers(config: Config) -> list[Member]:
 
 def _closed_ports(config: Config) -> list[str]:
     return [
-        f"the Raft port of server {member['id']}, {address}, can't be reached ({reason}): start that"
-        " server, or open its firewall"
+        f"the Raft port of server {member['id']}, {address}, can't be reached ({reason}): start"
+        " that server, or open its firewall"
         for member in known_servers(config)
         if (address := member["raft_addr"]) and (reason := asyncio.run(why_closed(address)))
     ]

@@ -12,7 +12,7 @@ from pathlib import Path
 from zlayer_native.errors import IdentityError
 from zlayer_native.node.config import Config, WorkerTierWorker
 from zlayer_native.node.enroll.joined_server import JoinedServer
-from zlayer_native.node.identity.authority_files import CLUSTER, is_there
+from zlayer_native.node.identity.authority_files import CLUSTER, has_authority
 from zlayer_native.node.identity.store import Identity
 
 
@@ -71,5 +71,5 @@ def read_state(role: str, folder: Path) -> State:
     with contextlib.suppress(OSError, ValueError, TypeError):
         joined = JoinedServer(**json.loads((folder / "server.json").read_text()))
     # A join that was interrupted has left the cluster's keys, but not its record.
-    is_member = is_there(folder) and (joined is not None or not (folder / "join.key").exists())
+    is_member = has_authority(folder) and (joined is not None or not (folder / "join.key").exists())
     return State(folder=folder, is_member=is_member, cluster_id=cluster_id, joined=joined)

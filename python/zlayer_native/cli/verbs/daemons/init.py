@@ -54,8 +54,8 @@ def init(
     from zlayer_native.node.daemon.server_process import supported
     from zlayer_native.node.daemon.settings import resolved, single_server_defaults
     from zlayer_native.node.identity.authority import Authority
-    from zlayer_native.node.identity.authority_files import is_there
-    from zlayer_native.node.identity.key_file import install_key_file, key_file_of
+    from zlayer_native.node.identity.authority_files import has_authority
+    from zlayer_native.node.identity.key_file import export_key_file, install_key_file
     from zlayer_native.node.identity.passphrase import read_passphrase
     from zlayer_native.node.identity.server_certificates import ServerCertificates
     from zlayer_native.system.files import private_files as files
@@ -74,7 +74,7 @@ def init(
     cluster = supported(loaded)
     files.make_private_dir(loaded.data_dir)
     folder: Path = getattr(cluster, "worker_ca_dir", loaded.data_dir / "cluster")
-    passphrase, is_new = read_passphrase(loaded.ca), not is_there(folder)
+    passphrase, is_new = read_passphrase(loaded.ca), not has_authority(folder)
     # Opened first: a file that can't be written must not leave a new cluster behind.
     with contextlib.nullcontext() if save_keys is None else NewFile(save_keys) as saved:
         if keys is not None:
@@ -84,7 +84,7 @@ def init(
         else:
             authority = Authority.create(folder, cluster_id, passphrase=passphrase)
         if saved is not None:
-            saved.write(key_file_of(folder))
+            saved.write(export_key_file(folder))
     if is_new:
         certificates = ServerCertificates(authority, folder, getattr(cluster, "node_id", 1))
         certificates.server()

@@ -15,7 +15,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.generated.admin import BackupHeader
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 from zlayer_native.node.enroll.joined_server import JoinedServer
-from zlayer_native.node.identity.authority_files import CA_PEM, is_there, read_cluster_id
+from zlayer_native.node.identity.authority_files import CA_PEM, has_authority, read_cluster_id
 from zlayer_native.node.identity.certificate import parse_pem
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.network.address_race import first_of, ips_of
@@ -42,7 +42,7 @@ def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = Fals
         CoreError: the server runs, or its control log can't be read.
     """
     data_dir, folder = server.data_dir, server.ca_dir
-    if not is_there(folder):
+    if not has_authority(folder):
         raise ConfigError(
             f"--data-dir {data_dir} is not the data folder of a server: {folder} holds no keys."
             f" {_ELSEWHERE}"
@@ -88,7 +88,7 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
     """
     header, trust = inspect_backup(file), read_trust(file)
     data_dir, folder, control = server.data_dir, server.ca_dir, server.data_dir / "control"
-    if not is_there(folder):
+    if not has_authority(folder):
         raise ConfigError(
             f"--data-dir {data_dir} holds no keys of a cluster, and backups do not contain them:"
             f" copy the cluster/ folder of one of the old servers to {folder}. {_ELSEWHERE}"

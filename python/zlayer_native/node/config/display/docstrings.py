@@ -10,8 +10,8 @@ _ATTRIBUTE = re.compile(r"^ {4}(\w+): (.*(?:\n {8}.*)*)", re.MULTILINE)
 
 def attributes(cls: type) -> dict[str, str]:
     """Return the text of each field below `Attributes:`, inherited ones too, in one line."""
-    found: dict[str, str] = {}
+    descriptions: dict[str, str] = {}
     for base in reversed(cls.__mro__):
         _, _, section = inspect.cleandoc(base.__doc__ or "").partition("\nAttributes:\n")
-        found |= {name: " ".join(text.split()) for name, text in _ATTRIBUTE.findall(section)}
-    return found
+        descriptions |= {name: " ".join(text.split()) for name, text in _ATTRIBUTE.findall(section)}
+    return descriptions

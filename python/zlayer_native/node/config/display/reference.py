@@ -49,26 +49,26 @@ class Key:
 
 def reference() -> list[Key]:
     """Return all keys in document order. A key that differs by mode is listed once per variant."""
-    found: dict[tuple[object, ...], Key] = {}
+    keys: dict[tuple[object, ...], Key] = {}
     for key in _keys(Config, ""):
         # The description is compared too: `peers` means different things in different modes.
-        same = (key.key, key.kind, key.values, repr(key.default), key.text)
-        before = found.get(same)
-        modes = (*before.modes, *key.modes) if before else key.modes
-        found[same] = Key(**{**vars(before or key), "modes": modes})
+        identity = (key.key, key.kind, key.values, repr(key.default), key.text)
+        earlier = keys.get(identity)
+        modes = (*earlier.modes, *key.modes) if earlier else key.modes
+        keys[identity] = Key(**{**vars(earlier or key), "modes": modes})
     # List the keys of a list's items right below the list, even if they belong to different modes.
-    order = list(dict.fromkeys(_list_of(key) for key in found.values()))
-    return sorted(found.values(), key=lambda key: order.index(_list_of(key)))
+    order = list(dict.fromkeys(_enclosing_list(key) for key in keys.values()))
+    return sorted(keys.values(), key=lambda key: order.index(_enclosing_list(key)))
 
 
-def _list_of(key: Key) -> str:
+def _enclosing_list(key: Key) -> str:
     return key.key.partition("[]")[0]
 
 
-def _keys(model: type[BaseModel], above: str, mode: tuple[str, ...] = ()) -> Iterator[Key]:
+def _keys(model: type[BaseModel], prefix: str, mode: tuple[str, ...] = ()) -> Iterator[Key]:
     texts = attributes(model)
     for name, field in model.model_fields.items():
-        dotted = f"{above}{name}"
+        dotted = f"{prefix}{name}"
         if registry.is_union(field.annotation):
             for (title, role), cls in registry.modes().items():
                 yield from _keys(cls, f"{dotted}.", (f"{title}/{role}" if role else title,))
@@ -76,7 +76,7 @@ def _keys(model: type[BaseModel], above: str, mode: tuple[str, ...] = ()) -> Ite
             yield from _keys(field.annotation, f"{dotted}.", mode)
         else:
             yield _key(dotted, field, mode, texts.get(name, ""))
-            if registry.is_block(item := _item(field.annotation)):
+            if registry.is_block(item := _item_type(field.annotation)):
                 yield from _keys(item, f"{dotted}[].", mode)
 
 
@@ -95,17 +95,19 @@ def _key(dotted: str, field: FieldInfo, mode: tuple[str, ...], text: str) -> Key
 
 def _type(field: FieldInfo) -> tuple[str, str]:
     """Return the kind of a field's value, and a description of the accepted values."""
-    for each in field.metadata:
-        if isinstance(each, Takes):
-            return each.kind, each.values
+    for marker in field.metadata:
+        if isinstance(marker, Takes):
+            return marker.kind, marker.values
     if field.annotation is Labels:
         return "map", f"at most {LABELS_MAX} labels"
-    item = _item(field.annotation)
+    item = _item_type(field.annotation)
     if item is None:
         return "word", ""  # `mode` and `role`: each class accepts only its own value.
-    count = next(f"{each.low}..{each.high}" for each in field.metadata if isinstance(each, Items))
+    count = next(
+        f"{marker.low}..{marker.high}" for marker in field.metadata if isinstance(marker, Items)
+    )
     if typing.get_origin(item) is typing.Annotated:
-        takes = next(each for each in typing.get_args(item) if isinstance(each, Takes))
+        takes = next(marker for marker in typing.get_args(item) if isinstance(marker, Takes))
         return "list", f"{count} of {takes.values}"
     return "list of blocks", count
 
@@ -116,7 +118,7 @@ def _default(field: FieldInfo) -> Data:
     return None if field.is_required() else to_data(field.default)
 
 
-def _item(annotation: object) -> object:
+def _item_type(annotation: object) -> object:
     """Return the item type of a list annotation, or None for any other annotation."""
     is_list = typing.get_origin(annotation) is tuple
     return typing.get_args(annotation)[0] if is_list else None

@@ -48,17 +48,17 @@ def _yaml_block(data: Data, path: Path, comment: Comment) -> Iterator[str]:
         items = (("-", index, item) for index, item in enumerate(data))
     else:
         raise TypeError("a single value can't be rendered as a document")
-    for lead, key, item in items:
-        here = (*path, key)
+    for prefix, key, item in items:
+        item_path = (*path, key)
         if not isinstance(item, dict | list) or not item:
-            yield f"{lead} {_yaml_scalar(item)}{comment(here)}"
-        elif lead == "-":
-            first, *rest = _yaml_block(item, here, comment)
+            yield f"{prefix} {_yaml_scalar(item)}{comment(item_path)}"
+        elif prefix == "-":
+            first, *rest = _yaml_block(item, item_path, comment)
             yield f"- {first}"
             yield from (f"  {line}" for line in rest)
         else:
-            yield lead
-            yield from (f"  {line}" for line in _yaml_block(item, here, comment))
+            yield prefix
+            yield from (f"  {line}" for line in _yaml_block(item, item_path, comment))
 
 
 def _yaml_scalar(value: Data) -> str:
@@ -85,15 +85,15 @@ def _toml_table(data: Data, name: tuple[str, ...], path: Path, comment: Comment)
         elif item is not None:
             yield f"{_toml_key(key)} = {_toml_scalar(item)}{comment((*path, key))}"
     for key, item in tables.items():
-        below = (*name, key)
-        title = ".".join(map(_toml_key, below))
+        table_name = (*name, key)
+        title = ".".join(map(_toml_key, table_name))
         if isinstance(item, list):
             for index, table in enumerate(item):
                 yield from ("", f"[[{title}]]")
-                yield from _toml_table(table, below, (*path, key, index), comment)
+                yield from _toml_table(table, table_name, (*path, key, index), comment)
         else:
             yield from ("", f"[{title}]")
-            yield from _toml_table(item, below, (*path, key), comment)
+            yield from _toml_table(item, table_name, (*path, key), comment)
 
 
 def _is_table(value: Data) -> bool:

@@ -37,8 +37,10 @@ def show_resolved(
         return text(data, lambda path: f"  # {resolved.origin_of(path)}")
     rows = [(path, value, str(resolved.origin_of(path))) for path, value in leaves(data)]
     if format == "json":
-        told = {dotted(path): {"value": value, "origin": origin} for path, value, origin in rows}
-        return json.dumps(told, indent=2) + "\n"
+        document = {
+            dotted(path): {"value": value, "origin": origin} for path, value, origin in rows
+        }
+        return json.dumps(document, indent=2) + "\n"
     cells = [_TITLES, *((dotted(path), _cell(value), origin) for path, value, origin in rows)]
     columns = cells if origins else [row[:2] for row in cells]
     return "".join(f"{line}\n" for line in aligned(columns))
