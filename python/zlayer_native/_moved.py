@@ -200,7 +200,7 @@ MOVED = {
 
 
 def new_name(old: str) -> str:
-    """Return today's name of a module below the package; the same name if it has not moved."""
+    """Return a module's current name, relative to the package; unchanged if it has not moved."""
     head, tail = old, ""
     while head and head not in MOVED:
         head, _, last = head.rpartition(".")

@@ -3,7 +3,7 @@
     async with Cluster.open(config) as cluster:
         await cluster.wait_ready()
 
-Public names load what they need when they are first used.
+Public names are imported on first use.
 """
 
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""What a worker or a client asks of its cluster: locks, elections, values, nodes, services."""
+"""The cluster API of a worker or a client: locks, elections, values, nodes and services."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class ClusterAccess(ProcessBound):
         return (await self._read(Selector(selector), stale=stale))[0]
 
     async def _read(self, selector: Selector, *, stale: bool) -> tuple[list[Node], int]:
-        """Return all nodes that are selected, and the revision of the first page of them."""
+        """Return all selected nodes, and the revision of the first page."""
         found: list[Node] = []
         revision: int | None = None
         after = 0

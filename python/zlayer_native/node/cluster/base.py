@@ -1,4 +1,4 @@
-"""Interface of a running cluster: what every mode offers."""
+"""The interface of a running cluster, common to all modes."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from zlayer_native.system.process_bound import ProcessBound
 if TYPE_CHECKING:
     from zlayer_native.node.config import ClusterMode, Config
 
-    #: What says how a process is part of its cluster.
+    #: The forms of configuration that `Cluster.open` accepts.
     Configured: TypeAlias = Config | ClusterMode | Mapping[str, Any] | str | PathLike[str]
 
 
 class ClusterOpening(ProcessBound):
-    """What `Cluster.open` returns, for one use: `async with` it, or `await` it."""
+    """The result of `Cluster.open`. Use it once, with `async with` or `await`."""
 
     def __init__(self, begin: Callable[[], Coroutine[Any, Any, Cluster]]) -> None:
         self._begin: Callable[[], Coroutine[Any, Any, Cluster]] | None = begin
@@ -35,7 +35,7 @@ class ClusterOpening(ProcessBound):
         return "not used yet" if self._begin is not None else "used"
 
     def __await__(self) -> Generator[Any, None, Cluster]:
-        """Open the cluster; `close` ends it. Raises as `Cluster.open`."""
+        """Open the cluster, to be stopped with `close`. Raises as `Cluster.open`."""
         return self._open().__await__()
 
     async def _open(self) -> Cluster:
@@ -52,14 +52,14 @@ class ClusterOpening(ProcessBound):
         return await self._open()
 
     async def __aexit__(self, *_: object) -> None:
-        # A forked child that leaves the block must not end its parent's part.
+        # A forked child that leaves the block must not close its parent's cluster.
         if self._cluster is not None and self._process == os.getpid():
             await self._cluster.close()
 
 
 @public
 class Cluster(Connection, ABC):
-    """This process as a server of its cluster. It has all that a `Connection` has.
+    """This process as a server of its cluster. It also has every method of `Connection`.
 
     Attributes:
         mode: `single-node`, `raft`, `static` or `worker-tier`.
@@ -69,11 +69,11 @@ class Cluster(Connection, ABC):
     mode: str
     node_id: int
 
-    #: Set by the module `open`, which knows the modes; they are made of this class.
+    #: Set by the module `open`, which imports the modes' subclasses and so can't be imported here.
     opener: ClassVar[Callable[[Configured], Coroutine[Any, Any, Cluster]]]
 
     def __repr__(self) -> str:
-        return f"<Cluster {self._describe()}>"  # Whatever class the mode has.
+        return f"<Cluster {self._describe()}>"  # Hide the name of the mode's subclass.
 
     @staticmethod
     def open(config: Configured) -> ClusterOpening:

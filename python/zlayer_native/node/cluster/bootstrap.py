@@ -1,8 +1,8 @@
-"""Bootstrap of a cluster: the core's Raft options, and the cluster of one that a server can form.
+"""Cluster bootstrap: the core's Raft options, and forming a cluster from a single server.
 
-A server that is alone is a cluster of one voter, so that it can grow to three while it runs.
-Several form their cluster by themselves, from the same list on each. Once there are members, only
-this server's own address in the list has an effect: the members are in the log.
+A single server is a cluster of one voter, so that it can grow to three while it runs. Several
+servers form their cluster automatically, from the same peer list on each. Once the cluster has
+formed, the membership is in the log, and only this server's own address in the list has an effect.
 """
 
 from __future__ import annotations
@@ -18,26 +18,27 @@ from zlayer_native.node.config import Config, Raft, WorkerTierServer
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
 
-#: Seconds for a server that is alone to elect itself. Chosen: some ten times what it takes.
+#: Seconds for a single server to elect itself: about ten times what it needs.
 _SINGLE_SECS = 10.0
-#: Seconds between two tries.
+#: Seconds between retries.
 _RETRY_SECS = 0.05
-#: The same, for announcing an address: that waits for other servers to be up.
+#: Seconds between retries of an address announcement, which needs other servers to be up.
 _ANNOUNCE_RETRY_SECS = 1.0
-#: The core takes the timeout of a heartbeat, and holds an election after at most so many.
+#: The core is configured by its heartbeat timeout, and starts an election after at most this many
+#: of them.
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 7
 
 _log = get_logger("zlayer_native.cluster.bootstrap")
 
 
 def reachable(listening: str) -> str:
-    """Return an address to listen on as others may dial it: a wildcard becomes the host name."""
+    """Convert a listen address to one that others can dial: a wildcard becomes the host name."""
     host, port = split(listening)
     return f"{platform.node() or 'localhost'}:{port}" if is_wildcard(host) else listening
 
 
 def api_address(config: Config, listening: str) -> str:
-    """Return `host:port` of this server's HTTP API, for others."""
+    """Return the `host:port` at which others reach this server's HTTP API."""
     return str(config.http.advertise or reachable(listening))
 
 
@@ -46,7 +47,7 @@ def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> Raft
 
     Args:
         cluster: a `cluster` block with `peers`, one of which is this server.
-        api_addr: HTTP address of a server that is alone, where it is not as `peers` says.
+        api_addr: HTTP address of a single server, if it differs from the one in `peers`.
     """
     own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
     listen = cluster.raft_bind or own.raft_addr
@@ -67,12 +68,12 @@ def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> Raft
 
 
 def has_leader(core: Server) -> bool:
-    """Whether this server leads, or hears the leader."""
+    """Whether this server is the leader, or is in contact with it."""
     return bool(core.metrics()["raft_leader"])
 
 
 async def bootstrap_single(core: Server, own: MemberOptions) -> None:
-    """Make this server a cluster of one, unless it belongs to one, and wait until it leads.
+    """Form a cluster of one, unless this server is already a member, and wait until it leads.
 
     Args:
         core: a core that was started without a list of members.
@@ -84,7 +85,7 @@ async def bootstrap_single(core: Server, own: MemberOptions) -> None:
     if not core.members()["items"]:
         await core.admin_request({"form": {"members": [own]}})
     if [member["id"] for member in core.members()["items"]] != [own["id"]]:
-        return  # The other members elect, too.
+        return  # There are other members, so an ordinary election decides.
     deadline = asyncio.get_running_loop().time() + _SINGLE_SECS
     while True:
         try:
@@ -102,7 +103,7 @@ async def announce_address(core: Server, own: MemberOptions) -> None:
 
     Args:
         core: a running core.
-        own: as of `bootstrap_single`.
+        own: the same fields as for `bootstrap_single`.
     """
     while True:
         known = {member["id"]: member for member in core.members()["items"]}
@@ -114,7 +115,7 @@ async def announce_address(core: Server, own: MemberOptions) -> None:
                 await core.admin_request({"move": own})
                 _log.info("saved this server's new address in the cluster", **own)
             except (NoLeader, OutcomeUnknown, MembershipChangeRefused):
-                pass  # Tried again below.
+                pass  # Retried below.
             except ZLayerError as error:
                 _log.error("this server's address can't be saved", why=str(error))
                 return

@@ -1,4 +1,4 @@
-"""What a server does for a rotation of the CA: it follows each stage, and leads on if it leads.
+"""A server's part in a CA rotation: it applies each stage, and the leader advances the stages.
 
 trust    every server and node trusts both CAs; the old one signs
 sign     the next one signs; certificates of the old one are replaced
@@ -19,9 +19,9 @@ from zlayer_native.node.identity.next_ca import NextCa
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
 
-#: Seconds between two looks.
+#: Seconds between polls of the rotation's state.
 _LOOK_SECS = 1.0
-#: Looks between two of a leader at who has not followed: it goes through all nodes.
+#: The leader checks who is still behind only once in this many polls, since it scans all nodes.
 _LOOKS_OF_LEADER = 3
 
 _log = get_logger("zlayer_native.cluster.ca_rotation")
@@ -35,8 +35,8 @@ async def follow_ca_rotation(
 
     Args:
         core: a running core with a control log.
-        authority: of this server.
-        folder: where its files are.
+        authority: this server's authority.
+        folder: folder of the authority's files.
         ports: certificates of this server's ports.
         node_id: id of this server.
     """
@@ -48,7 +48,8 @@ async def follow_ca_rotation(
         try:
             view = core.ca()
             if view != known:
-                await core.read_barrier()  # What a server sees that catches up is long over.
+                # A server that is catching up may see a stage that is long over.
+                await core.read_barrier()
                 view = core.ca()
             elif view["rotation"] is None:
                 continue
@@ -71,14 +72,14 @@ async def follow_ca_rotation(
 
 
 def take_stage(authority: Authority, folder: Path, view: CaView) -> bool:
-    """Bring the authority to where the cluster is; return whether that was a change.
+    """Apply the cluster's rotation stage to the authority; return whether anything changed.
 
     Raises:
-        IdentityError: its files can't be written, or it is of neither CA.
+        IdentityError: its files can't be written, or it is neither the previous nor the next CA.
     """
     rotation = view["rotation"]
     if rotation is None:
-        # None since this cluster began: whatever the operator put there is right.
+        # If the cluster has never rotated its CA, keep whatever the operator installed.
         return bool(view["certificate"]) and authority.trust(folder, [])
     ca = NextCa(
         previous=rotation["previous"], next=rotation["next"], sealed_key=rotation["sealed_key"]
@@ -89,7 +90,7 @@ def take_stage(authority: Authority, folder: Path, view: CaView) -> bool:
 
 
 async def _lead_on(core: Server, view: CaView) -> None:
-    """Go on to the next stage once nobody is missing."""
+    """Advance to the next stage once every server and node has applied the current one."""
     rotation = view["rotation"]
     waiting = core.ca_waiting()
     if rotation is not None and not any(waiting.values()):

@@ -1,4 +1,4 @@
-"""The certificates that the cluster's servers show to others, as one of the servers sees them."""
+"""Collects the certificates that the cluster's servers present, as seen from one server."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ from zlayer_native.node.identity.names import server_name
 from zlayer_native.system.network.address_race import first_address
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds for another server to show its certificate. Chosen: twice a handshake over a bad network.
+#: Timeout in seconds for fetching another server's certificate: twice a slow handshake.
 _HANDSHAKE_SECS = 3.0
 
 
 async def shown_certificates(
     server: CoreCluster, http_not_after: datetime | None, *, is_http_issued: bool = False
 ) -> list[ShownCertificate]:
-    """Look at the CAs, and at the certificates of all servers as they show them.
+    """Return the CA certificates, and the certificates that each server presents.
 
     Args:
         server: this server.
-        http_not_after: end of this server's certificate for https; None where it speaks http. The
-            others are then expected to speak http, too.
+        http_not_after: expiry of this server's HTTPS certificate. None if it serves plain HTTP; the
+            other servers are then assumed to do the same.
         is_http_issued: whether the cluster's CA has issued that certificate.
     """
     authority = server.authority
@@ -92,7 +92,7 @@ async def _shown(
 
 
 async def _look_at_server(server: CoreCluster, addr: str) -> x509.Certificate:
-    # Its own certificate is shown, so that the other one counts no failed handshake.
+    # Present our certificate, so that the other server does not count a failed handshake.
     context = await asyncio.to_thread(server.certificates.client_context)
     seen = await _look(addr, server_name(server.authority.cluster_id), context)
     if not any(is_issued_by(seen, ca) for ca in server.authority.certificates):
@@ -103,12 +103,13 @@ async def _look_at_server(server: CoreCluster, addr: str) -> x509.Certificate:
 async def _look_at_api(addr: str) -> x509.Certificate:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE  # Nothing is sent: an expired one is to be seen as well.
+    # Nothing is sent, and expired certificates must be seen too.
+    context.verify_mode = ssl.CERT_NONE
     return await _look(addr, split(addr)[0], context)
 
 
 async def _look(addr: str, name: str, context: ssl.SSLContext) -> x509.Certificate:
-    """Return the certificate that is shown at `addr`, whoever issued it."""
+    """Return the certificate presented at `addr`, without verifying it."""
     host, port = split(addr)
     shown: dict[str, bytes] = {}
     connections = contextlib.AsyncExitStack()

@@ -21,7 +21,7 @@ from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds between two tries to read while there is no leader. Chosen.
+#: Seconds between read attempts while there is no leader.
 _RETRY_SECS = 0.02
 
 
@@ -35,7 +35,7 @@ class CoreCluster(Cluster):
     Attributes:
         core: the running core.
         authority: the cluster's CA and token signer.
-        certificates: those of this server's ports.
+        certificates: the certificates of this server's ports.
     """
 
     def __init__(
@@ -56,11 +56,11 @@ class CoreCluster(Cluster):
             mode: name of the mode.
             node_id: id of this server.
             core: the running core.
-            parts: closes all that runs, the core last.
+            parts: stops everything that runs, the core last.
             authority: the cluster's CA and token signer.
-            certificates: those of this server's ports.
-            extra_metrics: returns counters and gauges beside the core's, in the same form.
-            keep_replicas: called before `close`, lets this node's replicas run on after it.
+            certificates: the certificates of this server's ports.
+            extra_metrics: returns counters and gauges to add to the core's, in the same form.
+            keep_replicas: call it before `close` to keep this node's replicas running afterwards.
         """
         self.mode = mode
         self.node_id = node_id
@@ -123,5 +123,5 @@ class CoreCluster(Cluster):
         return campaign(self.core, name, ttl)
 
     async def close(self) -> None:
-        """Leave in order; see `Cluster.close`."""
+        """Shut down gracefully; see `Cluster.close`."""
         await self._parts.aclose()

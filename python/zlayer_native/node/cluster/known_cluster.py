@@ -1,4 +1,4 @@
-"""A machine whose configuration names its cluster starts only with that cluster's data."""
+"""Start-up check that the data folders belong to the cluster that `cluster_id` names."""
 
 from __future__ import annotations
 

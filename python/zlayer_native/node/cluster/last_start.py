@@ -1,4 +1,4 @@
-"""Where a server's data folder was last used, so that a copy of it finds the original."""
+"""Records where a server's data folder was last used, so that a copy can detect the original."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine import fingerprint
 
 _FILE = "run/last-start.json"
-#: Seconds for the original to answer. Chosen: a server that has moved starts that much later, once.
+#: Seconds to wait for the original to respond. A moved server's first start is delayed this long.
 _ANSWER_SECS = 3.0
 
 
 @dataclass(frozen=True)
 class LastStart:
-    """A start of a server.
+    """The record of a server's latest start.
 
     Attributes:
-        place: the boot and the folder.
-        peer_addr: `host:port` at which other servers dialled it; empty if there could be none.
+        place: the machine's boot id and the data folder's id.
+        peer_addr: `host:port` at which other servers dialled it; empty if it can't have peers.
         hosts: the hosts of the addresses that its core listened at.
     """
 
@@ -60,7 +60,7 @@ def note_start(options: ServerOptions, raft_address: str | None) -> None:
     hosts = sorted({split(address)[0] for address in listening if address})
     start = LastStart(_place(data_dir), peer_addr, hosts)
     if start != LastStart.read(data_dir):
-        with contextlib.suppress(IdentityError):  # A full disk keeps no server from starting.
+        with contextlib.suppress(IdentityError):  # A full disk must not prevent the start.
             files.write_private(data_dir / _FILE, json.dumps(asdict(start)).encode())
 
 
@@ -89,7 +89,7 @@ def _place(data_dir: Path) -> str:
 
 
 async def _runs_at(address: str, cluster_id: str, node_id: int, ca_pem: str) -> bool:
-    """Whether a certificate of this very server is shown at an address."""
+    """Whether the server at `address` presents a certificate with this server's id."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.set_alpn_protocols(["h2"])
     try:

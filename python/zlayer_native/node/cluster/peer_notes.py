@@ -1,4 +1,4 @@
-"""What to tell an operator when `cluster.peers` differs from the members, or between nodes."""
+"""Notes for the operator when `cluster.peers` differs from the members, or between nodes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from zlayer_native.node.config import ClusterMode, Raft, RaftPeer, WorkerTierSer
 
 
 def listed_servers(cluster: ClusterMode) -> Sequence[RaftPeer]:
-    """Return the peers of a configuration that is meant to name all Raft members; else none."""
+    """Return the configured peers if they are meant to list all Raft members, or else nothing."""
     # In a worker tier, a server that joins with a token lists only itself.
     if isinstance(cluster, Raft) or (
         isinstance(cluster, WorkerTierServer) and len(cluster.peers) > 1
@@ -22,8 +22,8 @@ def peer_notes(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
     """Return a line for each difference, with what to do about it.
 
     Args:
-        members: as the core knows them.
-        listed: as `listed_servers` returns them.
+        members: the members, as the core knows them.
+        listed: the result of `listed_servers`.
     """
     return [*_of_raft(members, listed), *_of_static(members)]
 

@@ -1,4 +1,4 @@
-"""The certificates that a server's ports show, and the CAs that they trust."""
+"""The certificates that a server's ports present, and the CAs that they trust."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _log = get_logger("zlayer_native.cluster.port_identity")
 
 
 class PortIdentity:
-    """Hands the certificates in use to a running core. For any thread."""
+    """Keeps a running core supplied with current certificates. Thread-safe."""
 
     def __init__(
         self, core: Server, authority: Authority, certificates: ServerCertificates
@@ -25,14 +25,15 @@ class PortIdentity:
         self._current = (certificates.server(), authority.ca_pem)
 
     def refresh(self) -> None:
-        """Replace what is due, and what another CA has signed.
+        """Reissue certificates that are due for renewal or were signed by a previous CA.
 
         Raises:
             IdentityError: a certificate can't be issued or written.
             CoreStopped: the core has ended.
         """
         with self._lock:
-            # Also used at each handshake; replaced here, too, on the disk.
+            # Handshakes also refresh the join certificate; this renews its file when there are
+            # none.
             self._certificates.join()
             wanted = (self._certificates.server(), self._authority.ca_pem)
             if wanted == self._current:

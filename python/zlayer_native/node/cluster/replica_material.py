@@ -1,4 +1,4 @@
-"""Produces the private material of replicas, which needs the cluster's keys.
+"""Produces replicas' secrets and identities, which requires the cluster's keys.
 
 The core decides what a worker is entitled to. Only those requests arrive here.
 """

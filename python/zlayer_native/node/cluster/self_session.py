@@ -1,7 +1,7 @@
 """The session that a server without workers keeps with its own port, so that it is a node itself.
 
-It has a worker's certificate for the server's own id, and is alive as long as the leader hears of
-it.
+The session uses a worker certificate for the server's own id. The node is alive as long as its
+heartbeats reach the leader.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ from zlayer_native.system.supervision import restarted, start
 
 _LEAVE_SECS = 1.0
 _RETRY_SECS = 0.1
-#: Seconds between two looks at the certificate's age.
+#: Seconds between checks of the certificate's age.
 _LOOK_SECS = 60.0
-#: Seconds between two looks whether this node is still a member.
+#: Seconds between checks that this node is still a member.
 _MEMBERSHIP_SECS = 1.0
 
 _log = get_logger("zlayer_native.cluster.self_session")
@@ -63,18 +63,18 @@ async def run_self_session(
         core: the running core of this server.
         authority: signs the session's certificate.
         node_id: id of this server.
-        name: name of the node, for people.
+        name: display name of the node.
         services: how this node runs services; None runs none.
-        folder: of the replicas' guard, in the data folder.
-        keeps_replicas: asked at the end: whether the replicas run on for the next process, which
-            follows soon; there is no goodbye then.
+        folder: the guard's folder, inside the data folder.
+        keeps_replicas: called at shutdown. If it returns True, the replicas keep running for the
+            next process, and the node does not leave.
     """
     if not await _join(core, node_id, name):
         await stop_replicas(folder, node_id)
         return
     while not is_removed(core):
         await _keep_session(core, authority, node_id, services, folder, keeps_replicas)
-        while _is_excluded(core):  # noqa: ASYNC110 - no event tells of it
+        while _is_excluded(core):  # noqa: ASYNC110 - polled, as there is no event for it
             await asyncio.sleep(_MEMBERSHIP_SECS)
 
 
@@ -116,12 +116,12 @@ def _is_excluded(core: Server) -> bool:
 
 
 def _is_outside(core: Server) -> bool:
-    """Whether the cluster runs this node's replicas elsewhere, without waiting for it."""
+    """Whether this node was removed or excluded, so that its replicas are run elsewhere."""
     return is_removed(core) or _is_excluded(core)
 
 
 async def _wait_outside(core: Server) -> None:
-    while not _is_outside(core):  # noqa: ASYNC110 - no event tells of it
+    while not _is_outside(core):  # noqa: ASYNC110 - polled, as there is no event for it
         await asyncio.sleep(_MEMBERSHIP_SECS)
 
 
@@ -133,12 +133,12 @@ async def _keep_session(
     folder: Path,
     keeps_replicas: Callable[[], bool],
 ) -> None:
-    """Keep a session and run its replicas, until this node is outside the cluster."""
+    """Keep a session and run its replicas until this node is removed or excluded."""
     pair = await _first_certificate(authority, node_id, asyncio.sleep)
     gpus = FoundGpus() if services is None else await find_gpus()
     containers = "no_crun" if services is None else await find_support(folder.parent)
     network = await find_offer(folder, node_id, services.network) if services else NetworkOffer()
-    # Only where the log is shared can a copy of this server claim its node.
+    # A copy of this server can only claim its node if the log is replicated.
     shares_log = any(peer["voter"] and peer["id"] != node_id for peer in core.members()["items"])
     session = Session.start(
         {
@@ -163,7 +163,7 @@ async def _keep_session(
             ),
         }
     )
-    # Also when this is cancelled again while it ends, as by an event loop that closes.
+    # Clean up even if cancelled again during shutdown, as a closing event loop does.
     async with contextlib.AsyncExitStack() as exits:
         exits.callback(session.stop)
         runner = process_runner(
@@ -185,7 +185,7 @@ async def _keep_session(
         has_failed = False
         try:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            # The next session or process then adopts the replicas.
+            # After a failure, the next session or process adopts the replicas.
             has_failed = any(task.exception() for task in ended)
             for task in ended:
                 task.result()
@@ -198,13 +198,14 @@ async def _keep_session(
                 await runner.announce_restart()
             else:
                 await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
-                if not runner.has_replicas:  # A goodbye says that they have ended.
+                # Leaving tells the cluster that all replicas have stopped.
+                if not runner.has_replicas:
                     await session.leave(_LEAVE_SECS)
 
 
 async def _test_again(session: Session, folder: Path) -> None:
     await keep_testing(folder, session.set_containers)
-    await asyncio.Event().wait()  # The end of any work ends the session.
+    await asyncio.Event().wait()  # Never return: the session ends as soon as any of its tasks does.
 
 
 async def _handle_events(core: Server, session: Session, runner: ServiceRunner) -> None:
@@ -237,9 +238,9 @@ async def _renew(
     pair: KeyPair,
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
 ) -> None:
-    """Replace the certificate at half of its life, and when a wrong clock has made it.
+    """Replace the certificate at half its lifetime, or if it was issued under a wrong clock.
 
-    The clock is looked at each minute: timers stand still while the machine is suspended.
+    The clock is polled every minute, because timers stop while the machine is suspended.
     """
     while True:
         await sleep(_LOOK_SECS)

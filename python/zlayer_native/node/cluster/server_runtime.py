@@ -1,4 +1,4 @@
-"""Parts of every server of a cluster: its authority, its certificates, its core."""
+"""Start-up steps shared by all servers: the authority, the certificates and the core."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.lease import AdaptiveTtlConfig
     from zlayer_native.node.config import CaConfig, Config
 
-#: Seconds between two checks of the server certificate; it is replaced at half of its life, and
-#: when it begins in the future. Chosen: a clock that is right again is noticed soon.
+#: Seconds between checks of the server certificate, which is replaced at half its lifetime or if it
+#: is not valid yet. Short, so that a corrected clock is noticed soon.
 _CERTIFICATE_CHECK_SECS = 5.0
-#: Open files of a server: the worker port's connections, and as many more as its other parts take.
+#: Open files that a server needs: the worker port's connections, plus its other files.
 _OPEN_FILES = 22_000
 
 __all__ = [
@@ -52,12 +52,12 @@ _log = get_logger("zlayer_native.cluster.server_runtime")
 
 
 async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
-    """Open the cluster's CA, or make it at the first start of a server that is alone.
+    """Open the cluster's CA, or create it on the first start of a single server.
 
     Args:
         folder: directory of the CA's files.
         servers: number of servers that the configuration lists.
-        ca: whether and how the CA's keys are sealed there.
+        ca: whether and how the CA's keys are encrypted on disk.
 
     Raises:
         IdentityError: the CA can't be used, or one of several servers has none: each would make
@@ -65,11 +65,11 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
     """
     _check_shared(folder, servers)
     modes.tighten(folder)
-    passphrase = await asyncio.to_thread(read_passphrase, ca)  # Perhaps from another machine.
+    passphrase = await asyncio.to_thread(read_passphrase, ca)  # May call a remote service.
     authority = Authority.open_or_create(folder, passphrase=passphrase)
     if authority.seal(folder):
         _log.info("encrypted the CA's keys; older copies of the folder hold them in plaintext")
-    # Its validity is backdated, so only the end shows when it was made.
+    # Its start of validity is fixed, so only the expiry shows when it was created.
     made = authority.certificates[0].not_valid_after_utc - CA_LIFE
     if made - datetime.now(UTC) > BACKDATE:
         _log.warning(
@@ -85,7 +85,7 @@ def check_authority(
 ) -> None:
     """Check what `open_authority` and the server's certificates need; change nothing.
 
-    Sealed keys are not opened without a passphrase: systemd may hand it to the service alone.
+    Encrypted keys are not checked without a passphrase, which systemd may give only to the service.
 
     Raises:
         IdentityError: as `open_authority`, or a certificate's file can't be used.
@@ -115,7 +115,7 @@ def core_options(
     *,
     listen: str,
 ) -> ServerOptions:
-    """Return `zlayer_node::ServerOptions` as a dict, without what only some modes have.
+    """Return the `zlayer_node::ServerOptions` that all modes share, as a dict.
 
     Args:
         config: the whole configuration.
@@ -157,7 +157,7 @@ def core_options(
 
 
 async def start_core(options: ServerOptions) -> Server:
-    """Start the core; a note names the setting where the port for the other servers is taken.
+    """Start the core. If the peer port is taken, a note on the error names its setting.
 
     Raises:
         CoreError: as `Server.start`.
@@ -212,10 +212,10 @@ async def rotate_certificates(ports: PortIdentity) -> None:
 def raise_open_files_limit() -> None:
     """Raise the soft limit of open files to the hard one, and warn if that is not enough.
 
-    Each worker takes one.
+    Each connected worker needs one file descriptor.
     """
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(ValueError, OSError):  # What the kernel does not take stays as it is.
+    with contextlib.suppress(ValueError, OSError):  # On failure, keep the old limit.
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit != resource.RLIM_INFINITY and limit < _OPEN_FILES:

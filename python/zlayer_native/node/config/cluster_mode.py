@@ -107,7 +107,7 @@ class ClusterMode(Model):
         __init__.__pydantic_base_init__ = True
 
     def _with_default(self, field: str, value: pathlib.Path) -> Self:
-        """Return a copy with `value` in a field that nobody set. It still counts as not set."""
+        """Return a copy with `value` as the default of an unset field; it still counts as unset."""
         if field in self.model_fields_set:
             return self
         copy = self.model_copy(update={field: value})

@@ -65,7 +65,7 @@ class Resolved:
         """Return one error for problems that were found after loading, each with its origin.
 
         Args:
-            the key and message of each problem; at least one.
+            problems: the key and message of each problem; at least one.
         """
         found = [ConfigProblem(path, text) for path, text in problems]
         return report(found, self._layer, what=self.what)

@@ -1,4 +1,4 @@
-"""The record that a server keeps of its join. Every start reads it, without the join client."""
+"""The record of a server's join. Every start reads it, without loading the join client."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class JoinedServer:
 
     @classmethod
     def read(cls, folder: Path) -> JoinedServer | None:
-        """Read it from a server's CA folder; None where the server has not joined a cluster.
+        """Read the record from a server's CA folder; None if the server has not joined.
 
         Raises:
             IdentityError: other users can read the file, or it is damaged.
@@ -37,14 +37,14 @@ class JoinedServer:
         if not files.exists(path):
             return None
         try:
-            # Read before a start sets the modes right that a volume has changed.
+            # This runs before start-up repairs the file modes that a mounted volume has changed.
             with files.judged_as_after_start():
                 return cls(**json.loads(files.read_private(path)))
         except (ValueError, TypeError) as error:
             raise IdentityError(f"{path} is damaged (truncated?)") from error
 
     def moved(self, folder: Path, raft_addr: str) -> JoinedServer:
-        """Return the same server at another Raft address, and keep that for later starts.
+        """Return a copy with a new Raft address, and save it for later starts.
 
         Raises:
             IdentityError: the file can't be written.
@@ -55,7 +55,7 @@ class JoinedServer:
         return moved
 
     def write(self, folder: Path) -> None:
-        """Keep it in a server's CA folder.
+        """Save the record in a server's CA folder.
 
         Raises:
             IdentityError: the file can't be written.

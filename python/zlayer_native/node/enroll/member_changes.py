@@ -1,4 +1,4 @@
-"""Changes of a node's labels and name by its worker, within the bounds of its token."""
+"""A worker's changes to its node's labels and name, as far as its token allows them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class SignedBy:
 
 
 class MemberChanges:
-    """Changes the labels and names of nodes whose workers ask for it."""
+    """Handles workers' requests to change their nodes' labels and names."""
 
     def __init__(
         self, state: ControlState, proofs: NodeProofs, *, now: Callable[[], float]
@@ -44,7 +44,7 @@ class MemberChanges:
             ProofRefused: the certificate is not this cluster's, has expired, or the proof is
                 invalid.
             EnrollmentError: code ABORTED for a stale nonce.
-            RateLimited: this node asks too often.
+            RateLimited: this node sends too many requests.
             NodeNotFound: the node was removed.
             LabelNotPermitted: the node's token does not allow it.
             InvalidRequest: a label is malformed, or there are too many.
@@ -86,7 +86,7 @@ class MemberChanges:
         return node
 
     def _token(self, node: dict[str, Any], *, instead: str) -> dict[str, Any]:
-        """Return the token that admitted a node; refuse, naming a command, if it counts no more."""
+        """Return the token that admitted a node. If it is revoked or gone, suggest `instead`."""
         token = self._state.token(node["token_jti"])
         if token is None or token["revoked"]:
             raise LabelNotPermitted(

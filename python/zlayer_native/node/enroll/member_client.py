@@ -1,4 +1,4 @@
-"""Asks the cluster for other labels or another name of this machine's node."""
+"""Client calls that change the labels or the name of this machine's node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _Answer = TypeVar("_Answer")
 
 
 class _Signed(TypedDict):
-    """The fields of a request that prove who sends it."""
+    """The fields that authenticate a request."""
 
     certificate_der: bytes
     nonce: bytes
@@ -38,11 +38,11 @@ async def change_labels(
     retry: RetryPolicy | None = None,
     on_failure: OnFailure = lambda _: None,
 ) -> dict[str, str]:
-    """Change labels of the node; return all that it has then.
+    """Change the node's labels, and return all of its labels afterwards.
 
     Args:
         servers: `host:port` each; tried in turn.
-        identity: of this machine.
+        identity: this machine's identity.
         new: labels to set.
         unset: keys of the labels to remove.
         retry: how long and how often to try.
@@ -85,7 +85,7 @@ async def _ask(
     retry: RetryPolicy | None,
     on_failure: OnFailure,
 ) -> _Answer:
-    """Sign a change (its domain and content) for one server after another, and send it."""
+    """Sign a change, given as domain and content, and send it to each server until one responds."""
     trust = Trust(identity.cluster_id, identity.ca_pem)
     certificate = profiles.der(parse_pem(identity.cert_pem.encode(), "cert.pem")[0])
     key = load_key(identity.key_pem.encode(), "key.pem")

@@ -1,4 +1,4 @@
-"""Requests of workers that prove who they are by the key of their certificate.
+"""Authentication of workers' requests by a signature with their certificate's key.
 
 The join name requests no client certificate, so the proof is in the message: the certificate, and a
 signature by its key over the whole request with a nonce of this server.
@@ -15,17 +15,17 @@ from zlayer_native.node.identity import proof
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.certificate import WorkerCertificate, check_worker
 
-#: Proved requests of one node: a burst for retries, then one in ten seconds. Chosen.
+#: Rate limit of authenticated requests per node: a burst for retries, then one in ten seconds.
 NODE_BURST, _NODE_PER_SECOND = 5, 0.1
-#: Nodes whose rate is kept. Chosen; a full cluster renews over 12 hours.
+#: Number of nodes whose rate is tracked. A full cluster spreads its renewals over 12 hours.
 _NODES_KEPT = 10_000
 
 
 class NodeProofs:
-    """Checks proofs, and how often each node comes.
+    """Verifies proofs, and rate-limits each node.
 
     Attributes:
-        nonces: makes the nonces that proofs are made with.
+        nonces: issues the nonces that proofs must sign.
     """
 
     def __init__(self, authority: Authority, monotonic: Callable[[], float]) -> None:
@@ -41,15 +41,15 @@ class NodeProofs:
 
         Args:
             certificate: DER.
-            content: what is asked for, as `proof.signed_bytes` takes it.
-            nonce: of this server.
+            content: the request, in the form that `proof.signed_bytes` accepts.
+            nonce: issued by this server.
             signature: DER.
             domain: what the proof is for.
 
         Raises:
             ProofRefused: the certificate is not this cluster's, or the proof is invalid.
             EnrollmentError: code ABORTED for a stale nonce.
-            RateLimited: this node asks too often.
+            RateLimited: this node sends too many requests.
         """
         cluster_id = self._authority.cluster_id
         try:

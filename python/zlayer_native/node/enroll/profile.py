@@ -19,14 +19,14 @@ from zlayer_native.system.machine import cgroup, fingerprint
 
 
 def describe(name: str | None, labels: Mapping[str, str], data_dir: Path) -> dict[str, Any]:
-    """Return what `profile` makes a `zlayer_native.node.enroll.client.Machine` of.
+    """Return this machine's description, which `profile` turns into the fields of a `Machine`.
 
-    Nothing here touches a disk, which might not answer.
+    This does not access the disk, which might hang.
 
     Args:
-        name: name of the node; None takes the host's name if that is a valid one.
+        name: name of the node; None uses the host name if it is valid.
         labels: requested labels; the token decides which are granted.
-        data_dir: folder on the disk that is counted.
+        data_dir: a folder on the disk whose size is reported.
     """
     return {
         "name": _host_name() if name is None else name,
@@ -56,16 +56,16 @@ def inventory(
     gpu_model: str = "",
     network: NodeNetwork | None = None,
 ) -> Inventory:
-    """Return what this machine has for replicas of services.
+    """Return the resources that this machine offers to replicas.
 
     Args:
         ports: first and last port that replicas may be given.
         gpus: ids of the GPUs that replicas may be given.
         attached: services that this program runs itself; none if the node starts processes.
         address: IP address of the replicas; None for the one that the connection comes from.
-        containers: which of them it can run.
+        containers: whether the node can run containers, or why not.
         gpu_model: model of the GPUs; empty if it is not known.
-        network: what it has for private networks.
+        network: the node's support for private networks.
     """
     return {
         "os": platform.system().lower(),
@@ -83,14 +83,14 @@ def inventory(
 
 
 def usable_cores() -> float:
-    """Return the cores that this process may use; a cgroup may allow a part of one."""
+    """Return the cores that this process may use, which a cgroup may limit to a fraction."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
     limit = cgroup.cpu_limit()
     return min(cores or 1, limit.cores if limit else math.inf)
 
 
 def cpu_cores() -> int:
-    """Count the cores that this process may use; a part of one counts whole."""
+    """Return the cores that this process may use, rounded up."""
     return max(1, math.ceil(usable_cores()))
 
 
@@ -117,7 +117,7 @@ def disk_bytes(folder: Path) -> tuple[int, int, int]:
 
 
 def fingerprint_of(folder: Path) -> MachineOptions:
-    """Return what tells the node that has its identity in `folder` from a copy of it."""
+    """Return the ids that distinguish the node whose identity is in `folder` from a copy."""
     return {
         "machine_id": fingerprint.machine_id(),
         "boot_id": fingerprint.boot_id(),

@@ -1,4 +1,4 @@
-"""Token buckets, single and by key. The time is an argument, in seconds."""
+"""Token buckets, single and per key. The current time is passed in, in seconds."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import OrderedDict
 
 
 class Bucket:
-    """A bucket of up to `burst` permits that gains `per_second` of them."""
+    """A token bucket that holds up to `burst` permits and gains `per_second` each second."""
 
     def __init__(self, per_second: float, burst: float) -> None:
         self._per_second = per_second
@@ -18,7 +18,7 @@ class Bucket:
         """Take a permit.
 
         Returns:
-            0.0 if there was one, else the seconds until there will be one.
+            0.0 if a permit was available, otherwise the seconds until the next one is.
         """
         if self._filled_s is not None:
             gained = max(0.0, now_s - self._filled_s) * self._per_second

@@ -1,6 +1,6 @@
-"""The stable names of refusals, as the trailer `zlayer-reason` has them on both server names.
+"""Stable reason codes for refusals, sent in the trailer `zlayer-reason` on both server names.
 
-They are those of the enum `zlayer.cluster.v1.Reason`. `join.<cluster>` is served by `rpc_status`,
+They match the enum `zlayer.cluster.v1.Reason`. `join.<cluster>` is served by `rpc_status`,
 `server.<cluster>` by `zlayer_node::refusal`. A name never changes and is never used again for
 something else.
 """
@@ -13,14 +13,14 @@ from enum import StrEnum
 class Reason(StrEnum):
     """Why a call or a session was refused."""
 
-    # Of both.
+    # Used on both server names.
     MALFORMED = "malformed"
     NO_LEADER = "no_leader"
     NODE_REMOVED = "node_removed"
     RATE_LIMITED = "rate_limited"
     STOPPING = "stopping"
     TOO_LARGE = "too_large"
-    # Of enrolments, joins and renewals.
+    # Enrolments, joins and renewals.
     CANNOT_SIGN = "cannot_sign"
     CERTIFICATE_TOO_OLD = "certificate_too_old"
     CLOCK_SKEW = "clock_skew"
@@ -39,10 +39,10 @@ class Reason(StrEnum):
     SERVER_ID_TAKEN = "server_id_taken"
     SERVER_REMOVED = "server_removed"
     TLS_VERSION = "tls_version"
-    TOKEN_INVALID = "token_invalid"  # noqa: S105 - a name
-    TOKEN_USED_UP = "token_used_up"  # noqa: S105 - a name
+    TOKEN_INVALID = "token_invalid"  # noqa: S105 - not a secret
+    TOKEN_USED_UP = "token_used_up"  # noqa: S105 - not a secret
     WRONG_CLUSTER = "wrong_cluster"
-    # Of sessions.
+    # Sessions.
     AGE = "age"
     CERTIFICATE_EXPIRED = "certificate_expired"
     FEATURE = "feature"
@@ -54,7 +54,7 @@ class Reason(StrEnum):
     TOO_MANY_CONNECTIONS = "too_many_connections"
     UNKNOWN_NODE = "unknown_node"
     WRONG_NODE_ID = "wrong_node_id"
-    # Of calls on locks and values.
+    # Calls on locks and values.
     BINDING_ENDED = "binding_ended"
     FEATURE_LEVEL_TOO_LOW = "feature_level_too_low"
     LOCK_HELD = "lock_held"
@@ -63,7 +63,7 @@ class Reason(StrEnum):
     REVISION_MISMATCH = "revision_mismatch"
 
 
-#: Those that a repeat of the same request may not meet again; all others are final.
+#: Transient reasons: a retry of the same request may succeed. All others are final.
 PASSING = frozenset(
     {
         Reason.AGE,

@@ -1,4 +1,4 @@
-"""gRPC's reflection service. Its library is imported at the first call, which few servers get."""
+"""gRPC's reflection service. Its library is imported on the first call, which is rare."""
 
 from __future__ import annotations
 

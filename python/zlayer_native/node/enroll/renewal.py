@@ -1,8 +1,8 @@
 """Renewal of worker certificates on proof of the old key.
 
-A certificate that expired while the machine was off is renewed within a grace window, and later for
-one use of a token; one of a removed node never. A certificate has one successor: a second key that
-asks for one proves that the identity was copied.
+A certificate that expired while the machine was off can be renewed within a grace period, and after
+that for one use of a token. A removed node's certificate is never renewed. Each certificate has one
+successor, so a renewal with a second key proves that the identity was copied.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from zlayer_native.node.identity.csr import CSR_BYTES_MAX, check_csr
 from zlayer_native.node.identity.keys import key_hash
 from zlayer_native.system.log import get_logger
 
-#: Feature level from which the servers know `note_certificate`.
+#: Feature level that introduced the command `note_certificate`.
 _NOTE_LEVEL = 3
-#: The same for `readmit`.
+#: Feature level that introduced the command `readmit`.
 _READMIT_LEVEL = 7
 
 _log = get_logger("zlayer_native.enroll.renewal")
@@ -77,7 +77,8 @@ class CertificateRenewer:
             NodeNotFound: the node was removed.
             InvalidRequest: the CSR is invalid.
             KeyInUse: the new key is the old one, the CA's, or another node's.
-            KeyUnknown: the old key is none of the node's recorded ones, and not newer than they.
+            KeyUnknown: the old key is not recorded for the node, and is not newer than the recorded
+                keys.
             IdentityCopied: the certificate was renewed before, with another key.
             IdentityError: this server can't sign certificates now.
         """
@@ -113,8 +114,9 @@ class CertificateRenewer:
         except KeyUnknown:
             await self._state.read_barrier()
             if self._state.feature_level() < _NOTE_LEVEL:
-                raise  # Final. That the level is too low would have the worker try for ever.
-            # The certificate is newer than the backup from which the cluster went on, or refused.
+                raise  # A "level too low" error would make the worker retry forever.
+            # The cluster may have been restored from a backup that predates this certificate. If
+            # not, the command is refused.
             await self._state.propose(
                 {
                     "type": "note_certificate",
@@ -138,7 +140,7 @@ class CertificateRenewer:
         return profiles.der(certificate)
 
     async def _token_if_needed(self, old: WorkerCertificate, line: str, hashed: str) -> str | None:
-        """Return the id of the checked token; None within the grace, where none is used."""
+        """Validate the token and return its id; None within the grace period, which needs none."""
         if datetime.fromtimestamp(self._now(), UTC) <= old.not_after + self._grace:
             return None
         if not line or self._state.feature_level() < _READMIT_LEVEL:

@@ -1,4 +1,4 @@
-"""Retries over several servers: round robin, jittered back-off, server hints, a total time."""
+"""Retries across several servers: round robin, jittered back-off, server hints, a deadline."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from zlayer_native.system.time_limits import time_limit
 
 _Result = TypeVar("_Result")
 
-#: Seconds between two looks whether the clock was set, and the least step that counts.
+#: Seconds between checks for a step of the wall clock, and the smallest step that counts.
 _CLOCK_CHECK_SECS, _CLOCK_STEP_SECS = 1.0, 5.0
 
 
@@ -23,7 +23,10 @@ class WrongServer(EnrollmentError):
 
 
 class ClockSkew(EnrollmentError):
-    """This machine's clock and the cluster's differ too much for certificates. Nothing was used."""
+    """This machine's clock and the cluster's differ too much for certificates.
+
+    No token use was spent.
+    """
 
     def __init__(
         self, message: str, *, code: str = "FAILED_PRECONDITION", retryable: bool = True
@@ -44,13 +47,13 @@ class RetryPolicy:
     """How long and how often to try. All times are in seconds.
 
     Attributes:
-        total_secs: limit of the whole; None retries for ever.
+        total_secs: overall time limit; None retries forever.
         attempt_secs: limit of one attempt on one server.
         pause_secs: longest pause after the first round; doubles with each round.
         pause_secs_max: upper limit of the longest pause. Each pause is drawn evenly from 0 to it.
-        sleep: waits, seconds.
+        sleep: sleeps for the given seconds.
         draw: returns a random number within 0..1.
-        monotonic: returns seconds.
+        monotonic: returns a monotonic time in seconds.
         wall: returns the wall clock, Unix seconds.
     """
 
@@ -76,18 +79,18 @@ async def try_servers(
 ) -> _Result:
     """Run `attempt` on one server after another until one succeeds.
 
-    A failure that is not retryable is raised at once, and so is a round in which no address was a
-    server of this cluster. After a round that failed for the clock the next one begins as soon as
-    the clock is set.
+    A failure that is not retryable is raised immediately, and so is a round in which no address
+    belonged to this cluster. After a round that failed because of clock skew, the next round starts
+    as soon as the clock is set.
 
     Args:
-        servers: `host:port` each, at least one. The first one is drawn, so that a fleet spreads.
+        servers: `host:port` each, at least one. The first is picked at random, to spread the load.
         retry: how long and how often to try.
-        attempt: raises EnrollmentError.
+        attempt: called with each address; raises `EnrollmentError` on failure.
         on_failure: called with the last error of each round that is repeated.
 
     Raises:
-        EnrollmentError: of the last attempt.
+        EnrollmentError: the error of the last attempt.
     """
     start_s = retry.monotonic()
     first = int(retry.draw() * len(servers)) % len(servers)

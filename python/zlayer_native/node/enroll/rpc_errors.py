@@ -19,7 +19,7 @@ _PASSING_CODES = {
     grpc.StatusCode.CANCELLED,
     grpc.StatusCode.INTERNAL,
 }
-#: Longest wait that is accepted from a server, seconds. Chosen.
+#: Upper limit in seconds of the retry delay that a server can request.
 _RETRY_AFTER_SECS_MAX = 300.0
 
 

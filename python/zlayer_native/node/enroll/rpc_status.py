@@ -1,9 +1,9 @@
 """Statuses of refused calls: a gRPC code, a stable reason and a text for each cause.
 
 The reason is sent in the trailing metadata `zlayer-reason`, the time to wait before a retry in
-`zlayer-retry-after-ms`. The status details say the same as `google.rpc.ErrorInfo` and `RetryInfo`,
-which gRPC libraries read by themselves. RESOURCE_EXHAUSTED always passes by itself. Texts reveal
-nothing that the caller does not know.
+`zlayer-retry-after-ms`. The status details repeat both as `google.rpc.ErrorInfo` and `RetryInfo`,
+which gRPC libraries understand. RESOURCE_EXHAUSTED is always transient. Texts reveal nothing that
+the caller does not know.
 """
 
 from __future__ import annotations
@@ -43,16 +43,16 @@ REASON_KEY = "zlayer-reason"
 RETRY_AFTER_KEY = "zlayer-retry-after-ms"
 #: gRPC's own key of the status details, a serialised `google.rpc.Status`.
 DETAILS_KEY = "grpc-status-details-bin"
-#: Whose reasons they are; the same on the server name.
+#: The `ErrorInfo` domain of the reasons; `server.<cluster>` uses the same one.
 DOMAIN = "zlayer.cluster.v1"
 
-#: Wait before a retry where the cause passes by itself, milliseconds. Chosen: about one election.
+#: Retry delay after a transient failure, in milliseconds: about one election.
 _RETRY_SOON_MS = 1000
 
 
 @dataclass(frozen=True)
 class RpcStatus:
-    """How a call is refused. `retry_after_ms` is None where a retry would be refused again."""
+    """The status of a refused call. `retry_after_ms` is None if a retry would be refused too."""
 
     code: grpc.StatusCode
     reason: Reason
@@ -86,7 +86,7 @@ class RateLimited(ZLayerError):
 
 
 class IdentityCopied(ZLayerError):
-    """A certificate that was renewed before is to be renewed with another key."""
+    """A certificate that was already renewed is being renewed again with another key."""
 
     def __init__(self, message: str, *, node_id: int = 0) -> None:
         super().__init__(message)
@@ -159,7 +159,7 @@ _IDENTITY_COPIED = RpcStatus(
 
 _REASONS = frozenset(Reason)
 
-#: Longest text that quotes what the caller sent, characters. Longer ones are cut.
+#: Maximum characters of a text that quotes the caller's input. Longer texts are truncated.
 _TEXT_CHARACTERS_MAX = 200
 
 

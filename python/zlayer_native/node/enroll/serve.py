@@ -41,8 +41,8 @@ _OPTIONS = (
     # Above the service's own limit: what grpcio refuses has no reason in its trailers.
     ("grpc.max_receive_message_length", 4 * MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-    # So little of a message is read before its length is checked: one beyond the limit is refused
-    # by a status, however long it is, before the worker port's limit of bytes cuts the connection.
+    # Little of a message is read before its length is checked. An oversized message then gets an
+    # error status, however long it is, before the worker port's byte limit drops the connection.
     ("grpc.http2.lookahead_bytes", MESSAGE_BYTES_MAX),
     ("grpc.http2.bdp_probe", 0),
     ("grpc.max_metadata_size", 8 * 1024),
@@ -54,7 +54,7 @@ _OPTIONS = (
     ("grpc.max_connection_age_grace_ms", 5_000),
     ("grpc.compression_enabled_algorithms_bitset", 1),
     ("grpc.so_reuseport", 0),
-    ("grpc.enable_channelz", 0),  # Records of every connection and call, which nobody reads.
+    ("grpc.enable_channelz", 0),  # Nothing reads channelz's records of connections and calls.
 )
 
 

@@ -1,6 +1,6 @@
-"""Admission of servers: redeems a server token, signs a certificate, seals the cluster's authority.
+"""Admission of servers: redeems a token, signs a certificate, and encrypts the authority.
 
-The leader adds every recorded server to the membership by itself.
+The leader automatically adds every recorded server to the Raft membership.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class ServerJoinRequest:
     node_id: int
     raft_addr: str
     api_addr: str
-    #: Lowest and highest feature level that it speaks; zeros if it does not say.
+    #: Lowest and highest feature level that the server supports; zeros if not reported.
     levels: tuple[int, int] = (0, 0)
 
     def __repr__(self) -> str:
@@ -42,7 +42,7 @@ class ServerJoinRequest:
 
 @dataclass(frozen=True, kw_only=True)
 class ServerGrant:
-    """The answer to an admitted server. Only the key of its CSR opens `sealed_authority`."""
+    """The response to an admitted server. Only its CSR's key decrypts `sealed_authority`."""
 
     node_id: int
     token_jti: str
@@ -72,7 +72,7 @@ class ServerAdmission:
             TokenInvalid: the token does not admit a server.
             TokenUsedUp: the token is genuine and has no uses left.
             InvalidRequest: the CSR or a field is invalid, servers could not reach an address, or
-                it does not speak the cluster's feature level.
+                the server does not support the cluster's feature level.
             KeyInUse: the key belongs to the cluster's CA or to another node.
             ServerIdTaken: the requested id is another server's.
             IdentityError: this server can't sign certificates now.

@@ -45,7 +45,7 @@ from zlayer_native.system.log import get_logger
 SERVICE_NAME = pb.DESCRIPTOR.services_by_name["EnrollmentService"].full_name
 MEMBER_SERVICE_NAME = member_pb2.DESCRIPTOR.services_by_name["MemberService"].full_name
 
-#: Longest request, bytes: a Register with the longest token and 32 long labels fits.
+#: Maximum size of a request in bytes. A Register with the longest token and 32 long labels fits.
 MESSAGE_BYTES_MAX = 16 * 1024
 
 #: Refusals logged per second, and their burst; `counts` includes all of them.
@@ -62,7 +62,7 @@ class EnrollmentPolicy:
 
     Attributes:
         certificate_life: life of a worker's certificate.
-        renewal_grace: time after its end in which a certificate can be renewed without a token.
+        renewal_grace: how long after its expiry a certificate can be renewed without a token.
         requests_per_second: rate of all callers together, also the burst.
         in_flight_max: concurrent calls; the worker port forwards no more connections than that.
     """
@@ -82,7 +82,7 @@ class LeaseTerms:
 
 
 class Context(Protocol):
-    """The used part of grpc.aio's context."""
+    """The part of grpc.aio's context that the service uses."""
 
     def auth_context(self) -> Any:
         """Return the properties of the transport."""
@@ -122,7 +122,7 @@ class EnrollmentService:
             authority, state, self._proofs, life=life, grace=policy.renewal_grace, now=now
         )
         self._members = MemberChanges(state, self._proofs, now=now)
-        #: Number of calls by result: their name in lower case, or the reason of the refusal.
+        #: Call counts, keyed by the lower-case method name on success and by the reason on refusal.
         self.counts: Counter[str] = Counter()
 
     def handlers(self) -> Sequence[grpc.GenericRpcHandler]:
@@ -152,7 +152,8 @@ class EnrollmentService:
 
     def metrics(self) -> dict[str, float]:
         """Return counters by name, in the form of the core's own."""
-        # One that alerts watch is there from the start: its first step would be missed otherwise.
+        # Alerts watch this counter, so it is exported from the start; they would miss its first
+        # increment otherwise.
         told = self.counts.keys() | {Reason.IDENTITY_COPIED}
         refused = {reason: self.counts[reason] for reason in Reason if reason in told}
         return {
@@ -294,7 +295,8 @@ class EnrollmentService:
         elif answer.reason is Reason.CANNOT_SIGN:
             _log.error("can't sign certificates", why=str(error))
         elif isinstance(error, IdentityCopied):
-            # Not by `_log_rate`, which others can use up; a node's renewals have their own rate.
+            # Bypasses `_log_rate`, which other callers can exhaust. Renewals have a per-node rate
+            # limit.
             _log.warning(
                 "the identity of a node was copied: a certificate was to be renewed a second time,"
                 " with another key; if no backup of its folder was restored, remove the node",
@@ -320,6 +322,7 @@ def _parse(kind: type[_Request], content: bytes) -> _Request:
         )
     try:
         return kind.FromString(content)
-    except (DecodeError, RecursionError, UnicodeDecodeError):  # The last from pure-Python protobuf.
+    # Pure-Python protobuf raises the last.
+    except (DecodeError, RecursionError, UnicodeDecodeError):
         # The parser's text may quote the message, and with it a token.
         raise InvalidRequest("the request can't be parsed", code=Reason.MALFORMED) from None

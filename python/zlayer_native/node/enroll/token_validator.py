@@ -32,7 +32,7 @@ class TokenValidator:
         self._now = now
 
     async def validate(self, line: str, *roles: str) -> tuple[SignedClaims, dict[str, Any]]:
-        """The token of a line and its record.
+        """Verify a token line, and return its claims and its record.
 
         Raises:
             TokenInvalid: the token does not admit a machine of one of these roles.
@@ -56,7 +56,7 @@ class TokenValidator:
         return token, record
 
     async def _record(self, token: SignedClaims) -> dict[str, Any]:
-        """The record of a genuine token. One that was made a moment ago may be on its way here."""
+        """Return a genuine token's record. A new token may not be replicated to this server yet."""
         record = self._state.token(token.jti)
         if record is None:
             await self._state.read_barrier()
@@ -66,7 +66,7 @@ class TokenValidator:
         return record
 
     def check_key(self, token: SignedClaims, record: dict[str, Any], hashed: str) -> None:
-        """Checks that the token admits one more key, or knows this one.
+        """Check that the token has a use left, or was already redeemed with this key.
 
         Raises:
             KeyInUse: the key belongs to the cluster's CA.
@@ -78,6 +78,6 @@ class TokenValidator:
             raise KeyInUse(
                 "a machine tried to enrol with one of the cluster's own keys", code="key_in_use"
             )
-        # A record with all uses can't change any more, so a stale one decides as well.
+        # A used-up record never changes again, so a stale copy is good enough.
         if record["use_count"] >= record["uses_max"]:
             raise TokenUsedUp(f"token {token.jti} has no uses left", code="token_used_up")

@@ -327,7 +327,7 @@ class Authority:
         return profiles.sign_leaf(self._issuer, leaf, public_key, serial=serial, validity=validity)
 
     def worker_not_after(self, life: timedelta = WORKER_LIFE) -> datetime:
-        """Return the end of a certificate that is signed now: `life` from now, or the CA's own end.
+        """Return the expiry of a new certificate: `life` from now, capped at the CA's expiry.
 
         Raises:
             IdentityError: the clock can't be trusted.

@@ -1,4 +1,4 @@
-"""The agent: one run of a worker, from enrolment to goodbye.
+"""The agent: one run of a worker, from enrolment until it leaves the cluster.
 
     Enroller ──> Identity ──> session (Rust: dials, heartbeats, reconnects by itself)
                               ├── SessionMonitor   what the session tells
@@ -66,9 +66,9 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.inventory import ContainerSupport
     from zlayer_native.node.cluster.access import ClusterAccess
 
-#: Limit of one call of the registrar for a renewal, seconds; later retries are scheduled.
+#: Time limit of one renewal call, in seconds. Later retries are scheduled separately.
 _RENEW_SECS = 60.0
-#: Seconds to wait for the answer to a goodbye while the session is not connected.
+#: Seconds to wait for the acknowledgement of a goodbye while the session is disconnected.
 _LEAVE_DISCONNECTED_SECS = 1.0
 
 #: Phase after an error that ended the membership.
@@ -82,16 +82,17 @@ class Settings:
     """Settings of one worker.
 
     Attributes:
-        servers: `host:port` each; the cluster tells of the others.
+        servers: `host:port` each; the other servers are learned from the cluster.
         identity_dir: folder of cert.pem, key.pem and ca.pem.
-        data_dir: folder on the disk that is reported.
-        name: name of the node; None takes the host's name.
-        is_host_name: `name` was not configured but made from the host's, and renames no node.
-        labels: requested at enrolment, and whenever others are configured.
+        data_dir: a folder on the disk whose usage is reported.
+        name: name of the node; None uses the host name.
+        is_host_name: whether `name` was derived from the host name; such a name never renames the
+            node.
+        labels: requested at enrolment, and again whenever the configured labels change.
         token: bootstrap token, used while there is no identity, or one that expired long ago.
         enrol_secs: how long to retry an enrolment while servers can't be reached; None retries for
             ever.
-        leave_secs: how long to wait for the answer to the goodbye.
+        leave_secs: how long to wait for the cluster to acknowledge the goodbye.
         services: how this worker runs services; None runs none.
     """
 
@@ -108,7 +109,7 @@ class Settings:
 
 
 class SessionLike(Protocol):
-    """The used part of `zlayer_native._bridge.session.Session`."""
+    """The part of `zlayer_native._bridge.session.Session` that the agent uses."""
 
     def state(self) -> SessionState: ...  # noqa: D102 - see Session
     def set_resources(  # noqa: D102
@@ -137,8 +138,8 @@ class Agent:
         start_session: starts a session from its options.
         timing: clocks and randomness.
         on_wait: called with the error of every failed round of enrolment.
-        on_change: called when it has enrolled, and whenever the session's state has changed.
-        load_identity: as `load` of the `Enroller`.
+        on_change: called after enrolment, and whenever the session's state changes.
+        load_identity: passed to the `Enroller` as `load`.
     """
 
     def __init__(
@@ -192,7 +193,7 @@ class Agent:
 
     @property
     def is_connected(self) -> asyncio.Event:
-        """Event that is set while a server answers."""
+        """Event that is set while the session is connected."""
         return self._monitor.is_connected
 
     async def run(self) -> None:
@@ -205,9 +206,9 @@ class Agent:
         try:
             await self._run_session()
         except ForkedProcess:
-            return  # A forked child leaves the program's blocks; the parent's worker goes on.
+            return  # A forked child is unwinding; the parent's worker keeps running.
         except Exception as error:
-            if self._left_by_thread:  # The session ended under the tasks here, as intended.
+            if self._left_by_thread:  # `leave_blocking` ended the session on purpose.
                 return
             self.error = error
             if self.enrolled.is_set():
@@ -234,7 +235,7 @@ class Agent:
                 await self._find_network(identity.node_id, self._settings.services)
             session = self._session = self._start_session(self._options(identity))
             exits.callback(session.stop)
-            set_resources(session, use)  # Before the first dial, for the first report.
+            set_resources(session, use)  # Before connecting, so that the first report has them.
             try:
                 self.enrolled.set()
                 self._on_change()
@@ -258,12 +259,12 @@ class Agent:
                 await self._leave(session)
 
     def _is_crash(self, error: BaseException, session: SessionLike) -> bool:
-        """Whether an error leaves the replicas to the next process, as if this one were killed."""
+        """Whether to treat an error like a kill, and leave the replicas to the next process."""
         is_meant = isinstance(error, WorkerRemoved | IdentityInUse | ForkedProcess)
         return self._uses_guard and not (is_meant or self._left_by_thread or _is_refused(session))
 
     async def _enrol_and_test(self) -> Membership:
-        """Start a test container during the enrolment, so that it adds no time."""
+        """Enrol, and test container support concurrently so that the test adds no time."""
         if not self._uses_guard:
             return await self._enroller.ensure_member(self._timing.now())
         test = start(find_support(self._guard_folder.path.parent))
@@ -309,14 +310,15 @@ class Agent:
             self._runner.take(request)
 
     def keep_replicas(self) -> None:
-        """Let the replicas run on when this worker ends, for another process that follows soon.
+        """Keep the replicas running when this worker stops, for a process that follows soon.
 
-        There is no goodbye then: the node is lost for a moment, and its replicas are adopted.
+        No goodbye is sent: the node is briefly disconnected, and the next process adopts its
+        replicas.
         """
         self._keeps_replicas = True
 
     def hurry(self) -> None:
-        """Stop the replicas at once when this worker ends: nobody waits until they have moved."""
+        """Stop the replicas immediately at shutdown, without waiting for them to be moved."""
         self._hurries = True
 
     async def _stop_services(self, session: SessionLike) -> None:
@@ -324,7 +326,7 @@ class Agent:
         self._keeps_replicas |= self._has_crashed
         if self._runner is None or services is None:
             return
-        # What a removed node runs is wanted no more, and nobody takes it over.
+        # A removed node's replicas are no longer wanted, so there is no handover to wait for.
         secs = 0.0 if self._hurries or _is_refused(session) else services.stop_secs
         try:
             if self._has_crashed:
@@ -333,7 +335,7 @@ class Agent:
                 await self._runner.announce_restart()
             else:
                 await self._runner.stop(secs)
-                # Told of a goodbye, the cluster would take for ended what is not.
+                # A goodbye would make the cluster believe that the remaining replicas have stopped.
                 self._keeps_replicas = self._runner.has_replicas
         finally:
             await self._runner.close()
@@ -368,7 +370,7 @@ class Agent:
         return await self._enroller.renew(_RENEW_SECS)
 
     async def _update_node(self, identity: Identity) -> None:
-        """Ask for the name and the labels that are configured now, once a server answers."""
+        """Once connected, request the currently configured name and labels."""
         await self._monitor.is_connected.wait()
         labels = await self._enroller.change_labels(identity)
         if labels is not None and self.member is not None:
@@ -387,7 +389,7 @@ class Agent:
             self.member = Membership(identity, self.member.labels)
 
     async def _leave(self, session: SessionLike) -> None:
-        # A removed node needs no goodbye, and the session of a copy is not this one's to end.
+        # A removed node needs no goodbye, and a superseded worker must not end its copy's session.
         if not self._left_by_thread and not _is_refused(session) and not self._keeps_replicas:
             _log_goodbye(await session.leave(self._leave_secs(session)))
 
@@ -395,7 +397,7 @@ class Agent:
         """Say goodbye from another thread, also when the event loop has ended; then cancel `run`.
 
         Args:
-            secs: longest wait for the answer.
+            secs: maximum wait for the acknowledgement.
         """
         session = self._session
         if session is not None and self.error is None and not self._left_by_thread:
@@ -410,11 +412,11 @@ class Agent:
         """Return locks, values and nodes for the running loop, on the session's connection.
 
         Raises:
-            ZLayerError: it has no session yet, or no longer.
+            ZLayerError: the worker has no session.
         """
         from zlayer_native.client.coordination.lifetime import NodeLifetime
         from zlayer_native.node.cluster.access import (
-            ClusterAccess,  # Not of the daemon, which asks nothing.
+            ClusterAccess,  # Imported late: the daemon never needs it.
         )
 
         session, member = self._session, self.member
@@ -424,12 +426,12 @@ class Agent:
         return ClusterAccess(session.client(), node_id, NodeLifetime(node_id))
 
     async def core_answers(self) -> None:
-        """Wait until the session's thread has answered; there is none before it has enrolled."""
+        """Wait until the session's thread responds. Returns immediately before enrolment."""
         if self._session is not None:
             await self._session.thread_answers()
 
     def state(self) -> WorkerState:
-        """Return the current state. Any thread."""
+        """Return the current state. Thread-safe."""
         member, session = self.member, self._session
         error = None if self.error is None else str(self.error)
         ended = _PHASES.get(type(self.error), Phase.STOPPED)
@@ -459,11 +461,11 @@ def _log_goodbye(heard: bool) -> None:
 
 
 def _is_refused(session: SessionLike) -> bool:
-    """Whether the cluster wants this worker no more: it was removed, or its identity is in use."""
+    """Whether the cluster rejects this worker: it was removed, or its identity is in use."""
     return session.state()["state"] in (Phase.REMOVED.value, Phase.REFUSED.value)
 
 
 def _first(errors: BaseExceptionGroup) -> BaseException:
-    """Return the error that ended the group: the other tasks were cancelled."""
+    """Return the error that ended a task group; the other tasks were only cancelled."""
     first = errors.exceptions[0]
     return _first(first) if isinstance(first, BaseExceptionGroup) else first

@@ -1,4 +1,4 @@
-"""`Client`: locks, elections, values and nodes for a program that is no node of the cluster."""
+"""`Client`: locks, elections, values and nodes for a program that is not a cluster node."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from zlayer_native.system.files.data_dir import default_data_dir
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
-#: Seconds between two tries to have the identity folder for itself. Chosen.
+#: Seconds between attempts to lock the identity folder.
 _LOCK_RETRY_SECS = 0.05
-#: Seconds between two looks at the identity folder. Chosen: a rotation of the CA goes on soon after
-#: the first process has followed.
+#: Seconds between polls of the identity folder. Short, so that during a CA rotation all processes
+#: switch soon after the first one has renewed.
 _FOLLOW_SECS = 5.0
-#: Limit of one call for a renewal, seconds; later retries are scheduled.
+#: Time limit of one renewal call, in seconds. Later retries are scheduled separately.
 _RENEW_SECS = 60.0
 
 _log = get_logger("zlayer_native.worker.client")
@@ -176,10 +176,10 @@ class Client(ClusterAccess):
             core.set_identity(new.cert_pem, new.key_pem, new.ca_pem)
 
         async def follow() -> None:
-            """Take over what another process with this identity has renewed."""
+            """Pick up a certificate that another process with this identity has renewed."""
             while True:
                 await asyncio.sleep(_FOLLOW_SECS)
-                with contextlib.suppress(IdentityError):  # `renew` says what is wrong.
+                with contextlib.suppress(IdentityError):  # `renew` reports such errors.
                     # Not `load`, which would rename the files that a renewal is about to rename.
                     found = await asyncio.to_thread(IdentityStore(folder).peek)
                     if found is not None and found.not_after > current[0].not_after:
@@ -200,7 +200,8 @@ class Client(ClusterAccess):
         tasks, self._tasks = self._tasks, []
         if core is not None and core.is_inherited:
             return
-        running = [task for task in tasks if not task.done()]  # None once the event loop has ended.
+        # Empty once the event loop has ended.
+        running = [task for task in tasks if not task.done()]
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
@@ -223,13 +224,13 @@ async def _keep_renewing(renewer: CertificateRenewer, identity: Identity) -> Non
 
 
 async def _renew_when_asked(core: Core, renewer: CertificateRenewer) -> None:
-    """Follow a rotation of the CA."""
+    """Renew early whenever the cluster requests it for a CA rotation."""
     while True:
         renewer.hurry(await core.next_renewal())
 
 
 async def _keep_servers(core: Core, server_list: ServerList) -> None:
-    """Write down the servers that the cluster tells of, for the next start."""
+    """Save the server list that the cluster sends, for the next start."""
     known = server_list.read()
     while True:
         known = await core.next_servers(known)
@@ -238,10 +239,11 @@ async def _keep_servers(core: Core, server_list: ServerList) -> None:
 
 @contextlib.asynccontextmanager
 async def _alone(folder: Path, secs: float | None) -> AsyncIterator[None]:
-    """Keep other processes from enrolling or renewing with this folder meanwhile.
+    """Lock the folder, so that no other process enrols or renews with it meanwhile.
 
     Raises:
-        FolderInUse: another one does for `secs` seconds, or runs a worker with it; None waits.
+        FolderInUse: another process held the lock for `secs` seconds, or runs a worker with this
+            folder. With `secs` None, the wait has no limit.
     """
     give_up = None if secs is None else time.monotonic() + secs
     while True:

@@ -1,4 +1,4 @@
-"""Names that earlier releases had in this package. They stay for good, and are not documented."""
+"""Undocumented names that earlier releases had in this package, kept permanently."""
 
 from __future__ import annotations
 

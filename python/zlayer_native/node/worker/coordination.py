@@ -1,4 +1,4 @@
-"""What a `Worker` asks of its cluster: locks, elections, values and nodes."""
+"""The cluster API of a `Worker`: locks, elections, values and nodes."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ class WorkerLock(ProcessBound):
         return f"{self._wanted[0]!r} not held" if used is None else used._describe()
 
     def __enter__(self) -> blocking.Lock:
-        """Acquire the lock, and hold up the caller meanwhile. Raises as `Lock.__aenter__`."""
-        if self._blocking is None:  # One object, so that it refuses a use within a use.
+        """Acquire the lock, blocking the caller. Raises as `Lock.__aenter__`."""
+        if self._blocking is None:  # Reuse one object, so that nested use is detected.
             self._blocking = self._worker.in_threads().lock(*self._wanted)
         return self._blocking.__enter__()
 
@@ -46,7 +46,7 @@ class WorkerLock(ProcessBound):
         """Release the lock.
 
         Raises:
-            LockLost: it was lost meanwhile.
+            LockLost: the lock was lost while it was held.
         """
         if self._blocking is not None:
             self._blocking.__exit__(*outcome)
@@ -64,7 +64,7 @@ class WorkerLock(ProcessBound):
 
 
 class WorkerCoordination(ProcessBound, ABC):
-    """Part of `Worker`: asks the cluster over the connection that its heartbeats use.
+    """Base of `Worker` that calls the cluster over the connection of its heartbeats.
 
     The methods are blocking and thread-safe; `client` returns their asynchronous versions.
     """
@@ -73,7 +73,7 @@ class WorkerCoordination(ProcessBound, ABC):
         self._forget_access()
 
     def _forget_access(self) -> None:
-        """Begin with no access: a forked child has none of its parent's."""
+        """Reset the cached access objects; a forked child can't use its parent's."""
         self._blocking_access = LazyAccess(self._new_access)
         self._clients: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, ClusterAccess] = (
             weakref.WeakKeyDictionary()
@@ -103,7 +103,8 @@ class WorkerCoordination(ProcessBound, ABC):
                 " use the worker directly, as in `worker.lock(...)` or `worker.values`"
             ) from None
         if loop not in self._clients:
-            # An access holds its loop: one for each call of `asyncio.run` would stay for ever.
+            # Drop the entries of closed loops. Each references its loop, so every `asyncio.run`
+            # would leak one.
             for ended in [known for known in list(self._clients) if known.is_closed()]:
                 if (old := self._clients.pop(ended, None)) is not None:
                     old.end()
@@ -164,7 +165,7 @@ class WorkerCoordination(ProcessBound, ABC):
         return self.in_threads().watch_endpoints(name, port)
 
     def _end_access(self) -> None:
-        """Fail what still waits for the cluster."""
+        """Fail all calls that are still waiting for the cluster."""
         self._blocking_access.end()
         for loop, client in list(self._clients.items()):
             with contextlib.suppress(RuntimeError):  # The loop is closed.

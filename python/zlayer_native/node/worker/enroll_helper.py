@@ -1,4 +1,4 @@
-"""The program of the enrolment subprocess: makes one call, then ends. See `enroll_subprocess`.
+"""The enrolment subprocess: makes one call, then exits. See `enroll_subprocess`.
 
 standard input   the request, one JSON line; its end means that the worker has ended
 standard output  JSON lines: {"failed": error} for each round, then {"done": …} or {"error": …}
@@ -26,7 +26,7 @@ from zlayer_native.node.worker.error_codec import encode_error
 def main() -> NoReturn:
     """Handle the request on standard input."""
     request = json.loads(sys.stdin.readline())
-    # Other output must not mix with the answers: it goes to standard error.
+    # Redirect other output to standard error, so that it can't mix with the responses.
     answers = os.dup(1)
     os.dup2(2, 1)
     threading.Thread(target=_exit_with_parent, daemon=True).start()
@@ -59,7 +59,7 @@ async def _load(request: dict[str, Any], _: OnFailure) -> dict[str, Any]:
 
 
 async def _enrol(request: dict[str, Any], on_failure: OnFailure) -> dict[str, Any]:
-    # Loaded here and below, as nothing else needs grpc.
+    # Imported here and in the handlers below, as nothing else needs grpc.
     from zlayer_native._bridge.version import VERSION
     from zlayer_native.node.enroll.client import Expectation, Machine, enroll
 
@@ -109,7 +109,7 @@ async def _change_name(request: dict[str, Any], on_failure: OnFailure) -> dict[s
         request["servers"],
         Identity.of(*request["identity"]),
         request["name"],
-        # Not for ever: a feature level without renames may be held for days.
+        # Limited, because the cluster may stay for days at a feature level without renames.
         retry=RetryPolicy(total_secs=60),
         on_failure=on_failure,
     )

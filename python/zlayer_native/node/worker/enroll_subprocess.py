@@ -28,15 +28,15 @@ _BOOT = (
     " sys.path[:] = json.loads(sys.stdin.readline());"
     " from zlayer_native.node.worker.enroll_helper import main; main()"
 )
-#: Bytes kept of standard output and standard error. Answers have less than 16 KiB.
+#: Bytes kept of standard output and standard error. Responses are below 16 KiB.
 _OUTPUT_BYTES_MAX, _ERRORS_BYTES_MAX = 64 * 1024, 4 * 1024
 
-#: Time for a child to exit after its answer, seconds. Chosen: it takes about a millisecond.
+#: Seconds for the child to exit after its response. It normally needs about a millisecond.
 _EXIT_SECS = 1.0
-#: Time for the kernel to end a killed child, seconds. Chosen.
+#: Seconds to wait for a killed child to exit.
 _KILL_SECS = 1.0
 _REAPER_NAME = "zlayer-reaper"
-#: Pause between two looks at a child that is to exit, seconds.
+#: Seconds between polls of an exiting child.
 _POLL_SECS = 0.005
 
 #: Called with the error of each round that failed and will be repeated.
@@ -48,7 +48,8 @@ async def run_enroll_subprocess(
 ) -> dict[str, Any]:
     """Run a request of `enroll_helper` and return its result. Cancellation ends the subprocess.
 
-    The request goes through a pipe: its token is in no argument, no environment and no file.
+    The request is sent through a pipe, so its token never appears in an argument, the environment
+    or a file.
 
     Raises:
         ZLayerError: the error of the subprocess; or it could not be started, or gave no answer.
@@ -96,7 +97,10 @@ def _start() -> subprocess.Popen[bytes]:
 
 
 def _send(child: subprocess.Popen[bytes], request: Mapping[str, Any]) -> None:
-    """Write the request. The pipe stays open: its end tells the child that this process ended."""
+    """Write the request.
+
+    The pipe stays open, so that EOF tells the child that its parent exited.
+    """
     try:
         paths = own_package.search_path()
     except OSError as error:
@@ -109,7 +113,7 @@ def _send(child: subprocess.Popen[bytes], request: Mapping[str, Any]) -> None:
 
 
 async def _end(child: subprocess.Popen[bytes], exit_secs: float) -> str:
-    """End the child, at once or after `exit_secs`; return its exit status as text."""
+    """Give the child `exit_secs` to exit, then kill it; return its exit status as text."""
     for pipe in (child.stdin, child.stdout, child.stderr):
         with contextlib.suppress(BrokenPipeError):
             cast("IO[bytes]", pipe).close()
@@ -118,8 +122,8 @@ async def _end(child: subprocess.Popen[bytes], exit_secs: float) -> str:
             child.kill()
             await _exits(child, _KILL_SECS)
     finally:
-        # Cancelled while waiting, or the kernel holds it, on a disk that does not answer say: it is
-        # reaped when it can be, and nobody waits for it.
+        # The wait was cancelled, or the child is stuck in the kernel, such as on a hung disk. Reap
+        # it in the background.
         if child.poll() is None:
             child.kill()
             threading.Thread(target=child.wait, name=_REAPER_NAME, daemon=True).start()
@@ -130,7 +134,7 @@ async def _end(child: subprocess.Popen[bytes], exit_secs: float) -> str:
 
 async def _exits(child: subprocess.Popen[bytes], seconds: float) -> bool:
     """Wait for the exit of the child, `seconds` at most, without blocking the event loop."""
-    # By polling: a pidfd needs Linux 5.3, and the child is gone after a poll or two.
+    # This polls, because a pidfd needs Linux 5.3 and the child is gone after a poll or two.
     loop = asyncio.get_running_loop()
     deadline = loop.time() + seconds
     while child.poll() is None:

@@ -49,11 +49,11 @@ class Enroller:
     Args:
         store: the identity folder.
         registrar: calls the Enrollment service.
-        token: bootstrap token; read only when there is no identity, or one that expired long ago.
+        token: bootstrap token; only read if there is no identity, or it expired long ago.
         machine: profile of this machine; see `machine.describe`.
         secs: how long to retry while servers can't be reached; None retries for ever.
         on_wait: called with the error of every failed round.
-        load: reads and checks the identity; None has the store do that in this process.
+        load: reads and checks the identity; None uses the store in this process.
     """
 
     def __init__(
@@ -76,12 +76,12 @@ class Enroller:
         self._on_wait = on_wait
 
     async def ensure_member(self, now: datetime) -> Membership:
-        """Return the identity and labels of this machine; enrol or renew first where that is due.
+        """Return this machine's identity and labels, enrolling or renewing first if necessary.
 
         Raises:
             ConfigError: there is neither an identity nor a token.
             IdentityError: the folder or the token file can't be used.
-            TokenInvalid: the line is not a whole token.
+            TokenInvalid: the line is not a complete token.
             WorkerRemoved: the cluster has removed this node.
             EnrollmentError: no server admitted it; `retryable` says whether to try again.
         """
@@ -150,7 +150,7 @@ class Enroller:
     async def _come_back(
         self, too_old: EnrollmentError, secs: float | None, on_failure: FailureCallback
     ) -> None:
-        """Renew with the token. If that can't work, raise `too_old` with the cause."""
+        """Renew a long-expired certificate with the token; on failure, raise `too_old`."""
         try:
             if (token := self._token.read_now()) is not None:
                 await self._registrar.renew(secs, on_failure, token)
@@ -176,14 +176,14 @@ class Enroller:
         return identity
 
     async def change_labels(self, identity: Identity) -> Mapping[str, str] | None:
-        """Ask for what is configured differently since the last time; None if that is nothing.
+        """Request the label changes made in the configuration since the last request.
 
-        Labels that an operator has changed stay, unless the configuration has changed them, too.
-        A refusal is logged; the machine keeps the labels that it has. Labels from release 2d6d296
-        stay until some are configured: that release needed them at the first start only.
+        Labels that an operator has changed are kept, unless the configuration changed them too. A
+        refusal is logged, and the machine keeps its labels. Labels from release 2d6d296 are kept
+        until some are configured, because that release only needed them at the first start.
 
         Returns:
-            All labels of the node.
+            All labels of the node, or None if nothing was changed.
         """
         asked: dict[str, str] = dict(self._machine["labels"])
         before, granted = self._kept_labels(asked)
@@ -194,7 +194,7 @@ class Enroller:
         unset = [key for key in before if key not in asked]
         if not (new or unset):
             if is_inherited:
-                with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
+                with contextlib.suppress(IdentityError):  # A full disk must not stop the worker.
                     self._keep(self._kept_name(), asked, granted)
             return None
         on_failure = _log_failures("no server has changed this machine's labels yet")
@@ -213,9 +213,9 @@ class Enroller:
         return labels
 
     async def change_name(self, identity: Identity) -> None:
-        """Ask for the configured name, if it is another one than the last time.
+        """Request the configured name, if it has changed since the last request.
 
-        A name that an operator has given stays otherwise. A refusal is logged, at each start.
+        Otherwise a name set by an operator is kept. A refusal is logged at each start.
         """
         name, before = self._machine["name"], self._kept_name()
         if not name or name == before:
@@ -234,10 +234,10 @@ class Enroller:
         self._keep_name(name)
 
     def note_name(self, identity: Identity) -> None:
-        """Log, once for each change, that a new name is not applied.
+        """Warn, once per change, that a new name is not applied to the node.
 
-        For a host's name, which a container may have anew at each start, and for a client, whose
-        identity processes of different names may share.
+        Used for host names, which a container may change at each start, and for clients, where
+        processes with different names may share an identity.
         """
         name, before = self._machine["name"], self._kept_name()
         if not name or name == before:
@@ -252,7 +252,7 @@ class Enroller:
         self._keep_name(name)
 
     def _keep_name(self, name: str) -> None:
-        with contextlib.suppress(IdentityError):  # A full disk keeps no machine out.
+        with contextlib.suppress(IdentityError):  # A full disk must not stop the worker.
             asked, granted = self._kept_labels(dict(self._machine["labels"]))
             self._keep(name, asked, granted, inherited=self._are_labels_inherited())
 
@@ -286,7 +286,7 @@ class Enroller:
     def _kept_labels(self, asked: dict[str, str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the labels that were requested last, and those that the cluster granted then.
 
-        Both are the present request where the file is missing or damaged.
+        If the file is missing or damaged, both default to the current request.
         """
         with contextlib.suppress(IdentityError, ValueError, KeyError, TypeError):
             kept = json.loads(files.read_private(self._store.folder / _LABELS))
@@ -295,7 +295,7 @@ class Enroller:
 
 
 def _log_failures(message: str, tell: FailureCallback = lambda _: None) -> FailureCallback:
-    """Return what logs the error of each failed round, repeated ones now and then, and tells it."""
+    """Return a callback that passes each error to `tell` and logs it, throttling repeats."""
     repeats = RepeatFilter()
 
     def on_failure(error: ZLayerError) -> None:
@@ -313,7 +313,7 @@ def removed_error(folder: Path, why: str) -> WorkerRemoved:
 
 
 def in_use_error(folder: Path, why: str) -> IdentityInUse:
-    """Return the error for a node whose session another process has, with advice."""
+    """Return the error for a node whose session another process has taken over, with advice."""
     return IdentityInUse(
         f"{why.rstrip('.')}: another process has the identity in {folder}, or a copy of it."
         " This one stops, and does not take the session back. If this machine is the copy, set its"

@@ -8,7 +8,7 @@ from zlayer_native import errors
 from zlayer_native.errors import WorkerRemoved, ZLayerError
 from zlayer_native.node.enroll.reasons import Reason
 
-#: Attributes of an error that are sent beside its message and notes.
+#: Attributes of an error that are sent in addition to its message and notes.
 _FIELDS = ("code", "retryable", "reason")
 
 
@@ -24,7 +24,7 @@ def encode_error(error: ZLayerError) -> dict[str, Any]:
 
 
 def decode_error(data: dict[str, Any]) -> ZLayerError:
-    """Return the encoded error; `WorkerRemoved` where that is its reason."""
+    """Rebuild an encoded error. The reason `node_removed` becomes `WorkerRemoved`."""
     if data["fields"].get("reason") == Reason.NODE_REMOVED:
         return WorkerRemoved(data["message"])
     kind: type[ZLayerError] = getattr(errors, data["kind"])

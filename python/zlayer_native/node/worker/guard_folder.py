@@ -22,7 +22,7 @@ class GuardFolder:
         self._lock: InstanceLock | None = None
 
     def claim(self) -> bool:
-        """Keep other workers from the folder until `release`; return whether replicas may run.
+        """Lock the folder against other workers until `release`; return whether replicas may run.
 
         Workers may share a data folder in which no replica has ever run. Only the first runs any.
 
@@ -42,19 +42,19 @@ class GuardFolder:
         return True
 
     def release(self) -> None:
-        """Let another worker have the folder."""
+        """Unlock the folder."""
         if self._lock is not None:
             self._lock.release()
 
     async def end_former_replicas(self) -> None:
-        """Stop what the machine ran under its former identity, and wait for the end.
+        """Stop the replicas that ran under this machine's former identity, and wait for them.
 
         A new node can't adopt them: its cluster may use their fences for other replicas.
         """
         if (self.path / "guard.sock").exists():
             _log.info("stopping any replicas of this machine's former identity")
-            # What is left is not assigned, so the runner stops it.
+            # Any that remain are not assigned, so the runner stops them.
             with contextlib.suppress(ZLayerError, OSError):
                 await empty_guard(self.path)
-        # What its lanes have finished says nothing about the tasks of another cluster.
+        # The records of finished tasks don't apply to another cluster's tasks.
         shutil.rmtree(self.path / "lanes", ignore_errors=True)

@@ -23,13 +23,13 @@ _MODE = 0o600
 #: `struct flock` of fcntl(2) on Linux: type, whence, start, length, pid, with native alignment.
 _FLOCK = "hhqqi"
 
-#: Locks of this process, by process and file: record locks don't exclude the same process.
+#: Locks held by this process, by pid and file. Record locks don't conflict within a process.
 _held: set[tuple[int, Path]] = set()
 
 
 @dataclass(frozen=True)
 class Resource:
-    """What a lock protects: the lock's file, and the words of a refusal."""
+    """A lockable resource: its lock file, and the phrases for the error if it is in use."""
 
     file: str
     held: str
@@ -50,7 +50,7 @@ class InstanceLock:
             FolderInUse: another worker uses it.
             IdentityError: it is not private, or can't be made.
         """
-        # Replicas have their own files below the other folder, whose modes must stay.
+        # Don't tighten an existing replicas folder: the modes of the replicas' files must stay.
         if resource is IDENTITY or not files.exists(folder):
             files.make_private_dir(folder)
         self._key = (os.getpid(), folder.resolve() / resource.file)

@@ -71,7 +71,7 @@ def settings_of(
 
 
 def advertised(address: str | None) -> str | None:
-    """Return the normal form of a worker's own address.
+    """Return a worker's advertised address in normal form.
 
     Raises:
         ConfigError: it is not an IP address that others can dial.

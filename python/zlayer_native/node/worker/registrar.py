@@ -24,7 +24,7 @@ class Registrar(Protocol):
         """Redeem a token; return the granted labels."""
 
     async def renew(self, secs: float | None, on_failure: FailureCallback, token: str = "") -> None:
-        """Replace the certificate; one that expired beyond the grace needs a token."""
+        """Replace the certificate. A token is needed if it expired beyond the grace period."""
 
     async def change_labels(
         self,
@@ -33,7 +33,7 @@ class Registrar(Protocol):
         unset: Sequence[str],
         on_failure: FailureCallback,
     ) -> dict[str, str]:
-        """Change labels of the node, however long that takes; return all that it has then."""
+        """Change the node's labels, retrying without limit; return all of its labels."""
 
     async def change_name(self, identity: Identity, name: str, on_failure: FailureCallback) -> None:
         """Change the name of the node; give up after a minute."""
@@ -44,7 +44,8 @@ async def load_identity(folder: Path, known: Identity | None) -> Identity | None
 
     Args:
         folder: the identity folder.
-        known: an identity that was checked already; no subprocess is needed while it is in use.
+        known: a previously checked identity. While the files still match it, no subprocess is
+            needed.
 
     Raises:
         IdentityError: as `IdentityStore.load`.
@@ -65,7 +66,7 @@ class SubprocessRegistrar:
     Args:
         servers: `host:port` each.
         identity_dir: folder of the identity.
-        role: `worker` or `client`; a token for another one is refused before it is sent.
+        role: `worker` or `client`; a token for another role is rejected before it is sent.
 
     Attributes:
         enrolled: the identity that `enrol` got and checked, for `load_identity`.
@@ -80,7 +81,7 @@ class SubprocessRegistrar:
         self.enrolled: Identity | None = None
 
     async def _call(self, verb: str, on_failure: FailureCallback, **fields: Any) -> dict[str, Any]:
-        """Make a call at the servers that are configured, and those known by now."""
+        """Make a call, trying the configured servers and those learned from the cluster."""
         servers = ServerList(self._identity_dir).with_configured(self._servers)
         request = {"verb": verb, "servers": servers, "identity_dir": str(self._identity_dir)}
         return await run_enroll_subprocess(request | fields, on_failure)
@@ -92,7 +93,7 @@ class SubprocessRegistrar:
         secs: float | None,
         on_failure: FailureCallback,
     ) -> dict[str, str]:
-        """Implement `Registrar`."""
+        """Redeem a token; return the granted labels."""
         done = await self._call(
             "enrol", on_failure, role=self._role, token=token, machine={**machine}, total_secs=secs
         )
@@ -100,7 +101,7 @@ class SubprocessRegistrar:
         return dict(done["labels"])
 
     async def renew(self, secs: float | None, on_failure: FailureCallback, token: str = "") -> None:
-        """Implement `Registrar`."""
+        """Replace the certificate."""
         await self._call("renew", on_failure, total_secs=secs, token=token)
 
     async def change_labels(
@@ -110,14 +111,14 @@ class SubprocessRegistrar:
         unset: Sequence[str],
         on_failure: FailureCallback,
     ) -> dict[str, str]:
-        """Implement `Registrar`. The identity is passed on: the folder has one user at a time."""
+        """Change the node's labels. The identity is passed in, as the folder has a single user."""
         done = await self._call(
             "change_labels", on_failure, identity=_pems(identity), new=dict(new), unset=list(unset)
         )
         return dict(done["labels"])
 
     async def change_name(self, identity: Identity, name: str, on_failure: FailureCallback) -> None:
-        """Implement `Registrar`."""
+        """Change the node's name."""
         await self._call("change_name", on_failure, identity=_pems(identity), name=name)
 
 

@@ -1,11 +1,12 @@
 """Schedule of certificate renewals, and of retries when they fail.
 
-A certificate is renewed at half of its life, give or take a tenth, so that a fleet that started
-together does not renew together; the other half is left for retries. The session goes on meanwhile.
+A certificate is renewed at half its lifetime, give or take a tenth, so that a fleet that started
+together does not renew together. The other half is left for retries. The session stays connected
+meanwhile.
 
-Waits are measured on a monotonic clock that counts suspended time. The wall clock decides only how
-old an identity from the disk is, and it can make a renewal due, at most once in a pause: a clock
-that is wrong for a while leaves no renewal behind that never comes, and none that never ends.
+Waits use a monotonic clock that includes suspended time. The wall clock only determines the age of
+an identity loaded from disk, and can make a renewal due early, though not before a minimum pause.
+So a temporarily wrong clock can neither postpone a renewal forever nor cause a renewal loop.
 """
 
 from __future__ import annotations
@@ -24,15 +25,16 @@ from zlayer_native.node.identity.validity import BACKDATE
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import start
 
-#: Longest sleep, seconds: a suspended machine, or one whose clock was corrected, notices within it.
+#: Longest single sleep in seconds, so that a resume or a corrected clock is noticed soon.
 _LOOK_SECS = 60.0
-#: An overdue renewal is spread over this share of the rest, at most this many seconds.
+#: An overdue renewal is delayed at random by up to this many seconds, or this share of the
+#: remaining lifetime if that is less.
 _LATE_SPREAD_SECS, _LATE_SHARE = 15.0, 0.05
-#: A renewal waits for this share of the rest: a certificate so short that half of its life is over
-#: on arrival must not be renewed in a loop.
+#: Minimum pause before the next renewal, as a share of the remaining lifetime. It prevents a loop
+#: if a certificate is past half its lifetime on arrival.
 _PAUSE_SHARE = 0.25
-#: Pauses after failures: the first, and where the doubling ends, as shares of the whole life; and
-#: the bounds of both, seconds. For a day that is a minute and an hour.
+#: Back-off after failures: the first and the longest pause as shares of the lifetime, then the
+#: bounds of each in seconds. For a one-day certificate they are a minute and an hour.
 _BACKOFF_SHARE, _BACKOFF_SHARE_MAX = 1 / 1440, 1 / 24
 _BACKOFF_SECS = (1.0, 60.0)
 _BACKOFF_SECS_MAX = (5.0, 3600.0)
@@ -50,8 +52,8 @@ class Timing:
 
     Attributes:
         now: returns the wall clock in UTC.
-        monotonic: returns seconds that go on while the machine is suspended.
-        sleep: waits, seconds.
+        monotonic: returns seconds, including time in which the machine was suspended.
+        sleep: sleeps for the given seconds.
         draw: returns a random number within 0..1.
     """
 
@@ -62,11 +64,11 @@ class Timing:
 
 
 class CertificateRenewer:
-    """Renews one identity again and again.
+    """Keeps one identity renewed.
 
     Args:
         renew: replaces the identity in the store; returns the new one.
-        use: passes it to the session.
+        use: passes the new identity to the session.
         timing: clocks and randomness.
     """
 
@@ -79,12 +81,12 @@ class CertificateRenewer:
         self._renew = renew
         self._use = use
         self._timing = timing or Timing()
-        #: A renewal that somebody asked for; monotonic seconds.
+        #: Monotonic time of a renewal requested with `hurry`, in seconds.
         self._asked_s = math.inf
         self._asked = asyncio.Event()
 
     def hurry(self, within_s: float) -> None:
-        """Renew at a random time within some seconds, if that is not due before."""
+        """Renew at a random time within `within_s` seconds, unless a renewal is due earlier."""
         at_s = self._timing.monotonic() + within_s * self._timing.draw()
         self._asked_s = min(self._asked_s, at_s)
         self._asked.set()
@@ -123,7 +125,7 @@ class CertificateRenewer:
                 _log.info("the certificate is new", expires=f"{identity.not_after:%F %T} UTC")
 
     def _first_plan(self, identity: Identity) -> _Plan:
-        """Plan the renewal of an identity from the disk: only the wall clock knows its age."""
+        """Plan the renewal of an identity loaded from disk, whose age only the wall clock knows."""
         now, start_s = self._timing.now(), self._timing.monotonic()
         renew_at = identity.renew_at(self._spread())
         if identity.not_before <= now < renew_at:
@@ -186,9 +188,9 @@ class _Plan:
     """When a renewal is due.
 
     Attributes:
-        renew_at: by the wall clock; None leaves it out.
-        earliest_s: not before that, whatever the wall clock says; monotonic seconds.
-        latest_s: at the latest, whatever the wall clock says; monotonic seconds.
+        renew_at: wall-clock time of the renewal; None ignores the wall clock.
+        earliest_s: earliest monotonic time, regardless of the wall clock.
+        latest_s: latest monotonic time, regardless of the wall clock.
     """
 
     renew_at: datetime | None
@@ -200,7 +202,7 @@ class _Plan:
         return cls(None, start_s + seconds, start_s + seconds)
 
     def left_s(self, now: datetime, monotonic_s: float) -> float:
-        """Return the seconds until it is due, as far as the clocks go on evenly; 0.0 if it is."""
+        """Return the seconds until the renewal is due, unless a clock jumps; 0.0 if it is due."""
         left_s = self.latest_s - monotonic_s
         if self.renew_at is not None:
             by_wall_s = (self.renew_at - now).total_seconds()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
-#: Seconds between two reads of the files. Chosen: far less than a call waits for a connection.
+#: Seconds between polls of the identity files; far less than a call waits for a connection.
 _FOLLOW_SECS = 1.0
 
 
@@ -43,7 +43,7 @@ def identity_folder() -> Path:
     """Return the identity folder of the replica that this process belongs to.
 
     Raises:
-        ConfigError: there is none.
+        ConfigError: this process is not a replica with an identity.
     """
     if folder := os.environ.get(VARIABLE):
         return Path(folder)
@@ -72,7 +72,7 @@ def read_identity(folder: Path) -> ReplicaIdentity:
 
 
 class ReplicaClient(Client):
-    """A client whose refusals point to the service file."""
+    """A client whose permission errors point to the service file."""
 
     @classmethod
     def of(cls, identity: ReplicaIdentity) -> ReplicaClient:

@@ -1,4 +1,4 @@
-"""Use of this machine's CPU, memory and disk: sampled every few seconds, sent with heartbeats."""
+"""This machine's CPU, memory and disk usage, sampled periodically and sent with heartbeats."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ import psutil
 from zlayer_native.node.enroll.profile import disk_bytes, usable_cores
 from zlayer_native.system.machine import cgroup
 
-#: Seconds to the second sample. It comes soon: the use of the CPU needs two samples.
+#: Seconds until the second sample. Short, because CPU usage needs two samples.
 _SECOND_SECS = 1.0
-#: Seconds between samples. Chosen: the shortest default TTL. A sample takes some 200 µs.
+#: Seconds between samples, equal to the shortest default TTL. A sample takes about 200 µs.
 _PERIOD_SECS = 10.0
-#: Least core seconds between two samples for a use of the CPU: the kernel counts hundredths.
+#: Minimum core-seconds between two samples to compute CPU usage; the kernel counts in hundredths.
 _CORE_SECS_MIN = 0.2
-#: Wait for a reading of the disk, seconds: one that answers takes some 20 µs.
+#: Seconds to wait for a disk reading. A healthy disk responds in about 20 µs.
 _QUICK_SECS = 0.005
-#: The same for the first reading, which has no earlier one to stand in for it. Chosen.
+#: Seconds to wait for the first disk reading, which has no earlier value to fall back on.
 _FIRST_SECS = 1.0
 
 
 @dataclass(frozen=True)
 class ResourceUsage:
-    """Use of the machine, or of the cgroup that limits this process.
+    """Resource usage of the machine, or of the cgroup that limits this process.
 
     `cpu_millicores` is the mean since the last sample, or 0.
     """
@@ -46,14 +46,14 @@ class ResourceSink(Protocol):
     def set_resources(
         self, cpu_millicores: int, memory_bytes: int, disk_bytes: int, disk_free_bytes: int
     ) -> None:
-        """Replace the use that the next reports carry."""
+        """Set the usage that the next reports carry."""
 
 
 class _BackgroundReading:
-    """Figures that are read on a thread of their own: a mount that hangs blocks only briefly.
+    """Reads values on a separate thread, so that a hung mount blocks the caller only briefly.
 
-    There is one thread at most; while it hangs, the last figures stay. It is a daemon thread, so
-    that it keeps no program from ending.
+    At most one thread runs; while it hangs, the last values are returned. It is a daemon thread, so
+    it does not prevent the program from exiting.
     """
 
     def __init__(self, read: Callable[[], tuple[int, int]]) -> None:
@@ -79,11 +79,11 @@ class ResourceSampler:
     """Samples the machine's counters.
 
     Args:
-        data_dir: folder on the disk that is counted.
-        cpu: returns busy core seconds and all core seconds since some start.
+        data_dir: a folder on the disk whose usage is reported.
+        cpu: returns cumulative busy and total core-seconds.
         memory: returns bytes in use.
         disk: returns bytes in use, and bytes that are free.
-        cores: cores that can be used; None counts them.
+        cores: number of usable cores; None detects it.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class ResourceSampler:
         self._last = self._cpu()
 
     def sample(self) -> ResourceUsage:
-        """Return the use since the last sample, or since the sampler was made."""
+        """Return the usage since the last sample, or since the sampler was created."""
         last, self._last = self._last, self._cpu()
         busy_s, all_s = self._last[0] - last[0], self._last[1] - last[1]
         # Counters may step back a little, as idle time does on Linux.
@@ -112,10 +112,10 @@ class ResourceSampler:
     async def report(
         self, sink: ResourceSink, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     ) -> None:
-        """Pass samples to `sink` from time to time, beginning soon, until cancelled."""
+        """Pass samples to `sink` periodically, until cancelled."""
         await sleep(_SECOND_SECS)
         while True:
-            with contextlib.suppress(OSError):  # Without descriptors, the last sample stays.
+            with contextlib.suppress(OSError):  # Out of descriptors: keep the last sample.
                 set_resources(sink, self.sample())
             await sleep(_PERIOD_SECS)
 
@@ -128,7 +128,7 @@ def set_resources(sink: ResourceSink, usage: ResourceUsage) -> None:
 
 
 def _cpu_reader() -> Callable[[], tuple[float, float]]:
-    """Return what reads the use of the CPU: of the machine, or of the cgroup that limits it."""
+    """Return the reader of CPU usage: the machine's, or that of the cgroup which limits it."""
     limit = cgroup.cpu_limit()
     return limit.seconds if limit and limit.cores < (psutil.cpu_count() or 1) else _cpu_seconds
 
@@ -141,7 +141,7 @@ def _cpu_seconds() -> tuple[float, float]:
 
 
 def _memory_reader() -> Callable[[], int]:
-    """Return what reads the use of memory: of the machine, or of the cgroup that limits it."""
+    """Return the reader of memory usage: the machine's, or that of the cgroup which limits it."""
     limit = cgroup.memory_limit()
     is_limited = limit is not None and limit.limit_bytes < psutil.virtual_memory().total
     return limit.used_bytes if limit is not None and is_limited else _memory_bytes

@@ -1,7 +1,7 @@
-"""The servers that the cluster told a worker of, kept beside its identity.
+"""The servers that a worker has learned from the cluster, stored next to its identity.
 
-They are dialled besides the configured ones, so that one address is enough for ever: the server
-behind it may be gone when the worker starts again.
+They are dialled in addition to the configured ones. One configured address is therefore enough,
+even if that server is gone when the worker restarts.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 
 _FILE = "servers.json"
-#: As many as a session takes.
+#: The maximum that a session accepts.
 _SERVERS_MAX = 64
 
 _log = get_logger("zlayer_native.worker.server_list")
 
 
 class ServerList:
-    """The file of one identity folder.
+    """The saved server list of one identity folder.
 
     Args:
         folder: the identity folder.
@@ -47,7 +47,7 @@ class ServerList:
             return []
 
     def save(self, servers: Sequence[str]) -> None:
-        """Replace the list, durably and at once; what can't be written is logged."""
+        """Replace the list, durably and atomically. A failure is only logged."""
         content = json.dumps({"servers": list(servers)}).encode() + b"\n"
         try:
             files.write_private(self._path, content)

@@ -1,4 +1,4 @@
-"""Monitoring of a session: its events become log lines, readiness or the end of the worker."""
+"""Turns a session's events into log lines, readiness, or the error that ends the worker."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _log = get_logger("zlayer_native.worker.session_monitor")
 
 
 class MonitoredSession(Protocol):
-    """The used part of a session."""
+    """The part of a session that the monitor uses."""
 
     async def next_event(self) -> SessionEvent:
         """Wait for the next event."""
@@ -36,13 +36,13 @@ class SessionMonitor:
     Args:
         identity_dir: named in the advice to a removed node.
         on_change: called after each event.
-        on_assignments: called when the cluster has other assignments for this worker.
+        on_assignments: called when this worker's assignments have changed.
         on_request: called when the cluster asks for output of a replica, or for a stream.
         on_renewal: called with seconds within which the certificate has to be renewed.
-        on_servers: called with the servers that the cluster told of, on a thread that may block.
+        on_servers: called with the cluster's server list, on a thread that may block.
 
     Attributes:
-        is_connected: set while a server answers.
+        is_connected: set while the session is connected.
     """
 
     def __init__(

@@ -57,7 +57,7 @@ class LoopThread:
         await self._main()
 
     def cancel(self) -> None:
-        """Cancel the coroutine, if it still runs. Any thread."""
+        """Cancel the coroutine if it is still running. Thread-safe."""
         task = self._task
         if task is not None:
             self._call(task.cancel)
@@ -84,14 +84,14 @@ class LoopThread:
             first = concurrent.futures.FIRST_COMPLETED
             concurrent.futures.wait({seen, self.ended}, timeout, first)
             if seen.done() and not seen.result():
-                # The loop cancels its tasks: it is about to end.
+                # The loop is cancelling its tasks, so it is about to end.
                 concurrent.futures.wait({self.ended})
             return seen.done() and seen.result()
         finally:
             self._call(lambda: [task.cancel() for task in watching])
 
     def _call(self, work: Callable[[], object]) -> None:
-        """Call `work` on the loop unless it is closed: then `ended` is done, or about to be."""
+        """Call `work` on the loop. If the loop is closed, `ended` is done or about to be."""
         if self._loop is not None:
             with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(work)

@@ -38,7 +38,7 @@ class TokenSource:
         )
 
     def read_now(self) -> str | None:
-        """Return the token's line; None if there is none, or a pipe would be waited for.
+        """Return the token without blocking; None if there is none, or its file is a pipe.
 
         Raises:
             IdentityError: the file can't be read.
@@ -48,9 +48,9 @@ class TokenSource:
         return read_token_file(self.file) if self.file and os.path.isfile(self.file) else None  # noqa: PTH113 - never raises
 
     def read_newer(self, line: str) -> str | None:
-        """Return the line that the token file holds now; None unless it is another one."""
+        """Return the token that is now in the token file, or None if it has not changed."""
         if self.line is not None or self.file is None or not self.file.is_file():
-            return None  # A pipe would be waited for.
+            return None  # Reading a pipe could block.
         with contextlib.suppress(IdentityError):
             newer = read_token_file(self.file)
             return newer if newer != line else None

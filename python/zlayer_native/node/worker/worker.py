@@ -25,9 +25,9 @@ from zlayer_native.replicas.settings import ServiceSettings
 from zlayer_native.system.process_bound import check_process
 from zlayer_native.system.supervision import spawn, start
 
-#: Seconds for the helper thread to end after the goodbye. Chosen.
+#: Seconds to wait for the worker's thread to end after the goodbye.
 _JOIN_SECS = 5.0
-#: Seconds for the goodbye at interpreter exit of a worker that was not stopped.
+#: Seconds to wait for the goodbye at interpreter exit, if the worker was not stopped.
 _EXIT_SECS = 2.0
 
 _Handler = TypeVar("_Handler", bound=Handler)
@@ -73,8 +73,8 @@ class Worker(WorkerCoordination):
         ports: first and last port that replicas of attached services are given. Workers on one
             machine need different ones.
         drain_timeout: seconds that `stop` gives the cluster to move such replicas to other nodes.
-        advertise: IP address at which others reach such replicas; None for this machine's
-            address on its way to the servers.
+        advertise: IP address at which others reach such replicas; None uses the local address of
+            the route to the servers.
 
     Raises:
         ConfigError: an address, a name, a label or the ports can't be used; or two tokens were
@@ -128,7 +128,7 @@ class Worker(WorkerCoordination):
             self._agent.state().phase if here else f"of process {self._process}"
         )
 
-    # --- either kind --------------------------------------------------------------------------
+    # --- for threads and coroutines -----------------------------------------------------------
 
     def service(self, name: str) -> Callable[[_Handler], _Handler]:
         """Register the decorated function to run replicas of an attached service on this node.
@@ -201,7 +201,7 @@ class Worker(WorkerCoordination):
         thread.start()
         try:
             enrolled = thread.wait_for(agent.enrolled)
-        except BaseException:  # Ctrl-C, say.
+        except BaseException:  # Such as Ctrl-C.
             self.stop()
             raise
         if not enrolled:
@@ -227,7 +227,7 @@ class Worker(WorkerCoordination):
             return
         self._check_process()
         if self._handlers:
-            thread.cancel()  # The goodbye comes after the last replica.
+            thread.cancel()  # It sends the goodbye once the last replica has stopped.
             thread.join()
         elif self._agent is not None:
             self._agent.leave_blocking(self._settings.leave_secs)
@@ -284,7 +284,7 @@ class Worker(WorkerCoordination):
             return
         self._check_process()
         self._task.cancel()
-        # An earlier end of the membership is no error of the stop; `state` has it.
+        # If the membership ended earlier, `state` reports that; stopping does not raise it.
         await asyncio.gather(self._task, return_exceptions=True)
         self._finish()
 
@@ -311,7 +311,7 @@ class Worker(WorkerCoordination):
 
     def _begin(self) -> Agent:
         here = os.getpid()
-        if self._process != here:  # Copies of a fork: they run in the parent only.
+        if self._process != here:  # Inherited through a fork; they only run in the parent.
             self._thread = self._task = None
             self._forget_access()
         if self._thread is not None or self._task is not None:
@@ -341,7 +341,7 @@ class Worker(WorkerCoordination):
         atexit.unregister(self._at_exit)
 
     def _at_exit(self) -> None:
-        """Leave within a short time, at interpreter exit without `stop`."""
+        """Leave the cluster quickly when the interpreter exits without a call of `stop`."""
         agent, thread = self._agent, self._thread
         if agent is None or self._process != os.getpid():
             return

@@ -1,4 +1,4 @@
-"""Open a cluster: the only branch on the mode."""
+"""Opens a cluster. This is the only place that branches on the mode."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def open_cluster(
 
     Args:
         config: the whole configuration, or its `cluster` block.
-        api_addr: `host:port` of the HTTP API, where that is not as `peers` says.
+        api_addr: `host:port` of the HTTP API, if it differs from the one in `peers`.
         static_api: the HTTP API of a node of mode `static`, if this process serves one.
     """
     whole = config if isinstance(config, Config) else Config(cluster=config)
@@ -49,7 +49,8 @@ async def open_cluster(
             "a worker's configuration can't open a Cluster: use zlayer_native.Worker"
         )
     check_known_cluster(whole)
-    # Each mode brings what the others don't need: grpc, or the runner of replicas.
+    # Imported late, as each mode loads something that others don't need: grpc, or the replica
+    # runner.
     match cluster:
         case SingleNode():
             from zlayer_native.node.cluster.modes.single_node import start_single_node

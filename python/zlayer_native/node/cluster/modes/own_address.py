@@ -1,4 +1,4 @@
-"""The address of a server that is a node itself: its session comes from loopback."""
+"""Finds the address of a server that is also a node, whose session comes from loopback."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _log = get_logger("zlayer_native.cluster.modes.own_address")
 async def own_address(config: Config, node_id: int) -> str | None:
     """Return the IP address at which the other servers reach this one.
 
-    With None the core chooses: this machine's address on its way to the others, if it has any.
+    None lets the core choose: the local address of its route to the other servers, if any.
     """
     own = next((one for one in getattr(config.cluster, "peers", ()) if one.id == node_id), None)
     if own is None:
@@ -29,7 +29,7 @@ async def own_address(config: Config, node_id: int) -> str | None:
             why=str(error),
         )
         return None
-    # A machine's own name often stands for a loopback address, too.
+    # A machine's own name often resolves to a loopback address too.
     addresses = (str(address[0]) for *_, address in found)
     usable = (address for address in addresses if address == host or not is_loopback(address))
     return min(usable, key=lambda address: ":" in address, default=None)

@@ -1,4 +1,4 @@
-"""Start a server without workers, which is a node itself: what `single-node` and `raft` share."""
+"""Starts a server that is also a node and has no workers, as in `single-node` and `raft`."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from zlayer_native.replicas.settings import runnable
 
 _STOP_SECS = 5.0
 
-#: The only sessions are those of this process with itself.
+#: Only this process connects to the worker port, for its own session.
 _OWN_PORT = "127.0.0.1:0"
 
-#: How long a server may stay silent as a node. There are few, and each has a session with itself,
-#: so short times cost nothing. The next leader notices the death of the last one within that, too.
+#: Lease times of a server's node. There are few servers, each with a session to itself, so short
+#: times are cheap. A new leader also notices its predecessor's death within them.
 _TTL = AdaptiveTtlConfig(min_ttl_secs=5, max_ttl_secs=5, grace_secs=5, failover_ttl_secs=10)
 
 
@@ -51,8 +51,8 @@ async def start_peer_node(
         config: the whole configuration.
         mode: name of the mode.
         node_id: id of this server.
-        raft: servers that this one agrees with; None without a vote.
-        static: nodes that this one probes; None where there are none.
+        raft: Raft options; None in a mode without Raft.
+        static: options for probing the other nodes; None outside mode `static`.
         ttl: how long a node may stay silent.
         kind: class of the running cluster.
     """
@@ -107,6 +107,6 @@ async def start_peer_node(
 
 
 async def _stop_if_removed(core: Server, replicas: Path, node_id: int) -> None:
-    """A server may learn of its removal at its start, before it has taken over its replicas."""
+    """Stop the replicas of a server that learned of its removal before it adopted them."""
     if is_removed(core):
         await stop_replicas(replicas, node_id)

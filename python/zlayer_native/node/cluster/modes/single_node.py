@@ -1,4 +1,4 @@
-"""Start mode `single-node`: one process that leads alone, with a log of its own."""
+"""Start mode `single-node`: one process that is always the leader, with a local log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Start mode `static`: nodes of a fixed list, without a vote; the lowest healthy one leads."""
+"""Start mode `static`: a fixed list of nodes without consensus; the lowest healthy id leads."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ from zlayer_native.node.cluster.modes.peer_node import start_peer_node
 from zlayer_native.node.cluster.modes.static_api import StaticApi
 from zlayer_native.node.config import Config, Static, StaticPeer
 
-#: Hexadecimal digits of the hash of the list of nodes. Chosen: it tells mistakes, not attackers.
+#: Hex digits of the peer list's hash. It only has to detect mistakes, not attacks.
 _HASH_DIGITS = 16
 
 
 class StaticCluster(CoreCluster):
-    """A running node of mode `static`. What needs a vote is refused by name."""
+    """A running node of mode `static`. Operations that need consensus raise `NotSupported`."""
 
     def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
-        """Refuse: two parts of a cut network would each grant it."""
+        """Raise `NotSupported`: both sides of a network partition could grant the lock."""
         _refuse("locks")
 
     def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]:
-        """Refuse: two parts of a cut network would each have a winner."""
+        """Raise `NotSupported`: both sides of a network partition could elect a leader."""
         _refuse("elections")
 
 
 class _Missing:
-    """Stands in for a part that the mode does not have: every use of it is refused."""
+    """Placeholder for a feature that the mode lacks; any use raises `NotSupported`."""
 
     def __init__(self, what: str) -> None:
         self._what = what
@@ -87,7 +87,7 @@ def static_options(config: Config, cluster: Static) -> StaticOptions:
 
 
 def peers_hash(peers: tuple[StaticPeer, ...]) -> str:
-    """Return a hash of what the configuration says of all nodes, in whatever order."""
+    """Return a hash of the configured peers that does not depend on their order."""
     listed = sorted(
         (peer.id, peer.api_addr, peer.os, sorted(peer.labels.items())) for peer in peers
     )

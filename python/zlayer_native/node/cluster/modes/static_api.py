@@ -1,4 +1,4 @@
-"""The HTTP API of a node of mode `static`, for its core."""
+"""Settings of a static node's HTTP API that its core needs."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, kw_only=True)
 class StaticApi:
-    """What a node's core knows of the HTTP API beside it.
+    """How a static node's core reaches the HTTP API of the same process.
 
     Attributes:
-        listen: `host:port` that the API shares with the probes; empty where it does not.
-        socket: path of the Unix socket that takes the API's connections from that port.
-        secret_hash: of this machine's admin secret, which the other nodes accept too.
+        listen: `host:port` that the API shares with the probes; empty if the port is not shared.
+        socket: path of the Unix socket to which the API's connections on that port are passed.
+        secret_hash: hash of this machine's admin secret, which the other nodes accept too.
     """
 
     listen: str

@@ -1,6 +1,7 @@
 """Start a server of a worker tier: core, enrolment, and rotation of its certificates.
 
-Each part starts after what it needs, so that nothing is reachable too early; they stop in reverse.
+Each part starts after its dependencies, so that nothing is reachable too early. They stop in
+reverse order.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from zlayer_native.node.enroll.service import EnrollmentPolicy, EnrollmentServic
 from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.system.files import private_files as files
 
-#: Seconds for closing the sessions in order and flushing the log.
+#: Seconds for closing the sessions gracefully and flushing the log.
 _STOP_SECS = 5.0
 
 
@@ -43,12 +44,12 @@ async def start_worker_tier(
     Args:
         config: the whole configuration.
         cluster: its `cluster` block.
-        api_addr: `host:port` of its HTTP API, where that is not as `peers` says.
+        api_addr: `host:port` of its HTTP API, if it differs from the one in `peers`.
 
     Raises:
         IdentityError: the CA's files, or the data directory, can't be used.
         CoreError: the worker port or the control log can't be used.
-        NoLeader: it is alone and does not lead after some seconds.
+        NoLeader: it is the only server, and did not become the leader within a few seconds.
     """
     files.make_private_dir(config.data_dir)
     folder = cluster.worker_ca_dir

@@ -9,7 +9,7 @@ _ATTRIBUTE = re.compile(r"^ {4}(\w+): (.*(?:\n {8}.*)*)", re.MULTILINE)
 
 
 def attributes(cls: type) -> dict[str, str]:
-    """Return the text of each field below `Attributes:`, inherited ones too, in one line."""
+    """Return each field's text from `Attributes:` as one line, including inherited fields."""
     descriptions: dict[str, str] = {}
     for base in reversed(cls.__mro__):
         _, _, section = inspect.cleandoc(base.__doc__ or "").partition("\nAttributes:\n")
