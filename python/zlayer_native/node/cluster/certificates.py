@@ -71,7 +71,9 @@ async def _own(
 async def _shown(
     server: CoreCluster, kind: Kind, member: Member, look: Awaitable[x509.Certificate]
 ) -> list[ShownCertificate]:
-    end, error, is_issued = None, "", False
+    end = None
+    error = ""
+    is_issued = False
     try:
         seen = await look
         end = seen.not_valid_after_utc

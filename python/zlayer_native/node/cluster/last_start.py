@@ -49,7 +49,8 @@ class LastStart:
 def note_start(options: ServerOptions, raft_address: str | None) -> None:
     """Record a start that has succeeded, with its Raft port at `raft_address`."""
     data_dir = Path(options["control_dir"]).parent
-    listening, peer_addr = [options["listen"], options.get("dns")], ""
+    listening = [options["listen"], options.get("dns")]
+    peer_addr = ""
     if raft := options.get("raft"):
         listening.append(raft["listen"])
         peer_addr = raft["advertise"] or raft_address or ""

@@ -97,7 +97,9 @@ async def try_servers(
     rotated = [*servers[first:], *servers[:first]]
     rounds = 0
     while True:
-        pause_least_s, are_wrong, is_clock_wrong = 0.0, True, False
+        pause_least_s = 0.0
+        are_wrong = True
+        is_clock_wrong = False
         for server in rotated:
             try:
                 async with time_limit(retry.attempt_secs):
@@ -130,7 +132,8 @@ async def try_servers(
 
 async def _sleep_unless_clock_is_set(retry: RetryPolicy, seconds: float) -> None:
     """Sleep, but return soon after the wall clock was set."""
-    end_s, offset_s = retry.monotonic() + seconds, retry.wall() - retry.monotonic()
+    end_s = retry.monotonic() + seconds
+    offset_s = retry.wall() - retry.monotonic()
     while (left_s := end_s - retry.monotonic()) > 0:
         await retry.sleep(min(left_s, _CLOCK_CHECK_SECS))
         if abs(retry.wall() - retry.monotonic() - offset_s) > _CLOCK_STEP_SECS:

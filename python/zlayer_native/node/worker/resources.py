@@ -104,7 +104,8 @@ class ResourceSampler:
     def sample(self) -> ResourceUsage:
         """Return the usage since the last sample, or since the sampler was created."""
         last, self._last = self._last, self._cpu()
-        busy_s, all_s = self._last[0] - last[0], self._last[1] - last[1]
+        busy_s = self._last[0] - last[0]
+        all_s = self._last[1] - last[1]
         # Counters may step back a little, as idle time does on Linux.
         share = min(1.0, max(0.0, busy_s / all_s)) if all_s >= _CORE_SECS_MIN else 0.0
         return ResourceUsage(round(share * self._cores * 1000), self._memory(), *self._disk.value())
