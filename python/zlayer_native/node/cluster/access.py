@@ -88,15 +88,15 @@ class ClusterAccess(ProcessBound):
 
     async def _read(self, selector: Selector, *, stale: bool) -> tuple[list[Node], int]:
         """Return all selected nodes, and the revision of the first page."""
-        found: list[Node] = []
+        nodes: list[Node] = []
         revision: int | None = None
         after = 0
         while True:
             page = await self._core.list_nodes(str(selector), after, stale=stale)
             revision = page["revision"] if revision is None else revision
             if not page["items"]:
-                return found, revision
-            found += map(Node.of, page["items"])
+                return nodes, revision
+            nodes += map(Node.of, page["items"])
             after = page["items"][-1]["id"]
 
     async def watch_nodes(
@@ -107,11 +107,11 @@ class ClusterAccess(ProcessBound):
         A reader that was disconnected for too long gets one `EventsCompacted` in place of the
         dropped events, and should list the nodes again. Raises as `nodes`.
         """
-        selects = Selector(selector)
-        nodes, revision = await self._read(selects, stale=False)
+        parsed = Selector(selector)
+        nodes, revision = await self._read(parsed, stale=False)
         events = follow(
             self._events(revision),
-            lambda node: selects.matches(dict(node.labels)),
+            lambda node: parsed.matches(dict(node.labels)),
             [node.id for node in nodes],
         )
         return nodes, events
@@ -173,8 +173,8 @@ class ClusterAccess(ProcessBound):
         watch = next(watch_numbers)
         try:
             while True:
-                news = await self._core.next_events(watch, after)
-                after = news["revision"]
-                yield {"items": news["items"], "revision": after, "lost": news["lost"]}
+                update = await self._core.next_events(watch, after)
+                after = update["revision"]
+                yield {"items": update["items"], "revision": after, "lost": update["lost"]}
         finally:
             self._core.close_watch(watch)

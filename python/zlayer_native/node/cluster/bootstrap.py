@@ -49,19 +49,19 @@ def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> Raft
         cluster: a `cluster` block with `peers`, one of which is this server.
         api_addr: HTTP address of a single server, if it differs from the one in `peers`.
     """
-    own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
-    listen = cluster.raft_bind or own.raft_addr
+    this_server = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+    listen = cluster.raft_bind or this_server.raft_addr
     takes_any_port = split(listen)[1] == 0
-    several = len(cluster.peers) > 1
+    has_other_peers = len(cluster.peers) > 1
     members: list[MemberOptions] = [
         {"id": peer.id, "raft_addr": peer.raft_addr, "api_addr": peer.api_addr}
         for peer in cluster.peers
-        if several
+        if has_other_peers
     ]
     return {
         "listen": listen,
-        "advertise": "" if takes_any_port else own.raft_addr,
-        "api_addr": own.api_addr if several or api_addr is None else api_addr,
+        "advertise": "" if takes_any_port else this_server.raft_addr,
+        "api_addr": this_server.api_addr if has_other_peers or api_addr is None else api_addr,
         "members": members,
         "heartbeat_ms": (cluster.election_timeout or 0) * 1000 // _HEARTBEATS_PER_ELECTION_TIMEOUT,
     }
@@ -72,19 +72,19 @@ def has_leader(core: Server) -> bool:
     return bool(core.metrics()["raft_leader"])
 
 
-async def bootstrap_single(core: Server, own: MemberOptions) -> None:
+async def bootstrap_single(core: Server, this_server: MemberOptions) -> None:
     """Form a cluster of one, unless this server is already a member, and wait until it leads.
 
     Args:
         core: a core that was started without a list of members.
-        own: `id`, `raft_addr` and `api_addr` of this server.
+        this_server: `id`, `raft_addr` and `api_addr` of this server.
 
     Raises:
         NoLeader: this server does not lead after some seconds.
     """
     if not core.members()["items"]:
-        await core.admin_request({"form": {"members": [own]}})
-    if [member["id"] for member in core.members()["items"]] != [own["id"]]:
+        await core.admin_request({"form": {"members": [this_server]}})
+    if [member["id"] for member in core.members()["items"]] != [this_server["id"]]:
         return  # There are other members, so an ordinary election decides.
     deadline = asyncio.get_running_loop().time() + _SINGLE_SECS
     while True:
@@ -98,22 +98,22 @@ async def bootstrap_single(core: Server, own: MemberOptions) -> None:
 
 
 @restarted("announcing this server's address")
-async def announce_address(core: Server, own: MemberOptions) -> None:
+async def announce_address(core: Server, this_server: MemberOptions) -> None:
     """Announce this server's addresses to the cluster if they changed; retry until they are known.
 
     Args:
         core: a running core.
-        own: the same fields as for `bootstrap_single`.
+        this_server: the same fields as for `bootstrap_single`.
     """
     while True:
         known = {member["id"]: member for member in core.members()["items"]}
-        member = known.get(own["id"])
+        member = known.get(this_server["id"])
         if member is not None:
-            if all(member[key] == own[key] for key in ("raft_addr", "api_addr")):
+            if all(member[key] == this_server[key] for key in ("raft_addr", "api_addr")):
                 return
             try:
-                await core.admin_request({"move": own})
-                _log.info("saved this server's new address in the cluster", **own)
+                await core.admin_request({"move": this_server})
+                _log.info("saved this server's new address in the cluster", **this_server)
             except (NoLeader, OutcomeUnknown, MembershipChangeRefused):
                 pass  # Retried below.
             except ZLayerError as error:

@@ -22,7 +22,7 @@ from zlayer_native.system.supervision import restarted
 #: Seconds between polls of the rotation's state.
 _LOOK_SECS = 1.0
 #: The leader checks who is still behind only once in this many polls, since it scans all nodes.
-_LOOKS_OF_LEADER = 3
+_POLLS_PER_ADVANCE = 3
 
 _log = get_logger("zlayer_native.cluster.ca_rotation")
 
@@ -40,11 +40,11 @@ async def follow_ca_rotation(
         ports: certificates of this server's ports.
         node_id: id of this server.
     """
-    looks = 0
+    polls = 0
     known: CaView | None = None
     while not core.is_stopped:
         await asyncio.sleep(_LOOK_SECS)
-        looks += 1
+        polls += 1
         try:
             view = core.ca()
             if view != known:
@@ -63,8 +63,8 @@ async def follow_ca_rotation(
             if not view["is_taken"]:
                 stage = rotation["stage"]
                 await core.propose({"type": "note_server_ca", "id": node_id, "stage": stage})
-            elif looks % _LOOKS_OF_LEADER == 0 and core.members()["leader"] == node_id:
-                await _lead_on(core, view)
+            elif polls % _POLLS_PER_ADVANCE == 0 and core.members()["leader"] == node_id:
+                await _advance_stage(core, view)
         except IdentityError as error:
             _log.error("this server can't apply the CA rotation's current stage", why=str(error))
         except ZLayerError as error:
@@ -89,7 +89,7 @@ def take_stage(authority: Authority, folder: Path, view: CaView) -> bool:
     return authority.sign_with_next(folder, ca)
 
 
-async def _lead_on(core: Server, view: CaView) -> None:
+async def _advance_stage(core: Server, view: CaView) -> None:
     """Advance to the next stage once every server and node has applied the current one."""
     rotation = view["rotation"]
     waiting = core.ca_waiting()

@@ -41,43 +41,56 @@ async def shown_certificates(
         ShownCertificate(kind="ca", server_id=None, name=name, not_after=ca.not_valid_after_utc)
         for name, ca in names
     ]
-    looks: list[Awaitable[list[ShownCertificate]]] = []
+    fetches: list[Awaitable[list[ShownCertificate]]] = []
     for member in server.core.members()["items"]:
         if member["id"] == server.node_id:
-            looks.append(_own(server, member["name"], http_not_after, is_http_issued))
+            fetches.append(
+                _local_certificates(server, member["name"], http_not_after, is_http_issued)
+            )
             continue
-        looks.append(_shown(server, "server", member, _look_at_server(server, member["raft_addr"])))
-        if http_not_after is not None:
-            looks.append(_shown(server, "http", member, _look_at_api(member["api_addr"])))
-    return [*cas, *(each for found in await asyncio.gather(*looks) for each in found)]
-
-
-async def _own(
-    server: CoreCluster, name: str, http_not_after: datetime | None, is_issued: bool
-) -> list[ShownCertificate]:
-    ends: dict[Kind, datetime] = {
-        kind: pair.not_after for kind, pair in server.certificates.in_use().items()
-    }
-    if http_not_after is not None:
-        ends["http"] = http_not_after
-    return [
-        ShownCertificate(
-            kind=kind, server_id=server.node_id, name=name, not_after=end, is_issued=is_issued
+        fetches.append(
+            _remote_certificate(
+                server, "server", member, _fetch_raft_certificate(server, member["raft_addr"])
+            )
         )
-        for kind, end in ends.items()
+        if http_not_after is not None:
+            fetches.append(
+                _remote_certificate(
+                    server, "http", member, _fetch_api_certificate(member["api_addr"])
+                )
+            )
+    return [
+        *cas,
+        *(certificate for batch in await asyncio.gather(*fetches) for certificate in batch),
     ]
 
 
-async def _shown(
-    server: CoreCluster, kind: Kind, member: Member, look: Awaitable[x509.Certificate]
+async def _local_certificates(
+    server: CoreCluster, name: str, http_not_after: datetime | None, is_issued: bool
 ) -> list[ShownCertificate]:
-    end = None
+    expiries: dict[Kind, datetime] = {
+        kind: pair.not_after for kind, pair in server.certificates.in_use().items()
+    }
+    if http_not_after is not None:
+        expiries["http"] = http_not_after
+    return [
+        ShownCertificate(
+            kind=kind, server_id=server.node_id, name=name, not_after=expiry, is_issued=is_issued
+        )
+        for kind, expiry in expiries.items()
+    ]
+
+
+async def _remote_certificate(
+    server: CoreCluster, kind: Kind, member: Member, fetch: Awaitable[x509.Certificate]
+) -> list[ShownCertificate]:
+    expiry = None
     error = ""
     is_issued = False
     try:
-        seen = await look
-        end = seen.not_valid_after_utc
-        is_issued = any(is_issued_by(seen, ca) for ca in server.authority.certificates)
+        certificate = await fetch
+        expiry = certificate.not_valid_after_utc
+        is_issued = any(is_issued_by(certificate, ca) for ca in server.authority.certificates)
     except TimeoutError:
         error = f"it showed none within {_HANDSHAKE_SECS:g} s"
     except (OSError, ValueError, ZLayerError) as problem:
@@ -86,43 +99,43 @@ async def _shown(
         kind=kind,
         server_id=member["id"],
         name=member["name"],
-        not_after=end,
+        not_after=expiry,
         error=error,
         is_issued=is_issued,
     )
     return [shown]
 
 
-async def _look_at_server(server: CoreCluster, addr: str) -> x509.Certificate:
+async def _fetch_raft_certificate(server: CoreCluster, addr: str) -> x509.Certificate:
     # Present our certificate, so that the other server does not count a failed handshake.
     context = await asyncio.to_thread(server.certificates.client_context)
-    seen = await _look(addr, server_name(server.authority.cluster_id), context)
-    if not any(is_issued_by(seen, ca) for ca in server.authority.certificates):
+    certificate = await _fetch_certificate(addr, server_name(server.authority.cluster_id), context)
+    if not any(is_issued_by(certificate, ca) for ca in server.authority.certificates):
         raise IdentityError("it presents a certificate from another CA")
-    return seen
+    return certificate
 
 
-async def _look_at_api(addr: str) -> x509.Certificate:
+async def _fetch_api_certificate(addr: str) -> x509.Certificate:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     # Nothing is sent, and expired certificates must be seen too.
     context.verify_mode = ssl.CERT_NONE
-    return await _look(addr, split(addr)[0], context)
+    return await _fetch_certificate(addr, split(addr)[0], context)
 
 
-async def _look(addr: str, name: str, context: ssl.SSLContext) -> x509.Certificate:
+async def _fetch_certificate(addr: str, name: str, context: ssl.SSLContext) -> x509.Certificate:
     """Return the certificate presented at `addr`, without verifying it."""
     host, port = split(addr)
     shown: dict[str, bytes] = {}
     connections = contextlib.AsyncExitStack()
 
-    async def shake_hands(ip: str) -> None:
+    async def handshake(ip: str) -> None:
         _, writer = await asyncio.open_connection(ip, port, ssl=context, server_hostname=name)
         connections.push_async_callback(_close, writer)
         shown[ip] = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
 
     async with connections, time_limit(_HANDSHAKE_SECS):
-        first = await first_address(host, port, shake_hands)
+        first = await first_address(host, port, handshake)
     return x509.load_der_x509_certificate(shown[first])
 
 

@@ -25,7 +25,7 @@ from zlayer_native.system.time_limits import time_limit
 _RETRY_SECS = 0.02
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     return
 
 
@@ -48,7 +48,7 @@ class CoreCluster(Cluster):
         certificates: ServerCertificates,
         *,
         extra_metrics: Callable[[], dict[str, float]] = dict,
-        keep_replicas: Callable[[], None] = _nothing,
+        keep_replicas: Callable[[], None] = _do_nothing,
     ) -> None:
         """Wrap a running core.
 
@@ -87,8 +87,8 @@ class CoreCluster(Cluster):
         leader = status["leader"]
         if leader is None:
             return None
-        known = {item["id"]: item["api_addr"] for item in self.core.members()["items"]}
-        return LeaderInfo(leader, known.get(leader, ""), status["term"])
+        api_addrs = {item["id"]: item["api_addr"] for item in self.core.members()["items"]}
+        return LeaderInfo(leader, api_addrs.get(leader, ""), status["term"])
 
     async def wait_ready(self, timeout: float | None = None) -> None:
         """Wait for a leader; see `Cluster.wait_ready`."""
@@ -107,12 +107,12 @@ class CoreCluster(Cluster):
         others = status["peers"]
         if not others:
             return "this server belongs to no cluster yet"
-        told = (
+        descriptions = (
             f"{other['id']} at {other['raft_addr']}"
             + (f" ({other['refused']})" if other["refused"] else "")
             for other in others
         )
-        return f"this server needs a majority with: {', '.join(told)}"
+        return f"this server needs a majority with: {', '.join(descriptions)}"
 
     def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
         """Return a lock; see `Cluster.lock`."""

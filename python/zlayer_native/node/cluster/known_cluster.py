@@ -31,7 +31,7 @@ def check_known_cluster(config: Config) -> None:
 def _check_server(cluster_id: str, ca_dir: Path, data_dir: Path) -> None:
     if not has_authority(ca_dir):
         raise _missing(ca_dir, cluster_id)
-    _compare(ca_dir, read_cluster_id(ca_dir), cluster_id)
+    _check_same_cluster(ca_dir, read_cluster_id(ca_dir), cluster_id)
     log = data_dir / "control"  # It may be on another disk than the CA.
     if not files.exists(log) or not any(log.glob("*")):
         raise _missing(log, cluster_id)
@@ -42,7 +42,7 @@ def _check_worker(cluster_id: str, identity_dir: Path) -> None:
     if not store.check():
         raise _missing(identity_dir, cluster_id)
     if (identity := store.peek()) is not None:
-        _compare(identity_dir, identity.cluster_id, cluster_id)
+        _check_same_cluster(identity_dir, identity.cluster_id, cluster_id)
 
 
 def _missing(folder: Path, cluster_id: str) -> IdentityError:
@@ -53,9 +53,9 @@ def _missing(folder: Path, cluster_id: str) -> IdentityError:
     )
 
 
-def _compare(folder: Path, found: str, cluster_id: str) -> None:
-    if found != cluster_id:
+def _check_same_cluster(folder: Path, actual_id: str, cluster_id: str) -> None:
+    if actual_id != cluster_id:
         raise IdentityError(
-            f"{folder} belongs to cluster {found}, but cluster_id is {cluster_id}: mount the right"
-            " disk, or correct the configuration"
+            f"{folder} belongs to cluster {actual_id}, but cluster_id is {cluster_id}: mount the"
+            " right disk, or correct the configuration"
         )

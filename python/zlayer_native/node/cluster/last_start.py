@@ -19,7 +19,7 @@ from zlayer_native.system.machine import fingerprint
 
 _FILE = "run/last-start.json"
 #: Seconds to wait for the original to respond. A moved server's first start is delayed this long.
-_ANSWER_SECS = 3.0
+_RESPONSE_SECS = 3.0
 
 
 @dataclass(frozen=True)
@@ -40,13 +40,13 @@ class LastStart:
     def read(cls, data_dir: Path) -> LastStart:
         """Return the last start; an empty one if its file is missing or damaged."""
         try:
-            kept = json.loads(files.read_private(data_dir / _FILE))
-            return cls(str(kept["place"]), str(kept["peer_addr"]), list(kept["hosts"]))
+            stored = json.loads(files.read_private(data_dir / _FILE))
+            return cls(str(stored["place"]), str(stored["peer_addr"]), list(stored["hosts"]))
         except (IdentityError, ValueError, KeyError, TypeError):
             return cls()
 
 
-def note_start(options: ServerOptions, raft_address: str | None) -> None:
+def record_start(options: ServerOptions, raft_address: str | None) -> None:
     """Record a start that has succeeded, with its Raft port at `raft_address`."""
     data_dir = Path(options["control_dir"]).parent
     listening = [options["listen"], options.get("dns")]
@@ -56,8 +56,10 @@ def note_start(options: ServerOptions, raft_address: str | None) -> None:
         peer_addr = raft["advertise"] or raft_address or ""
     if static := options.get("static_cluster"):
         listening.append(static["listen"])
-        own = (peer["api_addr"] for peer in static["peers"] if peer["id"] == options["node_id"])
-        peer_addr = next(own, "")
+        own_addresses = (
+            peer["api_addr"] for peer in static["peers"] if peer["id"] == options["node_id"]
+        )
+        peer_addr = next(own_addresses, "")
     hosts = sorted({split(address)[0] for address in listening if address})
     start = LastStart(_place(data_dir), peer_addr, hosts)
     if start != LastStart.read(data_dir):
@@ -95,15 +97,17 @@ async def _runs_at(address: str, cluster_id: str, node_id: int, ca_pem: str) -> 
     context.set_alpn_protocols(["h2"])
     try:
         context.load_verify_locations(cadata=ca_pem)
-        names = await asyncio.to_thread(_names_at, address, context, server_name(cluster_id))
+        names = await asyncio.to_thread(
+            _certificate_names_at, address, context, server_name(cluster_id)
+        )
     except (OSError, ValueError):
         return False
     return ("URI", member_uri(cluster_id, "server", node_id)) in names
 
 
-def _names_at(address: str, context: ssl.SSLContext, name: str) -> tuple[object, ...]:
+def _certificate_names_at(address: str, context: ssl.SSLContext, name: str) -> tuple[object, ...]:
     with (
-        socket.create_connection(split(address), _ANSWER_SECS) as plain,
+        socket.create_connection(split(address), _RESPONSE_SECS) as plain,
         context.wrap_socket(plain, server_hostname=name) as secured,
     ):
         return tuple((secured.getpeercert() or {}).get("subjectAltName", ()))

@@ -25,24 +25,24 @@ def peer_notes(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
         members: the members, as the core knows them.
         listed: the result of `listed_servers`.
     """
-    return [*_of_raft(members, listed), *_of_static(members)]
+    return [*_raft_notes(members, listed), *_static_notes(members)]
 
 
-def _of_raft(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
+def _raft_notes(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
     ids = {item["id"] for item in members["items"]}
     if not listed or not ids:
         return []
-    known = ids | {each["id"] for each in members.get("joining") or ()}
+    known = ids | {server["id"] for server in members.get("joining") or ()}
     retired = members.get("retired", [])
-    notes = [_of_stranger(peer, retired) for peer in listed if peer.id not in known]
+    notes = [_non_member_note(peer, retired) for peer in listed if peer.id not in known]
     return notes + [
-        f"server {each} is a member, but not in cluster.peers: list it there before the next start,"
-        f" or run `zlayerd raft remove {each}`"
-        for each in sorted(ids - {peer.id for peer in listed})
+        f"server {server_id} is a member, but not in cluster.peers: list it there before the next"
+        f" start, or run `zlayerd raft remove {server_id}`"
+        for server_id in sorted(ids - {peer.id for peer in listed})
     ]
 
 
-def _of_stranger(peer: RaftPeer, retired: Sequence[int]) -> str:
+def _non_member_note(peer: RaftPeer, retired: Sequence[int]) -> str:
     start = f"cluster.peers lists server {peer.id}, which is not a member"
     if peer.id in retired:
         return (
@@ -57,26 +57,27 @@ def _of_stranger(peer: RaftPeer, retired: Sequence[int]) -> str:
     )
 
 
-def _of_static(members: MembersView) -> list[str]:
+def _static_notes(members: MembersView) -> list[str]:
     lists = members.get("peer_lists")
     if not lists:
         return []
     if lists["excluded_by"]:
         return [
-            f"this node is not in cluster.peers of {_nodes(lists['excluded_by'])}, so it runs no"
-            " replicas and does not lead: list it there, or stop it"
+            f"this node is not in cluster.peers of {_format_nodes(lists['excluded_by'])}, so it"
+            " runs no replicas and does not lead: list it there, or stop it"
         ]
     if lists["too_different"]:
         return [
-            f"cluster.peers of {_nodes(lists['too_different'])} differs by more than one node, or"
-            " is that of an earlier release: this node changes nothing as the leader until the"
+            f"cluster.peers of {_format_nodes(lists['too_different'])} differs by more than one"
+            " node, or is that of an earlier release: this node changes nothing as the leader"
+            " until the"
             " lists agree"
         ]
     return [
-        f"cluster.peers differs on {_nodes(lists['different'])}: restart every node with the same"
-        " list"
+        f"cluster.peers differs on {_format_nodes(lists['different'])}: restart every node with"
+        " the same list"
     ]
 
 
-def _nodes(ids: Sequence[int]) -> str:
+def _format_nodes(ids: Sequence[int]) -> str:
     return f"node{'s' if len(ids) > 1 else ''} {', '.join(map(str, ids))}"

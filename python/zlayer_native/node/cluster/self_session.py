@@ -22,7 +22,7 @@ from zlayer_native.errors import (
     RemovedFromCluster,
     ServerCopied,
 )
-from zlayer_native.node.enroll.profile import fingerprint_of, inventory
+from zlayer_native.node.enroll.profile import inventory, machine_fingerprint
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.keypair import KeyPair
@@ -40,7 +40,7 @@ from zlayer_native.system.supervision import restarted, start
 _LEAVE_SECS = 1.0
 _RETRY_SECS = 0.1
 #: Seconds between checks of the certificate's age.
-_LOOK_SECS = 60.0
+_CERTIFICATE_CHECK_SECS = 60.0
 #: Seconds between checks that this node is still a member.
 _MEMBERSHIP_SECS = 1.0
 
@@ -115,13 +115,13 @@ def _is_excluded(core: Server) -> bool:
     return bool(lists and lists["excluded_by"])
 
 
-def _is_outside(core: Server) -> bool:
+def _is_evicted(core: Server) -> bool:
     """Whether this node was removed or excluded, so that its replicas are run elsewhere."""
     return is_removed(core) or _is_excluded(core)
 
 
-async def _wait_outside(core: Server) -> None:
-    while not _is_outside(core):  # noqa: ASYNC110 - polled, as there is no event for it
+async def _wait_until_evicted(core: Server) -> None:
+    while not _is_evicted(core):  # noqa: ASYNC110 - polled, as there is no event for it
         await asyncio.sleep(_MEMBERSHIP_SECS)
 
 
@@ -150,7 +150,7 @@ async def _keep_session(
             "ca_pem": authority.ca_pem,
             "incarnation": secrets.randbits(63) | 1,
             "version": VERSION,
-            "machine": fingerprint_of(folder.parent) if shares_log else None,
+            "machine": machine_fingerprint(folder.parent) if shares_log else None,
             "inventory": None
             if services is None
             else inventory(
@@ -176,12 +176,15 @@ async def _keep_session(
             tunnel_key=network.private_key,
         )
         exits.push_async_callback(runner.close)
-        works = [_handle_events(core, session, runner), _renew(session, authority, node_id, pair)]
+        coroutines = [
+            _handle_events(core, session, runner),
+            _renew(session, authority, node_id, pair),
+        ]
         if services is not None:
-            works.append(runner.run())
+            coroutines.append(runner.run())
         if containers is None:
-            works.append(_test_again(session, folder.parent))
-        tasks = [start(work) for work in (*works, _wait_outside(core))]
+            coroutines.append(_retest_containers(session, folder.parent))
+        tasks = [start(coroutine) for coroutine in (*coroutines, _wait_until_evicted(core))]
         has_failed = False
         try:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -193,17 +196,17 @@ async def _keep_session(
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
-            is_outside = _is_outside(core)
-            if (has_failed or keeps_replicas()) and not is_outside:
+            is_evicted = _is_evicted(core)
+            if (has_failed or keeps_replicas()) and not is_evicted:
                 await runner.announce_restart()
             else:
-                await runner.stop(0.0 if services is None or is_outside else services.stop_secs)
+                await runner.stop(0.0 if services is None or is_evicted else services.stop_secs)
                 # Leaving tells the cluster that all replicas have stopped.
                 if not runner.has_replicas:
                     await session.leave(_LEAVE_SECS)
 
 
-async def _test_again(session: Session, folder: Path) -> None:
+async def _retest_containers(session: Session, folder: Path) -> None:
     await keep_testing(folder, session.set_containers)
     await asyncio.Event().wait()  # Never return: the session ends as soon as any of its tasks does.
 
@@ -228,7 +231,7 @@ async def _first_certificate(
             return _new_certificate(authority, node_id)
         except IdentityError as error:
             _log.warning("can't issue a certificate for this server's own session", why=str(error))
-            await sleep(_LOOK_SECS)
+            await sleep(_CERTIFICATE_CHECK_SECS)
 
 
 async def _renew(
@@ -243,7 +246,7 @@ async def _renew(
     The clock is polled every minute, because timers stop while the machine is suspended.
     """
     while True:
-        await sleep(_LOOK_SECS)
+        await sleep(_CERTIFICATE_CHECK_SECS)
         if pair.not_before <= authority.now() < pair.renew_at:
             continue
         try:

@@ -14,7 +14,7 @@ from zlayer_native._bridge.version import COMMIT
 from zlayer_native.errors import CoreError, CoreStopped, IdentityError, ZLayerError
 from zlayer_native.model.certificates import CA_LIFE
 from zlayer_native.model.generated.server_options import ServerOptions
-from zlayer_native.node.cluster.last_start import note_start, refuse_copy
+from zlayer_native.node.cluster.last_start import record_start, refuse_copy
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.authority_files import CA_KEY, has_authority, read_whole
@@ -70,11 +70,11 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
     if authority.seal(folder):
         _log.info("encrypted the CA's keys; older copies of the folder hold them in plaintext")
     # Its start of validity is fixed, so only the expiry shows when it was created.
-    made = authority.certificates[0].not_valid_after_utc - CA_LIFE
-    if made - datetime.now(UTC) > BACKDATE:
+    created = authority.certificates[0].not_valid_after_utc - CA_LIFE
+    if created - datetime.now(UTC) > BACKDATE:
         _log.warning(
             "the CA was made in the future: a clock was ahead then, or this one is behind now",
-            made=f"{made:%F %T} UTC",
+            made=f"{created:%F %T} UTC",
             hint="if this machine's clock is wrong, set it; otherwise the CA is valid as it is",
         )
     return authority
@@ -182,7 +182,7 @@ async def start_core(options: ServerOptions) -> Server:
                 " it; it must be a free port at an address of this machine"
             )
         raise
-    note_start(options, core.raft_address)
+    record_start(options, core.raft_address)
     return core
 
 
@@ -214,9 +214,9 @@ def raise_open_files_limit() -> None:
 
     Each connected worker needs one file descriptor.
     """
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     with contextlib.suppress(ValueError, OSError):  # On failure, keep the old limit.
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit != resource.RLIM_INFINITY and limit < _OPEN_FILES:
         _log.warning(

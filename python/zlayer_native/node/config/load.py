@@ -67,8 +67,8 @@ class Resolved:
         Args:
             problems: the key and message of each problem; at least one.
         """
-        found = [ConfigProblem(path, text) for path, text in problems]
-        return report(found, self._layer, what=self.what)
+        located = [ConfigProblem(path, text) for path, text in problems]
+        return report(located, self._layer, what=self.what)
 
     def advice(self) -> list[Advice]:
         """Return the advice on settings that work now and cause trouble later."""

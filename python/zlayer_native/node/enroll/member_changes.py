@@ -49,7 +49,7 @@ class MemberChanges:
             LabelNotPermitted: the node's token does not allow it.
             InvalidRequest: a label is malformed, or there are too many.
         """
-        node = await self._node(signed, proof.label_change(new, unset), proof.LABELS)
+        node = await self._authenticate(signed, proof.label_change(new, unset), proof.LABELS)
         token = self._token(node, instead="zlayerd node label")
         check_labels(new, token)
         for key in unset:
@@ -57,20 +57,22 @@ class MemberChanges:
                 raise label_not_permitted(key, "the join token fixes its value")
             if key not in token["labels_allowed"]:
                 raise label_not_permitted(key, "the token does not allow changing it")
-        await self._as_node(node).label(node["id"], new, unset)
+        await self._operations_as(node).label(node["id"], new, unset)
         kept = {key: value for key, value in node["labels"].items() if key not in unset}
         return node["id"], {**kept, **new}
 
     async def change_name(self, signed: SignedBy, name: str) -> int:
         """Rename the node and return its id. Raises as `change_labels`."""
-        node = await self._node(signed, name.encode(), proof.NAME)
+        node = await self._authenticate(signed, name.encode(), proof.NAME)
         self._token(node, instead="zlayerd node rename")
         if not is_name(name):
             raise InvalidRequest(f"name: expected {NAME_EXPECTED}", code="invalid")
-        await self._as_node(node).rename(node["id"], name)
+        await self._operations_as(node).rename(node["id"], name)
         return int(node["id"])
 
-    async def _node(self, signed: SignedBy, content: bytes, domain: bytes) -> dict[str, Any]:
+    async def _authenticate(
+        self, signed: SignedBy, content: bytes, domain: bytes
+    ) -> dict[str, Any]:
         """Return the node whose worker has signed the content."""
         worker = self._proofs.check(
             signed.certificate, content, signed.nonce, signed.signature, domain
@@ -95,5 +97,5 @@ class MemberChanges:
             )
         return token
 
-    def _as_node(self, node: dict[str, Any]) -> NodeOperations:
+    def _operations_as(self, node: dict[str, Any]) -> NodeOperations:
         return NodeOperations(self._state, f"node {node['id']}")

@@ -18,7 +18,7 @@ from zlayer_native.node.identity.certificate import parse_pem
 from zlayer_native.node.identity.keys import load_key
 from zlayer_native.node.identity.store import Identity
 
-_Answer = TypeVar("_Answer")
+_Response = TypeVar("_Response")
 
 
 class _Signed(TypedDict):
@@ -57,7 +57,7 @@ async def change_labels(
         return dict((await MemberServiceStub(channel).ChangeLabels(request)).labels)
 
     change = proof.label_change(new, unset)
-    return await _ask(servers, identity, (proof.LABELS, change), send, retry, on_failure)
+    return await _send_signed(servers, identity, (proof.LABELS, change), send, retry, on_failure)
 
 
 async def change_name(
@@ -74,24 +74,24 @@ async def change_name(
         request = member_pb2.ChangeNameRequest(name=name, **signed)
         await MemberServiceStub(channel).ChangeName(request)
 
-    await _ask(servers, identity, (proof.NAME, name.encode()), send, retry, on_failure)
+    await _send_signed(servers, identity, (proof.NAME, name.encode()), send, retry, on_failure)
 
 
-async def _ask(
+async def _send_signed(
     servers: Sequence[str],
     identity: Identity,
     change: tuple[bytes, bytes],
-    send: Callable[[grpc.aio.Channel, _Signed], Awaitable[_Answer]],
+    send: Callable[[grpc.aio.Channel, _Signed], Awaitable[_Response]],
     retry: RetryPolicy | None,
     on_failure: OnFailure,
-) -> _Answer:
+) -> _Response:
     """Sign a change, given as domain and content, and send it to each server until one responds."""
     trust = Trust(identity.cluster_id, identity.ca_pem)
     certificate = profiles.der(parse_pem(identity.cert_pem.encode(), "cert.pem")[0])
     key = load_key(identity.key_pem.encode(), "key.pem")
     domain, content = change
 
-    async def ask(channel: grpc.aio.Channel) -> _Answer:
+    async def attempt(channel: grpc.aio.Channel) -> _Response:
         challenge = await EnrollmentServiceStub(channel).Challenge(
             enrollment_pb2.ChallengeRequest()
         )
@@ -103,6 +103,6 @@ async def _ask(
     return await try_servers(
         [normal_address(server) for server in servers],
         retry or RetryPolicy(),
-        lambda address: call_server(address, trust, ask),
+        lambda address: call_server(address, trust, attempt),
         on_failure,
     )

@@ -116,7 +116,7 @@ def disk_bytes(folder: Path) -> tuple[int, int, int]:
     return usage.total, usage.used, max(usage.free, 1) if usage.total else 0
 
 
-def fingerprint_of(folder: Path) -> MachineOptions:
+def machine_fingerprint(folder: Path) -> MachineOptions:
     """Return the ids that distinguish the node whose identity is in `folder` from a copy."""
     return {
         "machine_id": fingerprint.machine_id(),

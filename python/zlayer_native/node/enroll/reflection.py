@@ -13,7 +13,7 @@ SERVICE_NAME = "grpc.reflection.v1alpha.ServerReflection"
 def handler(names: Sequence[str]) -> grpc.GenericRpcHandler:
     """Return the service for a grpc.aio server; it lists these services and itself."""
 
-    async def answer(requests: AsyncIterator[Any], context: object) -> AsyncIterator[bytes]:
+    async def respond(requests: AsyncIterator[Any], context: object) -> AsyncIterator[bytes]:
         from grpc_reflection.v1alpha import reflection  # type: ignore[import-untyped]  # no stubs
 
         servicer = reflection.aio.ReflectionServicer([*names, SERVICE_NAME])
@@ -21,7 +21,7 @@ def handler(names: Sequence[str]) -> grpc.GenericRpcHandler:
             yield response.SerializeToString()
 
     method: grpc.RpcMethodHandler[Any, bytes] = grpc.stream_stream_rpc_method_handler(
-        answer, request_deserializer=_parse
+        respond, request_deserializer=_parse
     )
     return grpc.method_handlers_generic_handler(SERVICE_NAME, {"ServerReflectionInfo": method})
 

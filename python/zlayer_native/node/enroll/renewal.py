@@ -144,13 +144,13 @@ class CertificateRenewer:
         if datetime.fromtimestamp(self._now(), UTC) <= old.not_after + self._grace:
             return None
         if not line or self._state.feature_level() < _READMIT_LEVEL:
-            way = (
+            advice = (
                 "finish the upgrade of the servers, or raise their cluster.renewal_grace"
                 if line
                 else "start it with a new token, and it comes back as the same node"
             )
             raise EnrollmentError(
-                f"the certificate of node {old.node_id} expired too long ago; {way}",
+                f"the certificate of node {old.node_id} expired too long ago; {advice}",
                 code="FAILED_PRECONDITION",
             )
         role = "client" if self._state.node(old.node_id) is None else "worker"

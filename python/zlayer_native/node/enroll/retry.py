@@ -97,8 +97,8 @@ async def try_servers(
     rotated = [*servers[first:], *servers[:first]]
     rounds = 0
     while True:
-        pause_least_s = 0.0
-        are_wrong = True
+        pause_min_s = 0.0
+        are_all_wrong_servers = True
         is_clock_wrong = False
         for server in rotated:
             try:
@@ -107,18 +107,18 @@ async def try_servers(
             except TimeoutError:
                 text = f"{server}: no answer within {retry.attempt_secs:g} s"
                 error = EnrollmentError(text, code="DEADLINE_EXCEEDED", retryable=True)
-            except EnrollmentError as failed:
-                error = failed
-            is_wrong = isinstance(error, WrongServer)
-            if not error.retryable and not is_wrong:
+            except EnrollmentError as failure:
+                error = failure
+            is_wrong_server = isinstance(error, WrongServer)
+            if not error.retryable and not is_wrong_server:
                 raise error
-            are_wrong = are_wrong and is_wrong
+            are_all_wrong_servers = are_all_wrong_servers and is_wrong_server
             is_clock_wrong = is_clock_wrong or isinstance(error, ClockSkew)
-            pause_least_s = max(pause_least_s, getattr(error, "retry_after_s", 0.0))
-        if are_wrong:
+            pause_min_s = max(pause_min_s, getattr(error, "retry_after_s", 0.0))
+        if are_all_wrong_servers:
             raise error
         longest_s = min(retry.pause_secs_max, retry.pause_secs * 2**rounds)
-        pause_s = pause_least_s + retry.draw() * longest_s
+        pause_s = pause_min_s + retry.draw() * longest_s
         elapsed_s = retry.monotonic() - start_s
         if retry.total_secs is not None and elapsed_s + pause_s > retry.total_secs:
             raise error

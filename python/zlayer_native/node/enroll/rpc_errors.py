@@ -13,7 +13,7 @@ from zlayer_native.node.enroll.retry import ClockSkew, RetryAfter
 from zlayer_native.node.enroll.rpc_status import REASON_KEY, RETRY_AFTER_KEY, printable
 
 #: Codes that are worth a retry when the response has no reason.
-_PASSING_CODES = {
+_TRANSIENT_CODES = {
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.DEADLINE_EXCEEDED,
     grpc.StatusCode.CANCELLED,
@@ -33,7 +33,7 @@ class CallRefused(EnrollmentError):
 
 def error_from_rpc(error: grpc.aio.AioRpcError, address: str) -> EnrollmentError:
     """Return the error for a call that failed at `address`."""
-    metadata = _texts(error.trailing_metadata() or ())
+    metadata = _text_metadata(error.trailing_metadata() or ())
     reason, hint = metadata.get(REASON_KEY, ""), metadata.get(RETRY_AFTER_KEY)
     code = error.code()
     text = f"{address}: {printable(error.details() or code.name)}"
@@ -47,12 +47,12 @@ def error_from_rpc(error: grpc.aio.AioRpcError, address: str) -> EnrollmentError
     if hint is not None and hint.isascii() and hint.isdigit():
         wait_s = min(int(hint) / 1000, _RETRY_AFTER_SECS_MAX)
         return RetryAfter(text, code=code.name, retry_after_s=wait_s)
-    if reason in PASSING or (not reason and code in _PASSING_CODES):
+    if reason in PASSING or (not reason and code in _TRANSIENT_CODES):
         return EnrollmentError(text, code=code.name, retryable=True)
     if reason == Reason.PROOF_REFUSED:
         return ProofRefused(text, code=code.name)
     return CallRefused(text, code=code.name, reason=reason)
 
 
-def _texts(metadata: Iterable[tuple[str, str | bytes]]) -> dict[str, str]:
+def _text_metadata(metadata: Iterable[tuple[str, str | bytes]]) -> dict[str, str]:
     return {key: value for key, value in metadata if isinstance(value, str)}

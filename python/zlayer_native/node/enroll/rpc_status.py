@@ -191,9 +191,9 @@ def status_for(error: BaseException) -> RpcStatus:
             return RpcStatus(_CODE.ABORTED, Reason.NONCE, "the nonce has expired", 1)
         case EnrollmentError(code="FAILED_PRECONDITION"):
             return RpcStatus(_CODE.FAILED_PRECONDITION, Reason.CERTIFICATE_TOO_OLD, str(error))
-    for kind, answer in _FIXED.items():
+    for kind, status in _FIXED.items():
         if type(error) is kind:
-            return answer
+            return status
     return _INTERNAL
 
 

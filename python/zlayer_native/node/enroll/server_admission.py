@@ -120,10 +120,10 @@ class ServerAdmission:
         if not 0 <= request.node_id <= SERVER_ID_MAX:
             raise InvalidRequest(f"node_id: expected 1..{SERVER_ID_MAX}, or 0", code="invalid")
         raft_addr = _address("raft_addr", request.raft_addr)
-        self._check_reach(raft_addr)
+        self._check_reachable(raft_addr)
         return raft_addr, _address("api_addr", request.api_addr)
 
-    def _check_reach(self, raft_addr: str) -> None:
+    def _check_reachable(self, raft_addr: str) -> None:
         """Refuse a mix of loopback addresses and others: such servers can't reach each other."""
         for known in self._raft_addresses():
             if is_loopback(split(known)[0]) and not is_loopback(split(raft_addr)[0]):

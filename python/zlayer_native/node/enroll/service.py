@@ -133,12 +133,12 @@ class EnrollmentService:
             "Challenge": self._handler(pb.ChallengeRequest, self._challenge),
             "Renew": self._handler(pb.RenewRequest, self._renew),
         }
-        of_members = {
+        member_methods = {
             "ChangeLabels": self._handler(member_pb2.ChangeLabelsRequest, self._change_labels),
             "ChangeName": self._handler(member_pb2.ChangeNameRequest, self._change_name),
         }
         old_status = compat.old_status_for
-        of_first_release = {
+        first_release_methods = {
             "Register": self._handler(pb.RegisterRequest, self._register, old_status),
             "JoinServer": self._handler(pb.JoinServerRequest, compat.refuse_server, old_status),
             "Challenge": self._handler(pb.ChallengeRequest, self._challenge, old_status),
@@ -146,16 +146,16 @@ class EnrollmentService:
         }
         return [
             grpc.method_handlers_generic_handler(SERVICE_NAME, methods),
-            grpc.method_handlers_generic_handler(MEMBER_SERVICE_NAME, of_members),
-            grpc.method_handlers_generic_handler(compat.SERVICE_NAME, of_first_release),
+            grpc.method_handlers_generic_handler(MEMBER_SERVICE_NAME, member_methods),
+            grpc.method_handlers_generic_handler(compat.SERVICE_NAME, first_release_methods),
         ]
 
     def metrics(self) -> dict[str, float]:
         """Return counters by name, in the form of the core's own."""
         # Alerts watch this counter, so it is exported from the start; they would miss its first
         # increment otherwise.
-        told = self.counts.keys() | {Reason.IDENTITY_COPIED}
-        refused = {reason: self.counts[reason] for reason in Reason if reason in told}
+        exported = self.counts.keys() | {Reason.IDENTITY_COPIED}
+        refused = {reason: self.counts[reason] for reason in Reason if reason in exported}
         return {
             "enrollments_total": self.counts["register"],
             "server_enrollments_total": self.counts["joinserver"],
@@ -176,9 +176,9 @@ class EnrollmentService:
             except asyncio.CancelledError:
                 raise
             except Exception as error:
-                answer = status_of(error)
-                self._record_refusal(answer, error)
-                await context.abort(answer.code, answer.text, answer.metadata())
+                status = status_of(error)
+                self._record_refusal(status, error)
+                await context.abort(status.code, status.text, status.metadata())
                 raise  # Not reached: abort raises.
             self.counts[kind.DESCRIPTOR.name.removesuffix("Request").lower()] += 1
             return response.SerializeToString()
@@ -288,11 +288,11 @@ class EnrollmentService:
         _log.info("a worker changed its name", node_id=node_id)
         return member_pb2.ChangeNameResponse()
 
-    def _record_refusal(self, answer: RpcStatus, error: Exception) -> None:
-        self.counts[answer.reason] += 1
-        if answer.reason is Reason.INTERNAL:
+    def _record_refusal(self, status: RpcStatus, error: Exception) -> None:
+        self.counts[status.reason] += 1
+        if status.reason is Reason.INTERNAL:
             _log.error("an enrolment call failed", exc_info=error)
-        elif answer.reason is Reason.CANNOT_SIGN:
+        elif status.reason is Reason.CANNOT_SIGN:
             _log.error("can't sign certificates", why=str(error))
         elif isinstance(error, IdentityCopied):
             # Bypasses `_log_rate`, which other callers can exhaust. Renewals have a per-node rate
@@ -304,7 +304,7 @@ class EnrollmentService:
             )
         elif not self._log_rate.take(self._monotonic()):
             reason = printable(str(error.__cause__ or error))
-            _log.info("an enrolment call was refused", reason=answer.reason, why=reason)
+            _log.info("an enrolment call was refused", reason=status.reason, why=reason)
 
 
 def _check_tls(context: Context) -> None:

@@ -38,8 +38,8 @@ class TokenValidator:
             TokenInvalid: the token does not admit a machine of one of these roles.
             IdentityError: this server's clock is behind.
         """
-        token, is_first = self._authority.token_signer.verify_with_format(line, self._now())
-        if is_first:
+        token, is_first_format = self._authority.token_signer.verify_with_format(line, self._now())
+        if is_first_format:
             await compat.check_token(self._state, token.jti)
         record = await self._record(token)
         if record["revoked"]:

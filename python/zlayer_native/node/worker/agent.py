@@ -167,13 +167,13 @@ class Agent:
             on_wait=on_wait,
             load=load_identity,
         )
-        self._renewer = CertificateRenewer(self._renew, self._use, self._timing)
+        self._renewer = CertificateRenewer(self._renew, self._use_identity, self._timing)
         self._monitor = SessionMonitor(
             settings.identity_dir,
             on_change,
             self._server_list.save,
             self._wake_runner,
-            self._take_request,
+            self._pass_request_to_runner,
             self._renewer.hurry,
         )
         self._guard_folder = GuardFolder(settings.data_dir)
@@ -183,7 +183,7 @@ class Agent:
         self._network = NetworkOffer()
         self._keeps_replicas = False
         self._has_crashed = False
-        self._hurries = False
+        self._skips_handover = False
         self._on_change = on_change
         self._session: SessionLike | None = None
         self._left_by_thread = False
@@ -224,18 +224,18 @@ class Agent:
                 exits.push_async_callback(end_threads)
             if self._uses_guard and not self._guard_folder.claim():
                 self._settings = replace(self._settings, services=None)
-            self.member = await self._enrol_and_test()
+            self.member = await self._enrol_and_test_containers()
             if self._uses_guard and self.member.is_new:
                 await self._guard_folder.end_former_replicas()
             identity = self.member.identity
             sampler = ResourceSampler(self._settings.data_dir)
-            use = sampler.sample()
+            usage = sampler.sample()
             if self._settings.services is not None:
                 self._gpus = await find_gpus()
                 await self._find_network(identity.node_id, self._settings.services)
             session = self._session = self._start_session(self._options(identity))
             exits.callback(session.stop)
-            set_resources(session, use)  # Before connecting, so that the first report has them.
+            set_resources(session, usage)  # Before connecting, so that the first report has them.
             try:
                 self.enrolled.set()
                 self._on_change()
@@ -252,18 +252,20 @@ class Agent:
                         self._runner = self._new_runner(session, identity.node_id, services)
                         group.create_task(self._runner.run())
             except BaseExceptionGroup as errors:
-                self._has_crashed = self._is_crash(_first(errors), session)
-                raise _first(errors) from None
+                self._has_crashed = self._is_crash(_first_error(errors), session)
+                raise _first_error(errors) from None
             finally:
                 await self._stop_services(session)
                 await self._leave(session)
 
     def _is_crash(self, error: BaseException, session: SessionLike) -> bool:
         """Whether to treat an error like a kill, and leave the replicas to the next process."""
-        is_meant = isinstance(error, WorkerRemoved | IdentityInUse | ForkedProcess)
-        return self._uses_guard and not (is_meant or self._left_by_thread or _is_refused(session))
+        is_expected = isinstance(error, WorkerRemoved | IdentityInUse | ForkedProcess)
+        return self._uses_guard and not (
+            is_expected or self._left_by_thread or _is_refused(session)
+        )
 
-    async def _enrol_and_test(self) -> Membership:
+    async def _enrol_and_test_containers(self) -> Membership:
         """Enrol, and test container support concurrently so that the test adds no time."""
         if not self._uses_guard:
             return await self._enroller.ensure_member(self._timing.now())
@@ -305,7 +307,7 @@ class Agent:
         if self._runner is not None:
             self._runner.wake()
 
-    def _take_request(self, request: SessionEvent) -> None:
+    def _pass_request_to_runner(self, request: SessionEvent) -> None:
         if self._runner is not None:
             self._runner.take(request)
 
@@ -319,7 +321,7 @@ class Agent:
 
     def hurry(self) -> None:
         """Stop the replicas immediately at shutdown, without waiting for them to be moved."""
-        self._hurries = True
+        self._skips_handover = True
 
     async def _stop_services(self, session: SessionLike) -> None:
         services = self._settings.services
@@ -327,7 +329,7 @@ class Agent:
         if self._runner is None or services is None:
             return
         # A removed node's replicas are no longer wanted, so there is no handover to wait for.
-        secs = 0.0 if self._hurries or _is_refused(session) else services.stop_secs
+        secs = 0.0 if self._skips_handover or _is_refused(session) else services.stop_secs
         try:
             if self._has_crashed:
                 _log.warning("this worker has failed; its replicas keep running")
@@ -352,7 +354,7 @@ class Agent:
             "ca_pem": identity.ca_pem,
             "incarnation": SystemRandom().getrandbits(63) | 1,
             "version": BUILD,
-            "machine": machine.fingerprint_of(self._settings.identity_dir),
+            "machine": machine.machine_fingerprint(self._settings.identity_dir),
             "inventory": None
             if services is None
             else machine.inventory(
@@ -381,7 +383,7 @@ class Agent:
         else:
             await self._enroller.change_name(identity)
 
-    def _use(self, identity: Identity) -> None:
+    def _use_identity(self, identity: Identity) -> None:
         """Pass a new certificate to the session, which stays connected."""
         if self._session is not None:
             self._session.set_identity(identity.cert_pem, identity.key_pem, identity.ca_pem)
@@ -456,8 +458,10 @@ class Agent:
         )
 
 
-def _log_goodbye(heard: bool) -> None:
-    _log.info("left" if heard else "stopped; the cluster may not know that this worker has left")
+def _log_goodbye(is_acknowledged: bool) -> None:
+    _log.info(
+        "left" if is_acknowledged else "stopped; the cluster may not know that this worker has left"
+    )
 
 
 def _is_refused(session: SessionLike) -> bool:
@@ -465,7 +469,7 @@ def _is_refused(session: SessionLike) -> bool:
     return session.state()["state"] in (Phase.REMOVED.value, Phase.REFUSED.value)
 
 
-def _first(errors: BaseExceptionGroup) -> BaseException:
+def _first_error(errors: BaseExceptionGroup) -> BaseException:
     """Return the error that ended a task group; the other tasks were only cancelled."""
     first = errors.exceptions[0]
-    return _first(first) if isinstance(first, BaseExceptionGroup) else first
+    return _first_error(first) if isinstance(first, BaseExceptionGroup) else first

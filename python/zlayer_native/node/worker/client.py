@@ -83,11 +83,14 @@ class Client(ClusterAccess):
         data_dir: Path | str | None = None,
         enrol_timeout: float | None = 60.0,
     ) -> None:
-        self._own: Core | None = None
+        self._owned_core: Core | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._replica_folder: Path | None = None
         if servers is None:
-            if any(one is not None for one in (token_file, token, name, identity_dir, data_dir)):
+            if any(
+                argument is not None
+                for argument in (token_file, token, name, identity_dir, data_dir)
+            ):
                 raise ConfigError("a Client with a token, a name or a folder also needs `servers`")
             self._replica_folder = identity_folder()
             return
@@ -125,15 +128,17 @@ class Client(ClusterAccess):
             TokenInvalid: the token is malformed, or is not for clients.
             EnrollmentError: the cluster did not admit this client, or not in time.
         """
-        if self._own is not None:
+        if self._owned_core is not None:
             raise ZLayerError("the client is already running")
         if self._replica_folder is None:
             await self._start_enrolled()
             return
-        found = read_identity(self._replica_folder)
-        core = self._own = ReplicaClient.of(found)
-        super().__init__(core, found.node_id, LockLifetime(core, found.node_id, found.fence))
-        self._tasks = [spawn(core.follow(self._replica_folder, found), "zlayer-client-identity")]
+        identity = read_identity(self._replica_folder)
+        core = self._owned_core = ReplicaClient.of(identity)
+        super().__init__(
+            core, identity.node_id, LockLifetime(core, identity.node_id, identity.fence)
+        )
+        self._tasks = [spawn(core.follow(self._replica_folder, identity), "zlayer-client-identity")]
 
     async def _start_enrolled(self) -> None:
         settings = self._settings
@@ -146,11 +151,11 @@ class Client(ClusterAccess):
             secs=settings.enrol_secs,
         )
         timing = Timing()
-        async with _alone(folder, settings.enrol_secs):
+        async with _exclusive_access(folder, settings.enrol_secs):
             identity = (await enroller.ensure_member(timing.now())).identity
             enroller.note_name(identity)
         server_list = ServerList(folder)
-        core = self._own = Core.start(
+        core = self._owned_core = Core.start(
             {
                 "cluster_id": identity.cluster_id,
                 "servers": list(settings.servers),
@@ -164,11 +169,11 @@ class Client(ClusterAccess):
         super().__init__(core, identity.node_id, LockLifetime(core, identity.node_id))
 
         async def renew() -> Identity:
-            async with _alone(folder, None):
+            async with _exclusive_access(folder, None):
                 # Another process with this identity may have renewed it.
-                found = IdentityStore(folder).load()
-                if found is not None and found.not_after > current[0].not_after:
-                    return found
+                stored = IdentityStore(folder).load()
+                if stored is not None and stored.not_after > current[0].not_after:
+                    return stored
                 return await enroller.renew(_RENEW_SECS)
 
         def use(new: Identity) -> None:
@@ -181,9 +186,9 @@ class Client(ClusterAccess):
                 await asyncio.sleep(_FOLLOW_SECS)
                 with contextlib.suppress(IdentityError):  # `renew` reports such errors.
                     # Not `load`, which would rename the files that a renewal is about to rename.
-                    found = await asyncio.to_thread(IdentityStore(folder).peek)
-                    if found is not None and found.not_after > current[0].not_after:
-                        use(found)
+                    stored = await asyncio.to_thread(IdentityStore(folder).peek)
+                    if stored is not None and stored.not_after > current[0].not_after:
+                        use(stored)
 
         current = [identity]
         renewer = CertificateRenewer(renew, use, timing)
@@ -191,12 +196,12 @@ class Client(ClusterAccess):
             spawn(follow(), "zlayer-client-identity"),
             spawn(_keep_renewing(renewer, identity), "zlayer-client-renewal"),
             spawn(_renew_when_asked(core, renewer), "zlayer-client-rotation"),
-            spawn(_keep_servers(core, server_list), "zlayer-client-servers"),
+            spawn(_save_server_lists(core, server_list), "zlayer-client-servers"),
         ]
 
     async def close(self) -> None:
         """Close the client; its locks expire after their TTL. Does nothing in a forked child."""
-        core, self._own = self._own, None
+        core, self._owned_core = self._owned_core, None
         tasks, self._tasks = self._tasks, []
         if core is not None and core.is_inherited:
             return
@@ -229,7 +234,7 @@ async def _renew_when_asked(core: Core, renewer: CertificateRenewer) -> None:
         renewer.hurry(await core.next_renewal())
 
 
-async def _keep_servers(core: Core, server_list: ServerList) -> None:
+async def _save_server_lists(core: Core, server_list: ServerList) -> None:
     """Save the server list that the cluster sends, for the next start."""
     known = server_list.read()
     while True:
@@ -238,19 +243,19 @@ async def _keep_servers(core: Core, server_list: ServerList) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _alone(folder: Path, secs: float | None) -> AsyncIterator[None]:
+async def _exclusive_access(folder: Path, secs: float | None) -> AsyncIterator[None]:
     """Lock the folder, so that no other process enrols or renews with it meanwhile.
 
     Raises:
         FolderInUse: another process held the lock for `secs` seconds, or runs a worker with this
             folder. With `secs` None, the wait has no limit.
     """
-    give_up = None if secs is None else time.monotonic() + secs
+    deadline = None if secs is None else time.monotonic() + secs
     while True:
         try:
             lock = InstanceLock(folder)
         except FolderInUse:
-            if give_up is not None and time.monotonic() >= give_up:
+            if deadline is not None and time.monotonic() >= deadline:
                 raise
             await asyncio.sleep(_LOCK_RETRY_SECS)
         else:

@@ -28,18 +28,18 @@ class WorkerLock(ProcessBound):
         self, worker: WorkerCoordination, name: str, ttl: Duration, wait: Duration | None
     ) -> None:
         self._worker = worker
-        self._wanted = (name, ttl, wait)
+        self._arguments = (name, ttl, wait)
         self._blocking: blocking.Lock | None = None
         self._lock: Lock | None = None
 
     def _describe(self) -> str:
-        used = self._blocking or self._lock
-        return f"{self._wanted[0]!r} not held" if used is None else used._describe()
+        lock = self._blocking or self._lock
+        return f"{self._arguments[0]!r} not held" if lock is None else lock._describe()
 
     def __enter__(self) -> blocking.Lock:
         """Acquire the lock, blocking the caller. Raises as `Lock.__aenter__`."""
         if self._blocking is None:  # Reuse one object, so that nested use is detected.
-            self._blocking = self._worker.in_threads().lock(*self._wanted)
+            self._blocking = self._worker.in_threads().lock(*self._arguments)
         return self._blocking.__enter__()
 
     def __exit__(self, *outcome: Any) -> None:
@@ -54,7 +54,7 @@ class WorkerLock(ProcessBound):
     async def __aenter__(self) -> Lock:
         """Acquire the lock; its loss cancels the body. Raises as `Lock.__aenter__`."""
         if self._lock is None:
-            self._lock = self._worker.client().lock(*self._wanted)
+            self._lock = self._worker.client().lock(*self._arguments)
         return await self._lock.__aenter__()
 
     async def __aexit__(self, *outcome: Any) -> None:

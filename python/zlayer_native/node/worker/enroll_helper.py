@@ -27,18 +27,18 @@ def main() -> NoReturn:
     """Handle the request on standard input."""
     request = json.loads(sys.stdin.readline())
     # Redirect other output to standard error, so that it can't mix with the responses.
-    answers = os.dup(1)
+    responses = os.dup(1)
     os.dup2(2, 1)
     threading.Thread(target=_exit_with_parent, daemon=True).start()
     forbid_core_dumps()
 
-    def report(answer: dict[str, Any]) -> None:
-        content = json.dumps(answer).encode() + b"\n"
+    def report(response: dict[str, Any]) -> None:
+        content = json.dumps(response).encode() + b"\n"
         while content:
-            content = content[os.write(answers, content) :]
+            content = content[os.write(responses, content) :]
 
     try:
-        work = _WORK[request["verb"]](
+        work = _HANDLERS[request["verb"]](
             request, lambda error: report({"failed": encode_error(error)})
         )
         report({"done": asyncio.run(work)})
@@ -116,7 +116,7 @@ async def _change_name(request: dict[str, Any], on_failure: OnFailure) -> dict[s
     return {}
 
 
-_WORK: dict[str, Callable[[dict[str, Any], OnFailure], Coroutine[Any, Any, dict[str, Any]]]] = {
+_HANDLERS: dict[str, Callable[[dict[str, Any], OnFailure], Coroutine[Any, Any, dict[str, Any]]]] = {
     "load": _load,
     "enrol": _enrol,
     "renew": _renew,

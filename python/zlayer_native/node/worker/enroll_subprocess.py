@@ -55,28 +55,28 @@ async def run_enroll_subprocess(
         ZLayerError: the error of the subprocess; or it could not be started, or gave no answer.
     """
     child = _start()
-    is_answered = False
+    has_responded = False
     try:
-        answers = _Pipe(cast("IO[bytes]", child.stdout), _OUTPUT_BYTES_MAX)
+        responses = _Pipe(cast("IO[bytes]", child.stdout), _OUTPUT_BYTES_MAX)
         stderr = _Pipe(cast("IO[bytes]", child.stderr), _ERRORS_BYTES_MAX)
         try:
             _send(child, request)
-            while (line := await answers.line()) is not None:
-                answer = json.loads(line)
-                if "failed" in answer:
-                    on_failure(decode_error(answer["failed"]))
+            while (line := await responses.line()) is not None:
+                response = json.loads(line)
+                if "failed" in response:
+                    on_failure(decode_error(response["failed"]))
                     continue
-                is_answered = True
-                if "error" in answer:
-                    raise decode_error(answer["error"])
-                done: dict[str, Any] = answer["done"]
+                has_responded = True
+                if "error" in response:
+                    raise decode_error(response["error"])
+                done: dict[str, Any] = response["done"]
                 return done
-            last_line, is_answered = await stderr.last_line(), True
+            last_line, has_responded = await stderr.last_line(), True
         finally:
-            answers.close()
+            responses.close()
             stderr.close()
     finally:
-        code = await _end(child, _EXIT_SECS if is_answered else 0.0)
+        code = await _stop_child(child, _EXIT_SECS if has_responded else 0.0)
     raise ZLayerError(f"the enrolment helper ended without an answer ({code}): {last_line}")
 
 
@@ -112,7 +112,7 @@ def _send(child: subprocess.Popen[bytes], request: Mapping[str, Any]) -> None:
         stdin.flush()
 
 
-async def _end(child: subprocess.Popen[bytes], exit_secs: float) -> str:
+async def _stop_child(child: subprocess.Popen[bytes], exit_secs: float) -> str:
     """Give the child `exit_secs` to exit, then kill it; return its exit status as text."""
     for pipe in (child.stdin, child.stdout, child.stderr):
         with contextlib.suppress(BrokenPipeError):

@@ -68,7 +68,7 @@ class Enroller:
         load: LoadIdentity | None = None,
     ) -> None:
         self._store = store
-        self._load = load or self._load_here
+        self._load = load or self._load_in_process
         self._registrar = registrar
         self._token = token
         self._machine = machine
@@ -86,17 +86,17 @@ class Enroller:
             EnrollmentError: no server admitted it; `retryable` says whether to try again.
         """
         identity = await self._load()
-        asked: dict[str, str] = dict(self._machine["labels"])
+        requested: dict[str, str] = dict(self._machine["labels"])
         if identity is None:
-            return await self._enrol(asked)
+            return await self._enrol(requested)
         if now >= identity.not_after:
             _log.info("the certificate has expired", at=f"{identity.not_after:%F %T} UTC")
             identity = await self.renew(self._secs)
-        _, labels = self._kept_labels(asked)
+        _, labels = self._saved_labels(requested)
         _log.info("this machine is a member", node_id=identity.node_id, labels=labels)
         return Membership(identity, labels)
 
-    async def _enrol(self, asked: Mapping[str, str]) -> Membership:
+    async def _enrol(self, requested: Mapping[str, str]) -> Membership:
         token = self._token.read(self._store.folder)
         _log.info("enrolling")
         if reason := why_passing(self._store.folder):
@@ -118,7 +118,7 @@ class Enroller:
                 _log.info("the token file has changed: trying the new token", why=str(error))
                 token = newer
         # Written after the identity: without this file the requested labels are assumed.
-        self._keep(self._machine["name"], asked, granted)
+        self._save_request(self._machine["name"], requested, granted)
         identity = await self._load_new()
         _log.info("enrolled", node_id=identity.node_id, labels=granted)
         return Membership(identity, granted, is_new=True)
@@ -144,10 +144,10 @@ class Enroller:
                 if not error.retryable:
                     error.add_note(advice_to_enroll_anew(self._store.folder))
                 raise
-            await self._come_back(error, secs, on_failure)
+            await self._readmit(error, secs, on_failure)
         return await self._load_new()
 
-    async def _come_back(
+    async def _readmit(
         self, too_old: EnrollmentError, secs: float | None, on_failure: FailureCallback
     ) -> None:
         """Renew a long-expired certificate with the token; on failure, raise `too_old`."""
@@ -166,7 +166,7 @@ class Enroller:
         )
         raise too_old
 
-    async def _load_here(self) -> Identity | None:
+    async def _load_in_process(self) -> Identity | None:
         return self._store.load()
 
     async def _load_new(self) -> Identity:
@@ -185,27 +185,27 @@ class Enroller:
         Returns:
             All labels of the node, or None if nothing was changed.
         """
-        asked: dict[str, str] = dict(self._machine["labels"])
-        before, granted = self._kept_labels(asked)
+        requested: dict[str, str] = dict(self._machine["labels"])
+        before, granted = self._saved_labels(requested)
         is_inherited = self._are_labels_inherited()
-        if is_inherited and not asked:
+        if is_inherited and not requested:
             return None
-        new = {key: value for key, value in asked.items() if before.get(key) != value}
-        unset = [key for key in before if key not in asked]
+        new = {key: value for key, value in requested.items() if before.get(key) != value}
+        unset = [key for key in before if key not in requested]
         if not (new or unset):
             if is_inherited:
                 with contextlib.suppress(IdentityError):  # A full disk must not stop the worker.
-                    self._keep(self._kept_name(), asked, granted)
+                    self._save_request(self._saved_name(), requested, granted)
             return None
         on_failure = _log_failures("no server has changed this machine's labels yet")
         try:
             labels = await self._registrar.change_labels(identity, new, unset, on_failure)
-            self._keep(self._kept_name(), asked, labels)
+            self._save_request(self._saved_name(), requested, labels)
         except ZLayerError as error:
             _log.error(
                 "this machine keeps its labels, which differ from the configured ones: an "
                 "operator can set them with `zlayerd node label NODE KEY=VALUE`",
-                configured=asked,
+                configured=requested,
                 why=str(error),
             )
             return None
@@ -217,7 +217,7 @@ class Enroller:
 
         Otherwise a name set by an operator is kept. A refusal is logged at each start.
         """
-        name, before = self._machine["name"], self._kept_name()
+        name, before = self._machine["name"], self._saved_name()
         if not name or name == before:
             return
         on_failure = _log_failures("no server has changed this machine's name yet")
@@ -231,7 +231,7 @@ class Enroller:
             )
             return
         _log.info("the name has changed", before=before, now=name)
-        self._keep_name(name)
+        self._save_name(name)
 
     def note_name(self, identity: Identity) -> None:
         """Warn, once per change, that a new name is not applied to the node.
@@ -239,7 +239,7 @@ class Enroller:
         Used for host names, which a container may change at each start, and for clients, where
         processes with different names may share an identity.
         """
-        name, before = self._machine["name"], self._kept_name()
+        name, before = self._machine["name"], self._saved_name()
         if not name or name == before:
             return
         if before is not None:
@@ -249,57 +249,57 @@ class Enroller:
                 before=before,
                 command=f"zlayerd node rename {identity.node_id} {name}",
             )
-        self._keep_name(name)
+        self._save_name(name)
 
-    def _keep_name(self, name: str) -> None:
+    def _save_name(self, name: str) -> None:
         with contextlib.suppress(IdentityError):  # A full disk must not stop the worker.
-            asked, granted = self._kept_labels(dict(self._machine["labels"]))
-            self._keep(name, asked, granted, inherited=self._are_labels_inherited())
+            requested, granted = self._saved_labels(dict(self._machine["labels"]))
+            self._save_request(name, requested, granted, inherited=self._are_labels_inherited())
 
-    def _keep(
+    def _save_request(
         self,
         name: str | None,
-        asked: Mapping[str, str],
+        requested: Mapping[str, str],
         granted: Mapping[str, str],
         *,
         inherited: bool = False,
     ) -> None:
-        kept: dict[str, Any] = {"name": name, "asked": dict(asked), "granted": dict(granted)}
+        stored: dict[str, Any] = {"name": name, "asked": dict(requested), "granted": dict(granted)}
         if inherited:
-            kept["inherited"] = True
-        files.write_private(self._store.folder / _LABELS, json.dumps(kept).encode())
+            stored["inherited"] = True
+        files.write_private(self._store.folder / _LABELS, json.dumps(stored).encode())
 
     def _are_labels_inherited(self) -> bool:
         """Whether the labels that were requested last are those that release 2d6d296 stored."""
         with contextlib.suppress(IdentityError, ValueError, TypeError):
-            kept = json.loads(files.read_private(self._store.folder / _LABELS))
-            return "name" not in kept or "inherited" in kept  # That release stored no name.
+            stored = json.loads(files.read_private(self._store.folder / _LABELS))
+            return "name" not in stored or "inherited" in stored  # That release stored no name.
         return False
 
-    def _kept_name(self) -> str | None:
+    def _saved_name(self) -> str | None:
         """Return the name that was requested last; None where the file is missing or damaged."""
         with contextlib.suppress(IdentityError, ValueError, KeyError, TypeError):
             name: str | None = json.loads(files.read_private(self._store.folder / _LABELS))["name"]
             return name
         return None
 
-    def _kept_labels(self, asked: dict[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+    def _saved_labels(self, requested: dict[str, str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the labels that were requested last, and those that the cluster granted then.
 
         If the file is missing or damaged, both default to the current request.
         """
         with contextlib.suppress(IdentityError, ValueError, KeyError, TypeError):
-            kept = json.loads(files.read_private(self._store.folder / _LABELS))
-            return dict(kept["asked"]), dict(kept["granted"])
-        return asked, asked
+            stored = json.loads(files.read_private(self._store.folder / _LABELS))
+            return dict(stored["asked"]), dict(stored["granted"])
+        return requested, requested
 
 
-def _log_failures(message: str, tell: FailureCallback = lambda _: None) -> FailureCallback:
-    """Return a callback that passes each error to `tell` and logs it, throttling repeats."""
+def _log_failures(message: str, notify: FailureCallback = lambda _: None) -> FailureCallback:
+    """Return a callback that passes each error to `notify` and logs it, throttling repeats."""
     repeats = RepeatFilter()
 
     def on_failure(error: ZLayerError) -> None:
-        tell(error)
+        notify(error)
         suppressed = repeats.due(str(error))
         if suppressed is not None:
             _log.warning(message, why=str(error), repeats=suppressed)
@@ -307,15 +307,15 @@ def _log_failures(message: str, tell: FailureCallback = lambda _: None) -> Failu
     return on_failure
 
 
-def removed_error(folder: Path, why: str) -> WorkerRemoved:
+def removed_error(folder: Path, reason: str) -> WorkerRemoved:
     """Return the error for a removed node, with advice."""
-    return WorkerRemoved(f"{why.rstrip('.')}. {advice_to_enroll_anew(folder)}")
+    return WorkerRemoved(f"{reason.rstrip('.')}. {advice_to_enroll_anew(folder)}")
 
 
-def in_use_error(folder: Path, why: str) -> IdentityInUse:
+def in_use_error(folder: Path, reason: str) -> IdentityInUse:
     """Return the error for a node whose session another process has taken over, with advice."""
     return IdentityInUse(
-        f"{why.rstrip('.')}: another process has the identity in {folder}, or a copy of it."
+        f"{reason.rstrip('.')}: another process has the identity in {folder}, or a copy of it."
         " This one stops, and does not take the session back. If this machine is the copy, set its"
         " data folder aside, and enrol it with a new token"
     )

@@ -91,9 +91,9 @@ def _lock(path: Path, resource: Resource) -> int:
 
 
 def _holder(descriptor: int) -> str:
-    asked = struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+    query = struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
     with contextlib.suppress(OSError):
-        kind, _, _, _, pid = struct.unpack(_FLOCK, fcntl.fcntl(descriptor, fcntl.F_GETLK, asked))
+        kind, _, _, _, pid = struct.unpack(_FLOCK, fcntl.fcntl(descriptor, fcntl.F_GETLK, query))
         if kind != fcntl.F_UNLCK and pid > 0:
             return f"process {pid}"
     return "another process"

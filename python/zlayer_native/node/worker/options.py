@@ -70,7 +70,7 @@ def settings_of(
     )
 
 
-def advertised(address: str | None) -> str | None:
+def parse_advertise(address: str | None) -> str | None:
     """Return a worker's advertised address in normal form.
 
     Raises:
@@ -90,13 +90,13 @@ def _servers(servers: Sequence[str], problems: list[str]) -> tuple[str, ...]:
         return ()
     if not servers:
         problems.append(f"servers: the list is empty; expected {EXPECTED_SERVER}")
-    found: list[str] = []
+    addresses: list[str] = []
     for server in servers:
         try:
-            found.append(parse_server(server))
+            addresses.append(parse_server(server))
         except ValueError as error:
             problems.append(f"servers: {server!r}: {error}: expected {EXPECTED_SERVER}")
-    return tuple(dict.fromkeys(found))
+    return tuple(dict.fromkeys(addresses))
 
 
 def _check_labels(labels: Mapping[str, str], problems: list[str]) -> None:

@@ -26,7 +26,7 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import start
 
 #: Longest single sleep in seconds, so that a resume or a corrected clock is noticed soon.
-_LOOK_SECS = 60.0
+_SLEEP_SECS_MAX = 60.0
 #: An overdue renewal is delayed at random by up to this many seconds, or this share of the
 #: remaining lifetime if that is less.
 _LATE_SPREAD_SECS, _LATE_SHARE = 15.0, 0.05
@@ -82,14 +82,14 @@ class CertificateRenewer:
         self._use = use
         self._timing = timing or Timing()
         #: Monotonic time of a renewal requested with `hurry`, in seconds.
-        self._asked_s = math.inf
-        self._asked = asyncio.Event()
+        self._requested_at_s = math.inf
+        self._requested = asyncio.Event()
 
     def hurry(self, within_s: float) -> None:
         """Renew at a random time within `within_s` seconds, unless a renewal is due earlier."""
         at_s = self._timing.monotonic() + within_s * self._timing.draw()
-        self._asked_s = min(self._asked_s, at_s)
-        self._asked.set()
+        self._requested_at_s = min(self._requested_at_s, at_s)
+        self._requested.set()
 
     async def run(self, identity: Identity) -> None:
         """Renew for ever, beginning with `identity`.
@@ -102,7 +102,7 @@ class CertificateRenewer:
         failures = 0
         while True:
             await self._wait_until_due(plan)
-            self._asked_s = math.inf
+            self._requested_at_s = math.inf
             try:
                 identity = await self._renew()
                 self._use(identity)
@@ -150,8 +150,8 @@ class CertificateRenewer:
 
     def _backoff_s(self, identity: Identity, failures: int) -> float:
         life_s = (identity.not_after - identity.not_before).total_seconds()
-        first_s = _within(life_s * _BACKOFF_SHARE, _BACKOFF_SECS)
-        longest_s = _within(life_s * _BACKOFF_SHARE_MAX, _BACKOFF_SECS_MAX)
+        first_s = _clamp(life_s * _BACKOFF_SHARE, _BACKOFF_SECS)
+        longest_s = _clamp(life_s * _BACKOFF_SHARE_MAX, _BACKOFF_SECS_MAX)
         pause_s = min(longest_s, first_s * 2 ** min(failures, 16))
         return float(pause_s * (0.5 + 0.5 * self._timing.draw()))
 
@@ -163,24 +163,24 @@ class CertificateRenewer:
 
     async def _wait_until_due(self, plan: _Plan) -> None:
         while left_s := self._left_s(plan):
-            self._asked.clear()
-            sleeping = start(self._sleep(min(left_s, _LOOK_SECS)))
-            asked = start(self._asked.wait())
+            self._requested.clear()
+            sleeping = start(self._sleep(min(left_s, _SLEEP_SECS_MAX)))
+            requested = start(self._requested.wait())
             try:
-                await asyncio.wait((sleeping, asked), return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait((sleeping, requested), return_when=asyncio.FIRST_COMPLETED)
                 if sleeping.done():
                     await sleeping
             finally:
                 sleeping.cancel()
-                asked.cancel()
+                requested.cancel()
 
     async def _sleep(self, seconds: float) -> None:
         await self._timing.sleep(seconds)
 
     def _left_s(self, plan: _Plan) -> float:
         monotonic_s = self._timing.monotonic()
-        asked_s = max(0.0, self._asked_s - monotonic_s)
-        return min(asked_s, plan.left_s(self._timing.now(), monotonic_s))
+        requested_in_s = max(0.0, self._requested_at_s - monotonic_s)
+        return min(requested_in_s, plan.left_s(self._timing.now(), monotonic_s))
 
 
 @dataclass(frozen=True)
@@ -210,5 +210,5 @@ class _Plan:
         return max(0.0, left_s)
 
 
-def _within(value: float, bounds: tuple[float, float]) -> float:
+def _clamp(value: float, bounds: tuple[float, float]) -> float:
     return max(bounds[0], min(bounds[1], value))

@@ -60,10 +60,12 @@ def read_identity(folder: Path) -> ReplicaIdentity:
         IdentityError: it is gone, belongs to another user, or is damaged.
     """
     try:
-        found = json.loads((folder / IDENTITY_FILE).read_bytes())
+        document = json.loads((folder / IDENTITY_FILE).read_bytes())
         servers = json.loads((folder / SERVERS_FILE).read_bytes())["servers"]
-        pems = (found["certificate_pem"], found["key_pem"], found["ca_pem"])
-        return ReplicaIdentity(found["cluster_id"], found["node_id"], found["fence"], pems, servers)
+        pems = (document["certificate_pem"], document["key_pem"], document["ca_pem"])
+        return ReplicaIdentity(
+            document["cluster_id"], document["node_id"], document["fence"], pems, servers
+        )
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise IdentityError(
             f"{folder}: can't read the replica's identity ({error}): only the replica's user can"
@@ -96,37 +98,37 @@ class ReplicaClient(Client):
             await asyncio.sleep(_FOLLOW_SECS)
             # The folder is removed with the replica; calls then get the cluster's refusal.
             with contextlib.suppress(ZLayerError):
-                found = read_identity(folder)
-                if found.servers != current.servers:
-                    self.set_servers(found.servers)
-                if found.pems != current.pems:
-                    self.set_identity(*found.pems)
-                current = found
+                latest = read_identity(folder)
+                if latest.servers != current.servers:
+                    self.set_servers(latest.servers)
+                if latest.pems != current.pems:
+                    self.set_identity(*latest.pems)
+                current = latest
 
     async def _call(self, send: Callable[[int], None]) -> Any:
-        with _explained():
+        with _replica_errors():
             return await super()._call(send)
 
     async def _await_write(self, writing: Awaitable[_T]) -> _T:
-        with _explained():
+        with _replica_errors():
             return await super()._await_write(writing)
 
     async def acquire_lock(self, wanted: LockRequest) -> LockLease:
         """Acquire a lock; see `Coordination.acquire_lock`."""
-        with _explained():
+        with _replica_errors():
             return await super().acquire_lock(wanted)
 
 
 @contextlib.contextmanager
-def _explained() -> Iterator[None]:
+def _replica_errors() -> Iterator[None]:
     try:
         yield
     except WorkerRemoved:
         raise WorkerRemoved("this replica has ended, so its identity is no longer valid") from None
     except NotGranted as error:
-        if (named := re.search(r"grant (\S+): ", str(error))) is None:
+        if (match := re.search(r"grant (\S+): ", str(error))) is None:
             raise
         raise NotGranted(
-            f"this replica lacks the grant {named[1]}: add it to `allow` in the service file",
+            f"this replica lacks the grant {match[1]}: add it to `allow` in the service file",
             code=error.code,
         ) from None

@@ -16,13 +16,13 @@ from zlayer_native.node.enroll.profile import disk_bytes, usable_cores
 from zlayer_native.system.machine import cgroup
 
 #: Seconds until the second sample. Short, because CPU usage needs two samples.
-_SECOND_SECS = 1.0
+_SECOND_SAMPLE_SECS = 1.0
 #: Seconds between samples, equal to the shortest default TTL. A sample takes about 200 µs.
 _PERIOD_SECS = 10.0
 #: Minimum core-seconds between two samples to compute CPU usage; the kernel counts in hundredths.
 _CORE_SECS_MIN = 0.2
 #: Seconds to wait for a disk reading. A healthy disk responds in about 20 µs.
-_QUICK_SECS = 0.005
+_READ_WAIT_SECS = 0.005
 #: Seconds to wait for the first disk reading, which has no earlier value to fall back on.
 _FIRST_SECS = 1.0
 
@@ -64,7 +64,7 @@ class _BackgroundReading:
     def value(self) -> tuple[int, int]:
         """Return the last figures that were read, 0 before there are any, and read them anew."""
         if self._thread is None or not self._thread.is_alive():
-            secs = _FIRST_SECS if self._thread is None else _QUICK_SECS
+            secs = _FIRST_SECS if self._thread is None else _READ_WAIT_SECS
             self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)
             with contextlib.suppress(RuntimeError):  # A replica may have used up all threads.
                 self._thread.start()
@@ -105,16 +105,16 @@ class ResourceSampler:
         """Return the usage since the last sample, or since the sampler was created."""
         last, self._last = self._last, self._cpu()
         busy_s = self._last[0] - last[0]
-        all_s = self._last[1] - last[1]
+        total_s = self._last[1] - last[1]
         # Counters may step back a little, as idle time does on Linux.
-        share = min(1.0, max(0.0, busy_s / all_s)) if all_s >= _CORE_SECS_MIN else 0.0
+        share = min(1.0, max(0.0, busy_s / total_s)) if total_s >= _CORE_SECS_MIN else 0.0
         return ResourceUsage(round(share * self._cores * 1000), self._memory(), *self._disk.value())
 
     async def report(
         self, sink: ResourceSink, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     ) -> None:
         """Pass samples to `sink` periodically, until cancelled."""
-        await sleep(_SECOND_SECS)
+        await sleep(_SECOND_SAMPLE_SECS)
         while True:
             with contextlib.suppress(OSError):  # Out of descriptors: keep the last sample.
                 set_resources(sink, self.sample())

@@ -37,8 +37,8 @@ class ServerList:
         try:
             if not files.exists(self._path):
                 return []
-            told = json.loads(files.read_private(self._path))["servers"]
-            return [parse_server(server) for server in told[:_SERVERS_MAX]]
+            saved = json.loads(files.read_private(self._path))["servers"]
+            return [parse_server(server) for server in saved[:_SERVERS_MAX]]
         except (IdentityError, ValueError, KeyError, TypeError, AttributeError) as error:
             _log.warning(
                 "the saved list of servers can't be read; the cluster will send it again",

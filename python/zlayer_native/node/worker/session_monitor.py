@@ -12,7 +12,7 @@ from zlayer_native.node.worker.enrollment import advice_to_enroll_anew, in_use_e
 from zlayer_native.system.log import RepeatFilter, get_logger
 
 #: Seconds between two checks of a session that is not connected.
-_LOOK_SECS = 5.0
+_CHECK_SECS = 5.0
 
 #: Part of the session's error when a server does not know this worker's cluster.
 _OTHER_CLUSTER = "is of another cluster"
@@ -100,7 +100,7 @@ class SessionMonitor:
         """
         repeats = repeats or RepeatFilter()
         while True:
-            await sleep(_LOOK_SECS)
+            await sleep(_CHECK_SECS)
             reason = session.state()["last_error"]
             if self.is_connected.is_set() or reason is None:
                 continue

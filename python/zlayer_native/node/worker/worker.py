@@ -17,7 +17,7 @@ from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.node.cluster.access import ClusterAccess
 from zlayer_native.node.worker.agent import Agent, Settings
 from zlayer_native.node.worker.coordination import WorkerCoordination
-from zlayer_native.node.worker.options import advertised, settings_of
+from zlayer_native.node.worker.options import parse_advertise, settings_of
 from zlayer_native.node.worker.state import Phase, WorkerState
 from zlayer_native.node.worker.thread import LoopThread
 from zlayer_native.replicas.attached.assignment import Handler
@@ -111,7 +111,7 @@ class Worker(WorkerCoordination):
             ports=ports,
         )
         self._ports = ports
-        self._advertise = advertised(advertise)
+        self._advertise = parse_advertise(advertise)
         self._drain_secs = drain_timeout
         self._handlers: dict[str, Handler] = {}
         self._process = 0
@@ -123,9 +123,9 @@ class Worker(WorkerCoordination):
         name = self._settings.name or platform.node()
         if self._agent is None:
             return f"{name!r} not started"
-        here = os.getpid() == self._process
+        is_this_process = os.getpid() == self._process
         return f"{name!r} {self.node_id} " + (
-            self._agent.state().phase if here else f"of process {self._process}"
+            self._agent.state().phase if is_this_process else f"of process {self._process}"
         )
 
     # --- for threads and coroutines -----------------------------------------------------------
@@ -249,7 +249,7 @@ class Worker(WorkerCoordination):
         self._check_process()
         is_ready = agent.is_connected.is_set() or thread.wait_for(agent.is_connected, timeout)
         if not is_ready and thread.ended.done():
-            raise _ended(agent)
+            raise _stopped_error(agent)
         return is_ready
 
     def __enter__(self) -> Self:
@@ -268,7 +268,7 @@ class Worker(WorkerCoordination):
         agent = self._begin()
         task = self._task = spawn(agent.run(), "zlayer-worker")
         try:
-            await _either(agent.enrolled, task)
+            await _wait_for_event_or_task(agent.enrolled, task)
         except asyncio.CancelledError:
             await self.stop_async()
             raise
@@ -294,9 +294,11 @@ class Worker(WorkerCoordination):
         if agent is None or task is None:
             raise ZLayerError("the worker was not started with `start_async` or `async with`")
         self._check_process()
-        is_ready = agent.is_connected.is_set() or await _either(agent.is_connected, task, timeout)
+        is_ready = agent.is_connected.is_set() or await _wait_for_event_or_task(
+            agent.is_connected, task, timeout
+        )
         if not is_ready and task.done():
-            raise _ended(agent)
+            raise _stopped_error(agent)
         return is_ready
 
     async def __aenter__(self) -> Self:
@@ -310,13 +312,13 @@ class Worker(WorkerCoordination):
     # --- internals ----------------------------------------------------------------------------
 
     def _begin(self) -> Agent:
-        here = os.getpid()
-        if self._process != here:  # Inherited through a fork; they only run in the parent.
+        pid = os.getpid()
+        if self._process != pid:  # Inherited through a fork; they only run in the parent.
             self._thread = self._task = None
             self._forget_access()
         if self._thread is not None or self._task is not None:
             raise ZLayerError("the worker is already running")
-        self._process = here
+        self._process = pid
         services = ServiceSettings(
             ports=self._ports,
             stop_secs=self._drain_secs,
@@ -357,7 +359,7 @@ class Worker(WorkerCoordination):
         check_process(self._process, "start a worker there, with an identity_dir of its own")
 
 
-async def _either(
+async def _wait_for_event_or_task(
     event: asyncio.Event, task: asyncio.Task[None], timeout: float | None = None
 ) -> bool:
     """Wait for the event or the task's end; return whether the event was set in time."""
@@ -369,6 +371,6 @@ async def _either(
         waiting.cancel()
 
 
-def _ended(agent: Agent) -> Exception:
+def _stopped_error(agent: Agent) -> Exception:
     """Return the error for a wait that can't succeed any more."""
     return agent.error or ZLayerError("the worker was stopped")

@@ -42,32 +42,32 @@ async def open_cluster(
         api_addr: `host:port` of the HTTP API, if it differs from the one in `peers`.
         static_api: the HTTP API of a node of mode `static`, if this process serves one.
     """
-    whole = config if isinstance(config, Config) else Config(cluster=config)
-    cluster = whole.cluster
+    full_config = config if isinstance(config, Config) else Config(cluster=config)
+    cluster = full_config.cluster
     if cluster.is_worker_tier_worker():
         raise NotSupported(
             "a worker's configuration can't open a Cluster: use zlayer_native.Worker"
         )
-    check_known_cluster(whole)
+    check_known_cluster(full_config)
     # Imported late, as each mode loads something that others don't need: grpc, or the replica
     # runner.
     match cluster:
         case SingleNode():
             from zlayer_native.node.cluster.modes.single_node import start_single_node
 
-            return await start_single_node(whole)
+            return await start_single_node(full_config)
         case Raft():
             from zlayer_native.node.cluster.modes.raft import start_raft
 
-            return await start_raft(whole, cluster)
+            return await start_raft(full_config, cluster)
         case Static():
             from zlayer_native.node.cluster.modes.static import start_static
 
-            return await start_static(whole, cluster, static_api)
+            return await start_static(full_config, cluster, static_api)
         case WorkerTierServer():
             from zlayer_native.node.cluster.modes.worker_tier import start_worker_tier
 
-            return await start_worker_tier(whole, cluster, api_addr=api_addr)
+            return await start_worker_tier(full_config, cluster, api_addr=api_addr)
     raise NotSupported(f"mode {cluster.mode} can't be opened as a Cluster")
 
 

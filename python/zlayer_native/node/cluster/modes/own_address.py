@@ -17,12 +17,14 @@ async def own_address(config: Config, node_id: int) -> str | None:
 
     None lets the core choose: the local address of its route to the other servers, if any.
     """
-    own = next((one for one in getattr(config.cluster, "peers", ()) if one.id == node_id), None)
-    if own is None:
+    own_peer = next(
+        (peer for peer in getattr(config.cluster, "peers", ()) if peer.id == node_id), None
+    )
+    if own_peer is None:
         return None
-    host, _ = split(getattr(own, "raft_addr", None) or own.api_addr)
+    host, _ = split(getattr(own_peer, "raft_addr", None) or own_peer.api_addr)
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        resolved = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError as error:
         _log.warning(
             f"{host} can't be resolved: check this node's address, or set --advertise",
@@ -30,6 +32,6 @@ async def own_address(config: Config, node_id: int) -> str | None:
         )
         return None
     # A machine's own name often resolves to a loopback address too.
-    addresses = (str(address[0]) for *_, address in found)
+    addresses = (str(address[0]) for *_, address in resolved)
     usable = (address for address in addresses if address == host or not is_loopback(address))
     return min(usable, key=lambda address: ":" in address, default=None)

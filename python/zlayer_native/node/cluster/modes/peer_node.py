@@ -72,19 +72,19 @@ async def start_peer_node(
         core = await server_runtime.start_core(options)
         exits.push_async_callback(core.stop, _STOP_SECS)
         server_runtime.use_cluster_clock(core, authority)
-        works: list[Any] = [
+        coroutines: list[Any] = [
             server_runtime.rotate_certificates(PortIdentity(core, authority, certificates)),
             serve_replica_material(core, authority),
         ]
         if raft is not None:
-            own: MemberOptions = {
+            this_server: MemberOptions = {
                 "id": node_id,
                 "raft_addr": raft["advertise"] or core.raft_address or "",
                 "api_addr": raft["api_addr"],
             }
             if not raft["members"]:
-                await bootstrap_single(core, own)
-            works.append(announce_address(core, own))
+                await bootstrap_single(core, this_server)
+            coroutines.append(announce_address(core, this_server))
         address = config.advertise or await own_address(config, node_id)
         services = runnable(
             service_settings(config.services, advertise=address, private=private_paths(config))
@@ -95,15 +95,17 @@ async def start_peer_node(
         replicas = config.data_dir.absolute() / "services"
         exits.push_async_callback(end_threads)
         exits.push_async_callback(_stop_if_removed, core, replicas, node_id)
-        keeping = threading.Event()
-        works.append(
+        keep_replicas = threading.Event()
+        coroutines.append(
             run_self_session(
-                core, authority, node_id, config.name, services, replicas, keeping.is_set
+                core, authority, node_id, config.name, services, replicas, keep_replicas.is_set
             )
         )
-        await exits.enter_async_context(server_runtime.background_tasks(*works))
+        await exits.enter_async_context(server_runtime.background_tasks(*coroutines))
         parts = exits.pop_all()
-        return kind(mode, node_id, core, parts, authority, certificates, keep_replicas=keeping.set)
+        return kind(
+            mode, node_id, core, parts, authority, certificates, keep_replicas=keep_replicas.set
+        )
 
 
 async def _stop_if_removed(core: Server, replicas: Path, node_id: int) -> None:

@@ -34,7 +34,7 @@ class StaticCluster(CoreCluster):
         _refuse("elections")
 
 
-class _Missing:
+class _Unsupported:
     """Placeholder for a feature that the mode lacks; any use raises `NotSupported`."""
 
     def __init__(self, what: str) -> None:
@@ -65,16 +65,16 @@ async def start_static(
         ttl=lease_times(cluster),
         kind=StaticCluster,
     )
-    started.values = cast("KV", _Missing("values"))
+    started.values = cast("KV", _Unsupported("values"))
     return started
 
 
 def static_options(config: Config, cluster: Static) -> StaticOptions:
     """Return `zlayer_node::StaticOptions` as a dict."""
-    own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+    own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
     return {
-        "listen": own.api_addr,
-        "name": config.name or f"node-{own.id}",
+        "listen": own_peer.api_addr,
+        "name": config.name or f"node-{own_peer.id}",
         "peers": [
             {"id": peer.id, "api_addr": peer.api_addr, "labels": dict(peer.labels)}
             for peer in cluster.peers

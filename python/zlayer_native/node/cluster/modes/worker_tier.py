@@ -78,13 +78,13 @@ async def start_worker_tier(
         )
         exits.push_async_callback(core.stop, _STOP_SECS)
         server_runtime.use_cluster_clock(core, authority)
-        own: MemberOptions = {
+        this_server: MemberOptions = {
             "id": cluster.node_id,
             "raft_addr": raft["advertise"] or core.raft_address or "",
             "api_addr": raft["api_addr"],
         }
         if not raft["members"] and JoinedServer.read(cluster.worker_ca_dir) is None:
-            await bootstrap_single(core, own)
+            await bootstrap_single(core, this_server)
         service = EnrollmentService(
             authority,
             CoreControlState(core),
@@ -102,7 +102,7 @@ async def start_worker_tier(
                 server_runtime.rotate_certificates(ports),
                 serve_replica_material(core, authority),
                 follow_ca_rotation(core, authority, cluster.worker_ca_dir, ports, cluster.node_id),
-                announce_address(core, own),
+                announce_address(core, this_server),
             )
         )
         return CoreCluster(
