@@ -40,8 +40,8 @@ class Addresses:
             return None
 
     def is_served_at(self, port: int) -> bool:
-        """Whether the process is there, and `port` is that of its HTTP API."""
-        import psutil  # The server, which only writes the file, has no need of it.
+        """Whether the server's process exists, and its HTTP API uses `port`."""
+        import psutil  # Imported late: the server only writes the file.
 
         return urlsplit(self.api).port == port and psutil.pid_exists(self.pid)
 

@@ -3,7 +3,7 @@
 <data_dir>/admin.token      the secret itself, which the CLI on this machine uses
 <data_dir>/api-tokens.json  its hash; taking it out revokes it
 
-The cluster records the hash, so that the secret is good at every server. This server takes it also
+The cluster records the hash, so that every server accepts the secret. This server also accepts it
 while there is no leader.
 """
 
@@ -26,7 +26,7 @@ from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.token_file import bare_token
 from zlayer_native.system.log import get_logger
 
-#: Seconds between the first two tries to have the secret recorded, and between two looks at it.
+#: Seconds before the first retry to record the secret, and between checks for a changed secret.
 _RETRY_SECS, _LOOK_SECS = 0.5, 10.0
 
 _log = get_logger("zlayer.server")
@@ -42,7 +42,7 @@ def api_tokens(data_dir: Path) -> TokenFile:
     """
     secret_path, tokens_path = data_dir / _ADMIN, data_dir / _TOKENS
     if not files.exists(tokens_path):
-        # The secret first: tokens that nobody knows the secret of would lock everybody out.
+        # Write the secret first: a token whose secret is lost would lock everybody out.
         secret = new_secret()
         files.write_private(secret_path, secret.encode() + b"\n")
         admin = ApiToken.of_secret(secret, name="admin", scope=Scope.ADMIN)
@@ -62,14 +62,14 @@ def check_api_tokens(data_dir: Path) -> None:
 
 
 class AdminSecret:
-    """The secret of this machine's operators, as the cluster knows it."""
+    """This machine's admin secret, whose hash is shared with the cluster."""
 
     def __init__(self, data_dir: Path, tokens: TokenFile) -> None:
         self._path = data_dir / _ADMIN
         self._tokens = tokens
 
     async def share(self, core: Server, own_id: int) -> None:
-        """Have the cluster record the secret's hash, or that there is none, whenever it changes.
+        """Record the secret's hash in the cluster whenever it changes or is revoked.
 
         Args:
             core: a running core with other servers.
@@ -83,13 +83,13 @@ class AdminSecret:
                 if sha256 != shared:
                     await core.propose({"type": "note_server_secret", "id": own_id, "hash": sha256})
                 shared, wait = sha256, _LOOK_SECS
-            except ZLayerError as error:  # No leader yet, or one of an earlier version.
+            except ZLayerError as error:  # No leader yet, or it runs an earlier version.
                 _log.debug("the cluster does not know the admin secret yet", reason=str(error))
                 wait = min(2 * wait, _LOOK_SECS)
             await asyncio.sleep(wait)
 
     def hash(self) -> str:
-        """Return the hash of the secret while it is good here; otherwise an empty text."""
+        """Return the secret's hash if this server accepts it as an admin token, otherwise ""."""
         try:
             secret = bare_token(files.read_private(self._path).decode(errors="replace"))
         except (OSError, IdentityError):

@@ -1,4 +1,4 @@
-"""Opening of the HTTP API's ports at the start of a server, and what the log says of them."""
+"""Opens the HTTP API's ports when a server starts, and logs any problems with them."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from zlayer_native.node.daemon.http.sockets import outward_addresses
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 
-#: Addresses of a machine that are offered to clients, which try one after the other.
+#: Maximum number of this machine's addresses to offer to clients, which try them in turn.
 _OFFERED_MAX = 3
-#: Seconds between two tries to listen at `api_addr`.
+#: Seconds between attempts to listen at `api_addr`.
 _RETRY_SECS = 2.0
 _ONLY_LOOPBACK = "its name stands for loopback on this machine"
 
@@ -34,9 +34,9 @@ class ApiPorts:
 
     Attributes:
         config: the server's configuration.
-        listener: has the sockets.
+        listener: owns the sockets.
         placement: the addresses that are in use.
-        handover: brings connections from the core, in mode `static`.
+        handover: receives connections from the core, in mode `static`.
         why_closed: why the API does not listen at `api_addr` yet; empty if it does, or need not.
     """
 
@@ -48,10 +48,10 @@ class ApiPorts:
 
     @classmethod
     def open(cls, config: Config) -> ApiPorts:
-        """Bind the ports. Where the operator has named none, one of the two is enough.
+        """Bind the ports. If the operator configured none, either default address is enough.
 
         Raises:
-            ConfigError: none can be used, or this server runs already.
+            ConfigError: no address can be used, or this server is already running.
         """
         wanted = Placement.of(config)
         listener, failure = HttpListener([], config.http), None
@@ -96,7 +96,7 @@ class ApiPorts:
         return cls(config, listener, wanted, handover, why_closed)
 
     def notes(self) -> list[str]:
-        """Return a line for operators while the API does not listen at `api_addr`."""
+        """Return a note for operators if the API is not listening at `api_addr` yet."""
         line = f"the HTTP API can't listen at {self.placement.extra}: {self.why_closed}"
         return [line] if self.why_closed else []
 
@@ -111,7 +111,7 @@ class ApiPorts:
                 notify.status(f"the HTTP API listens at {self.placement.extra}")
 
     async def _listen(self) -> str:
-        """Listen at those IP addresses of `api_addr` that can be used; return why none can."""
+        """Listen on the usable IP addresses of `api_addr`; return "", or why none is usable."""
         host, port = split(self.placement.extra)
         try:
             ips = [host] if is_loopback(host) else await asyncio.to_thread(outward_addresses, host)
@@ -131,7 +131,7 @@ class ApiPorts:
         return self.placement.extra or self.listener.address
 
     def issue_certificate(self, server: CoreCluster) -> IssuedTls | None:
-        """Return TLS by the cluster's CA; None where it is not needed."""
+        """Return TLS with a certificate from the cluster's CA, or None if that is not needed."""
         config = self.config
         if config.http.cert_file or not (self.placement.is_open or self.placement.shared):
             return None
@@ -144,7 +144,7 @@ class ApiPorts:
         )
 
     def remote_urls(self, server: CoreCluster) -> list[str]:
-        """Return the URLs of all servers for other machines; none if this one is not open."""
+        """Return all servers' URLs for remote clients; none if this server is only local."""
         if self.why_closed or not (self.placement.is_open or self.config.http.advertise):
             return []
         placement = self.placement
@@ -170,7 +170,7 @@ def _check_not_running(config: Config) -> None:
 
 
 def _warn_if_elsewhere(config: Config, placement: Placement) -> None:
-    """Say so if the configuration names an address for other machines, and keeps them out."""
+    """Warn if `api_addr` is meant for other machines, but `http.bind` keeps them out."""
     is_named = placement.api_addr and not is_loopback(split(placement.api_addr)[0])
     if is_named and not placement.is_open and not config.http.advertise:
         _log.warning(

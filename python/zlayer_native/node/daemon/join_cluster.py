@@ -1,4 +1,4 @@
-"""Joining of a server with a token, and the configuration of a server that has joined."""
+"""Joins a server to a cluster with a token, and configures a server that has joined."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = None) -> Config:
     """Return the configuration with the id and the addresses that the server joined with.
 
-    A server that has not joined keeps its own. Configured addresses win: the server reports
-    them to the cluster. A new Raft address is kept for later starts.
+    A server that has not joined keeps its configuration. Configured addresses take precedence, and
+    the server reports them to the cluster. A new Raft address is saved for later starts.
 
     Args:
         found: the configuration, and where each value comes from.

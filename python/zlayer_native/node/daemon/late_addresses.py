@@ -1,4 +1,4 @@
-"""A server's wait for addresses that its machine does not have yet, as early in a boot."""
+"""Waits for listen addresses that the machine does not have yet, such as early in a boot."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
     waited for, so that the start fails.
 
     Raises:
-        ServerCopied: the address is missing because this machine is a clone, and the original runs.
+        ServerCopied: the address is missing because this machine is a clone of a running server.
     """
     used, repeats = LastStart.read(config.data_dir).hosts, RepeatFilter()
     for address in _needed(config):
@@ -42,7 +42,8 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
             reason := await asyncio.to_thread(_lack, host)
         ):
             text = f"waiting for the address {address}: {reason}; if it has changed, correct it"
-            # No more time is asked of systemd: the boot and this machine's worker wait for a start.
+            # Don't extend systemd's timeout: the boot and this machine's worker wait for this
+            # start.
             notify.status(text)
             if repeats.due(text) is not None:
                 _log.warning(text)
@@ -51,7 +52,7 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
                 async with time_limit(_RETRY_SECS):
                     await stopping.wait()
                 return False
-        with contextlib.suppress(OSError):  # The start says why.
+        with contextlib.suppress(OSError):  # The start reports the error.
             if not await asyncio.to_thread(outward_addresses, host):
                 _log.warning(
                     "no other machine reaches this port, because its name stands for loopback"
@@ -65,7 +66,7 @@ async def _refuse_clone(config: Config) -> None:
     cluster = config.cluster
     if isinstance(cluster, WorkerTierServer | Raft | Static):
         folder = getattr(cluster, "worker_ca_dir", None) or config.data_dir / "cluster"
-        with contextlib.suppress(IdentityError):  # The start says why.
+        with contextlib.suppress(IdentityError):  # The start reports the error.
             ca_pem = files.read_public(folder / CA_PEM).decode(errors="replace")
             await refuse_copy(config.data_dir, read_cluster_id(folder), cluster.node_id, ca_pem)
 

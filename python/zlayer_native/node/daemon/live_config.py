@@ -1,4 +1,4 @@
-"""Configuration of a running daemon: what SIGHUP takes over from it, and what waits for a start."""
+"""A running daemon's configuration: which keys SIGHUP reloads, and which need a restart."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _Config = TypeVar("_Config")
 
 _log = get_logger("zlayer.daemon")
 
-#: Keys that are taken over, the last two where https is in use already.
+#: Keys that a reload applies; the last two only if HTTPS is already in use.
 _LIVE = ("log.level", "http.cert_file", "http.key_file")
 
 
@@ -22,8 +22,8 @@ class LiveConfig(Generic[_Config]):
     """Configuration that is in force in this process.
 
     Args:
-        config: as the start read it.
-        file: where that came from, if from a file.
+        config: the configuration as read at the start.
+        file: the file that it came from, if any.
         read: reads it again, with the variables and flags of this process.
         values_of: returns its values by key, such as `http.bind`.
     """
@@ -38,15 +38,15 @@ class LiveConfig(Generic[_Config]):
         self._config = config
         self._values_of = values_of
         self._started = values_of(config)
-        # A pipe has nothing to read a second time.
+        # A pipe can't be read a second time.
         self._is_readable = file is None or (str(file) != "-" and file.is_file())
         self._read = read
 
     def reload(self) -> _Config:
-        """Read the configuration again and take over the log level; return what is in force.
+        """Reread the configuration and apply its log level; return the configuration in effect.
 
-        What can't be used is logged, and changes nothing; keys that only a start takes over are
-        named.
+        An invalid configuration is logged and changes nothing. Changed keys that need a restart are
+        logged too.
         """
         try:
             config = self._read() if self._is_readable else self._config

@@ -1,4 +1,4 @@
-"""Event loop of a daemon: uvloop where there is one, and signal handlers."""
+"""A daemon's event loop, using uvloop if available, and its signal handlers."""
 
 from __future__ import annotations
 
@@ -30,9 +30,10 @@ def run(
             at once. SIGINT stays ignored where it was ignored at the start: a shell does that for
             its background jobs, so that Ctrl-C ends only what runs in the foreground.
         reload: called on SIGHUP, which never ends the process; what it raises is logged.
-        keep: called on SIGUSR2, which then stops the process as SIGTERM does; None leaves that
-            signal alone.
-        is_busy: whether the loop has much to do; else it is asyncio's own, which takes less memory.
+        keep: called on SIGUSR2, which then stops the process as SIGTERM does; None installs no
+            handler for that signal.
+        is_busy: whether to use uvloop. Otherwise asyncio's own loop is used, which needs less
+            memory.
     """
 
     async def main() -> _Result:

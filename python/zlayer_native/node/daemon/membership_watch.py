@@ -1,4 +1,4 @@
-"""What a server says while it has no leader, is no member, or has a name that leads nowhere."""
+"""Warns while a server has no leader, is not a member, or has an unreachable host name."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from zlayer_native.node.config import RaftPeer
 from zlayer_native.node.daemon import notify
 from zlayer_native.system.log import get_logger
 
-#: Seconds between two looks.
+#: Seconds between checks.
 _LOOK_SECS = 1.0
-#: Seconds after which it is said: an ordinary election or join takes less.
+#: Seconds to wait before warning. An ordinary election or join takes less.
 _PATIENCE_SECS = 5.0
 
 _log = get_logger("zlayer.server")
@@ -26,9 +26,9 @@ _log = get_logger("zlayer.server")
 async def watch_membership(
     core: Server, node_id: int, raft_addr: str, listed: Sequence[RaftPeer]
 ) -> None:
-    """Say in the log and to systemd when this server has no leader, and when it has one again.
+    """Report to the log and to systemd when this server loses and regains a leader.
 
-    The log also says where the configuration's servers are not the members.
+    Differences between the configured servers and the members are logged too.
 
     Args:
         core: a running core with other servers.
@@ -64,10 +64,10 @@ async def watch_membership(
 
 
 def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
-    """Return why this server is no working part of a cluster, as one line; empty if it is.
+    """Return why this server is not a working cluster member, as one line; empty if it is.
 
     Args:
-        members: as the core knows them.
+        members: the members, as the core knows them.
         node_id: id of this server.
         raft_addr: `host:port` at which the others dial this server.
     """
@@ -90,10 +90,10 @@ def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
 
 
 def unreachable_name(raft_addr: str) -> str:
-    """Return why no other machine reaches this one by its name; empty where they may."""
+    """Return why other machines can't reach this one by its name; empty if they probably can."""
     host, port = split(raft_addr)
     if is_loopback(host):
-        return ""  # Chosen as such: servers on one machine.
+        return ""  # Intentional: all servers are on one machine.
     try:
         found = {entry[4][0] for entry in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Notifications to systemd for a daemon of `Type=notify`; nothing without NOTIFY_SOCKET.
+"""Notifications to systemd for a `Type=notify` daemon; no-ops without NOTIFY_SOCKET.
 
 The protocol is one datagram of `KEY=VALUE` lines to the socket that NOTIFY_SOCKET names
 (sd_notify(3)).
@@ -28,17 +28,17 @@ def status(text: str) -> None:
 
 
 def still_starting(seconds: float) -> None:
-    """Ask for `seconds` more to start, from now."""
+    """Extend the start timeout to `seconds` from now."""
     _send(EXTEND_TIMEOUT_USEC=str(int(seconds * 1_000_000)))
 
 
 def still_stopping(seconds: float) -> None:
-    """Ask for at least `seconds` more to stop, from now."""
+    """Extend the stop timeout to at least `seconds` from now."""
     _send(EXTEND_TIMEOUT_USEC=str(int(seconds * 1_000_000)))
 
 
 def watchdog_secs() -> float | None:
-    """Return the seconds within which systemd awaits a sign of life; None where it awaits none."""
+    """Return systemd's watchdog timeout in seconds, or None if the watchdog is off."""
     value, pid = os.environ.get("WATCHDOG_USEC", ""), os.environ.get("WATCHDOG_PID", "")
     is_ours = pid in ("", str(os.getpid()))
     if not (is_ours and value.isascii() and value.isdigit() and int(value) > 0):
@@ -50,13 +50,13 @@ async def feed_watchdog(
     core_answers: Callable[[], Awaitable[None]],
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
 ) -> None:
-    """Give systemd its signs of life, three in the time that it allows; for ever.
+    """Ping systemd's watchdog three times per timeout, until cancelled.
 
-    There is none while the event loop is blocked, or the core does not answer.
+    No ping is sent while the event loop is blocked or the core is unresponsive.
 
     Args:
-        core_answers: asks the core for a sign of life, and waits for it.
-        sleep: waits between two signs, for tests.
+        core_answers: returns once the core has responded to a liveness check.
+        sleep: waits between pings; replaced in tests.
     """
     allowed = watchdog_secs()
     if allowed is None:
@@ -71,7 +71,7 @@ def _send(**fields: str) -> None:
     path = os.environ.get("NOTIFY_SOCKET", "")
     if not path.startswith(("/", "@")):
         return
-    # An `@` stands for the zero byte that an abstract socket's name begins with.
+    # `@` represents the leading zero byte of an abstract socket's name.
     address = "\0" + path[1:] if path.startswith("@") else path
     lines = [f"{key}={' '.join(value.split())}" for key, value in fields.items() if value]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:

@@ -1,4 +1,4 @@
-"""Log lines about sessions and HTTP connections that a server ended: one a minute, with counts.
+"""Logs a count, once a minute, of the sessions and HTTP connections that a server refused.
 
 The core does the same for the connections of its own ports.
 """
@@ -14,7 +14,7 @@ from zlayer_native.system.supervision import restarted
 #: Seconds between two lines.
 _PERIOD_SECS = 60.0
 
-#: Beginnings of the counters' names; the reason follows.
+#: Prefixes of the counters' names, each followed by a reason.
 _COUNTERS = ("sessions_refused_total_", "http_closed_total_")
 
 _log = get_logger("zlayer.server")

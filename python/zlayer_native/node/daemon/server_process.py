@@ -1,6 +1,6 @@
-"""Process of a server: its part of the cluster, and the HTTP API.
+"""A server's process: the cluster core and the HTTP API.
 
-What a part needs is started before it; the parts are stopped in reverse order.
+Each part starts after its dependencies, and the parts stop in reverse order.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ from zlayer_native.system.machine.durability import why_passing
 from zlayer_native.system.processes import soft_limits
 from zlayer_native.system.supervision import background_tasks, restarted, start
 
-#: Seconds between two looks at the core's ticks, of which there are ten a second.
+#: Seconds between polls of the core's tick counter. The core ticks ten times a second.
 _TICK_SECS = 0.15
 
 _log = get_logger("zlayer.server")
@@ -65,7 +65,7 @@ class ServerProcess:
         self._core = server.core
         self._http = http
         self._tokens = tokens
-        #: `host:port` at which other servers dial this one; empty where there can be none.
+        #: `host:port` at which other servers dial this one; empty if it can't have peers.
         self._raft_addr = ""
         self._listed: Sequence[RaftPeer] = ()
         self._stopping = asyncio.Event()
@@ -93,7 +93,7 @@ class ServerProcess:
                 data_dir=str(config.data_dir),
                 why=reason,
             )
-        # Before anything runs: a second server on the same address changes nothing.
+        # Bind first, so that a second server on the same address fails before changing anything.
         ports = ApiPorts.open(config)
         http = ports.listener
         async with contextlib.AsyncExitStack() as undo:
@@ -179,8 +179,8 @@ class ServerProcess:
         """Wait until `stopping` is set.
 
         Raises:
-            CoreStopped: the core ended by itself.
-            ZLayerError: the HTTP API ended by itself.
+            CoreStopped: the core stopped unexpectedly.
+            ZLayerError: the HTTP API stopped unexpectedly.
         """
         stop = start(stopping.wait())
         http_failed = start(self._http.wait_failed())
@@ -208,13 +208,13 @@ class ServerProcess:
 
     @restarted("watch of the membership")
     async def _watch_membership(self) -> None:
-        """Say what is wrong with this server's membership; an error there ends nothing else."""
+        """Report problems with this server's membership. A failure here stops nothing else."""
         if self._raft_addr:
             await watch_membership(self._core, self._server.node_id, self._raft_addr, self._listed)
 
     @restarted("the record of the admin secret")
     async def _share_secret(self) -> None:
-        """Keep the admin secret of this machine good at the other servers."""
+        """Keep this machine's admin secret valid on the other servers."""
         if self._raft_addr or self._server.mode == "static":
             secret = AdminSecret(self._data_dir, self._tokens)
             await secret.share(self._core, self._server.node_id)
@@ -233,9 +233,10 @@ class ServerProcess:
         await notify.feed_watchdog(self._wait_tick)
 
     async def _wait_tick(self) -> None:
-        """Wait until the core has ticked, which it does all the time."""
+        """Wait for the core's next periodic tick."""
         seen = self._core.metrics()["ticks_total"]
-        while self._core.metrics()["ticks_total"] == seen:  # noqa: ASYNC110 - no event tells of it
+        # polled, as there is no event for it
+        while self._core.metrics()["ticks_total"] == seen:  # noqa: ASYNC110
             await asyncio.sleep(_TICK_SECS)
 
     def reload(self, http: HttpConfig) -> None:
@@ -244,7 +245,7 @@ class ServerProcess:
         self._http.reload(http)
 
     def keep_replicas(self) -> None:
-        """Let the replicas of a server that runs some go on after `stop`, for the next process."""
+        """Keep this server's replicas running after `stop`, for the next process to adopt."""
         self._server.keep_replicas()
 
     async def stop(self) -> None:
@@ -257,10 +258,10 @@ class ServerProcess:
 
 
 def supported(config: Config) -> ClusterMode:
-    """The `cluster` block, if this version can serve it.
+    """Return the `cluster` block, after checking that it configures a server.
 
     Raises:
-        NotSupported: with what can be done instead.
+        NotSupported: it configures a worker.
     """
     cluster = config.cluster
     if cluster.is_worker_tier_worker():
@@ -269,7 +270,7 @@ def supported(config: Config) -> ClusterMode:
 
 
 def _raft_address(cluster: ClusterMode, core: Server) -> str:
-    """`host:port` at which the other servers dial this one; empty where there can be none."""
+    """Return the `host:port` at which other servers dial this one; empty without Raft."""
     if not isinstance(cluster, WorkerTierServer | Raft) or core.raft_address is None:
         return ""
     own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
@@ -278,7 +279,7 @@ def _raft_address(cluster: ClusterMode, core: Server) -> str:
 
 
 def _join_address(cluster: ClusterMode, listening: str) -> str:
-    """`host:port` that workers are told to dial; empty where there are none."""
+    """Return the `host:port` that workers are told to dial; empty in a mode without workers."""
     if not isinstance(cluster, WorkerTierServer):
         return ""
     return str(cluster.worker_advertise or reachable(listening))

@@ -14,7 +14,7 @@ from zlayer_native.node.config.repeated_options import warn_of_repeats
 if TYPE_CHECKING:
     from zlayer_native.node.config.load import Resolved
 
-#: Default addresses of a server: reachable from this machine alone.
+#: A server's default addresses, reachable only from this machine.
 _RAFT_ADDR, _API_ADDR = "127.0.0.1:3671", "127.0.0.1:3669"
 
 
@@ -52,7 +52,7 @@ def resolved(
         flags: values by dotted key; None stands for a flag that was not given.
         settings: texts of `--set KEY=VALUE`; they win over the other flags.
         implied: the verb's defaults when no source has `cluster.mode`.
-        env: the environment; None takes this process's own.
+        env: the environment; None uses `os.environ`.
 
     Raises:
         ConfigError: with a line for each problem.
@@ -71,11 +71,11 @@ def resolved(
         warn_of_repeats(f"--set {key}", count)
     for advice in advise(found.config, found.origin_of):
         if advice.origin.kind in ("default", "implied"):
-            continue  # Nobody chose it: `zlayerd config validate` prints it, a start does not.
+            continue  # Not set by the user, so only `zlayerd config validate` mentions it.
         print(f"warning: {advice}", file=sys.stderr)
     return found
 
 
 def is_chosen(found: Resolved, *path: str | int) -> bool:
-    """Whether the value was set: it is neither a default nor implied by the verb."""
+    """Whether the user set the value: it is neither a default nor implied by the subcommand."""
     return found.origin_of(path).kind not in ("default", "implied")

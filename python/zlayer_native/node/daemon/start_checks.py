@@ -1,6 +1,6 @@
-"""Checks of the files and directories that a configuration names, by the code of the start.
+"""Checks the files and directories that a configuration names, using the start-up code.
 
-Nothing is written, made or renamed. Every problem is found, not only the first.
+Nothing is written, created or renamed. All problems are reported, not only the first.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _SINGLE_NODE_ID = 1
 
 
 def check_start(resolved: Resolved) -> None:
-    """Check what a start would open.
+    """Check the files that a start would open.
 
     Raises:
         ConfigError: with a line for each problem, its place and its key.
@@ -72,7 +72,7 @@ def _checks(config: Config) -> Iterator[_Check]:
         try:
             found = passphrase()
         except IdentityError:
-            return  # Reported by itself.
+            return  # Reported by its own check.
         check_authority(folder, servers, node_id, found)
 
     yield key, check_ca
@@ -89,7 +89,7 @@ def _is_usable(folder: Path) -> bool:
     try:
         files.check_usable_dir(folder)
     except IdentityError:
-        return False  # Reported by itself.
+        return False  # Reported by its own check.
     return True
 
 
@@ -105,14 +105,14 @@ def _worker(cluster: WorkerTierWorker) -> Iterator[_Check]:
 
 
 def _check_token(store: IdentityStore, token_file: Path | None) -> None:
-    """Check the token file of a worker that has no identity yet: a later start does not read it."""
+    """Check the token file, which is only read while the worker has no identity."""
     if token_file is None or str(token_file) == "-":
-        return  # A flag may name one; standard input is read by the start.
+        return  # A flag may still name a file, and standard input can only be read once.
     try:
         if store.check():
             return
     except IdentityError:
-        return  # Reported by itself.
+        return  # Reported by its own check.
     decode(read_token_file(token_file))
 
 

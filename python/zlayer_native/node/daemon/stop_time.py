@@ -1,4 +1,4 @@
-"""Has systemd wait for replicas whose `stop.timeout` is longer than their daemon's unit allows."""
+"""Extends systemd's stop timeout for replicas whose `stop.timeout` exceeds the unit's."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from pathlib import Path
 from zlayer_native.errors import ZLayerError
 from zlayer_native.node.daemon import notify
 
-#: Seconds between two questions to the guard, and for what the daemon does after the last one.
+#: Seconds between polls of the guard, and for the daemon's own shutdown after the last poll.
 _POLL_SECS, _GOODBYE_SECS = 10, 60
 
 
 async def extend_stop(guard_folder: Path) -> None:
     """Ask for more time while a replica is within its stop timeout; run until cancelled.
 
-    One that is being killed does not count, so a process that can't end holds no shutdown up.
+    A replica that is being killed does not count, so an unkillable process can't delay shutdown.
     """
     while True:
         await asyncio.sleep(_POLL_SECS)
-        # Most stops are over by now, and a server without replicas never loads these.
+        # Imported late: most stops are over by now, and servers without replicas never need these.
         from zlayer_native.replicas.guard import GuardClient
         from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from zlayer_native.node.daemon.live_config import LiveConfig
     from zlayer_native.node.worker.agent import Agent
 
-#: Seconds that systemd is asked for until the next try to enrol; tries are 15 s apart.
+#: Extension of systemd's start timeout after each failed enrolment; attempts are 15 s apart.
 _STILL_STARTING_SECS = 120.0
 
 
@@ -29,7 +29,7 @@ def run_worker(arguments: Sequence[str]) -> None:
         arguments: the words after `zlayerd worker`.
     """
     config = read_in_subprocess(arguments)
-    # Not before: `--help` needs none of it.
+    # Imported late to keep `--help` fast.
     from zlayer_native.node.daemon.live_config import LiveConfig
 
     reread = partial(reread_in_subprocess, arguments)

@@ -1,7 +1,8 @@
-"""Configuration of a worker daemon, read by a subprocess that ends when it has answered.
+"""A worker daemon's configuration, which a short-lived subprocess reads.
 
-What reads and checks a configuration takes more memory than a running worker: it is loaded there
-alone. `docs/decisions/0026-a-running-worker-loads-what-it-uses.md` has the figures.
+The code that reads and validates a configuration needs more memory than a running worker, so only
+the subprocess loads it. `docs/decisions/0026-a-running-worker-loads-what-it-uses.md` has the
+figures.
 """
 
 from __future__ import annotations
@@ -39,16 +40,16 @@ _BOOT = (
     "import json, sys; sys.path[:] = json.loads(sys.argv.pop(1));"
     " from zlayer_native.node.daemon.worker_config import main; main()"
 )
-#: Begins the answer, once the options are known to be right.
+#: First byte of the response, sent once the options have been parsed.
 _PARSED = b"+"
 
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerConfig:
-    """What a worker daemon is told of its configuration.
+    """The configuration that the subprocess returns to a worker daemon.
 
     Attributes:
-        settings: of the agent.
+        settings: the agent's settings.
         identity: the identity of this machine, checked; None if it has none, or it can't be used.
         file: where the configuration came from, if from a file.
         values: all values by key, such as `log.level`.
@@ -61,10 +62,10 @@ class WorkerConfig:
 
 
 def read_in_subprocess(arguments: Sequence[str]) -> WorkerConfig:
-    """Return what the words after `zlayerd worker` stand for; advice goes to standard error.
+    """Read the configuration for `zlayerd worker ARGUMENTS`. Warnings go to standard error.
 
-    The subprocess has this one's standard input and open pipes: a configuration or a token may come
-    through them. `--help` and wrong usage end this process as they end that one.
+    The subprocess inherits standard input and open pipes, which may carry a configuration or a
+    token. On `--help` or wrong usage, this process exits with the subprocess's exit code.
 
     Raises:
         ConfigError: with a line for each problem.
@@ -98,12 +99,12 @@ def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
     try:
         with open(answers, "rb") as pipe:  # noqa: PTH123 - a descriptor
             if is_parsed := bool(pipe.read(len(_PARSED))):
-                # Needed next, and loaded while the subprocess works: there may be another core.
+                # Needed next, so load it while the subprocess works, possibly on another CPU.
                 import zlayer_native.node.worker.agent  # noqa: F401
 
             content = pipe.read()
         code = child.wait()
-    except BaseException:  # Ctrl-C, say.
+    except BaseException:  # Such as Ctrl-C.
         child.kill()
         child.wait()
         raise
@@ -118,7 +119,7 @@ def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
 
 
 def main() -> NoReturn:
-    """Answer `read_in_subprocess`, through the pipe that the first argument names."""
+    """Run the subprocess's side, and respond through the pipe in the first argument."""
     collector.starting()
     from zlayer_native.node.daemon.worker_options import parse_options
 
@@ -134,7 +135,7 @@ def main() -> NoReturn:
             answer = _read(options, is_start=is_start == "1")
         except Exception as error:
             if not isinstance(error, ZLayerError):
-                error.add_note(traceback.format_exc())  # It is raised elsewhere.
+                error.add_note(traceback.format_exc())  # It is re-raised in the parent.
             answer = error
         pickle.dump(answer, output)
     collector.exiting()
@@ -161,21 +162,21 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespa
     config = resolved(file, flags, options.settings, implied=WORKER_DEFAULTS).config
     settings = settings_of(config)
     if not is_start:
-        # Plain data: the daemon may be of an earlier release, which lacks today's classes.
+        # Plain data, because the daemon may run an earlier release that lacks the current classes.
         return SimpleNamespace(values=to_values(config))
     check_known_cluster(config)
     settings, identity = _with_piped_token(settings), None
-    # What is wrong with it is said by the worker, which has the folder for itself.
+    # The worker reports any problem with the identity, once it has locked the folder.
     with files.judged_as_after_start(), contextlib.suppress(IdentityError):
         identity = IdentityStore(settings.identity_dir).peek()
     return WorkerConfig(settings=settings, identity=identity, file=file, values=to_values(config))
 
 
 def labels_of(texts: Sequence[str]) -> dict[str, str]:
-    """Return the labels that `--label` options stand for.
+    """Parse the values of `--label` options.
 
     Raises:
-        ConfigError: one is not KEY=VALUE.
+        ConfigError: a value is not KEY=VALUE.
     """
     labels: dict[str, str] = {}
     for text in texts:
@@ -221,7 +222,7 @@ def settings_of(config: Config) -> Settings:
 def _with_piped_token(settings: Settings) -> Settings:
     """Read a token that comes through a pipe, if one is needed.
 
-    The agent would read it on the event loop, which could not end before the writer does.
+    The agent would read it on the event loop, blocking the loop until the writer closes the pipe.
     """
     from zlayer_native.node.identity.store import IdentityStore
     from zlayer_native.node.worker.token_source import TokenSource

@@ -1,4 +1,4 @@
-"""Options of `zlayerd worker`, read by the standard library: a worker's machine has no typer."""
+"""Options of `zlayerd worker`, parsed with argparse because worker machines lack typer."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ _CONFIG_VARIABLE = "ZLAYER_CONFIG"
 
 @dataclass(frozen=True)
 class Option:
-    """One option. One that `is_repeated` gives a list.
+    """A command-line option. If `is_repeated`, its value is a list.
 
-    Its variable is named after it, unless it has another one.
+    Its environment variable is derived from its flag, unless `variable` is set.
     """
 
     flags: tuple[str, ...]
@@ -99,8 +99,8 @@ OPTIONS = (
 def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     """Parse the words after `zlayerd worker`; an option that was not given is None.
 
-    What is not among them is taken from the option's variable; an empty one is none.
-    Wrong usage ends the process with a remark and exit code 2, `--help` with the help text.
+    An option that is not given is read from its environment variable, unless that is empty. Wrong
+    usage exits with a message and code 2; `--help` exits with the help text.
     """
     parser = argparse.ArgumentParser(
         prog="zlayerd worker",

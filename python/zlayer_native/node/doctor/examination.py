@@ -1,4 +1,4 @@
-"""Finds the daemons of this machine, and has each checked with its own account."""
+"""Finds this machine's daemons, and checks each under its own account."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from zlayer_native.replicas.checks.node import check_replicas, useradd
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 
 _CHECK_DAEMON = "zlayer_native.node.doctor.membership:check_daemon"
-#: Of `check_replicas`, those that say nothing without a daemon.
+#: The checks of `check_replicas` that are meaningless without a daemon.
 _OF_DAEMONS = ("replica-account", "hard-limits")
 _NEEDED = ("addresses", "servers", "peers", "packets", "executables")
 _JOIN_AGAIN = {
@@ -36,10 +36,10 @@ def examine(config: Path | None = None) -> dict[str, list[Check]]:
     """Return the checks of each daemon by its role, or those of `machine` if there is none.
 
     Args:
-        config: the file of a daemon that this account starts without a unit.
+        config: the configuration of a daemon that this account starts without a unit.
 
     Raises:
-        ConfigError: that file is wrong.
+        ConfigError: that file is invalid.
     """
     if config is not None:
         user = pwd.getpwuid(os.geteuid()).pw_name
@@ -65,13 +65,13 @@ def examine_unit(role: str) -> list[Check]:
         return [failed("unit", str(error))]
     with contextlib.suppress(ConfigError):  # The check of the configuration reports it.
         if point := missing_mount(folder := data_dir_of(daemon)):
-            # The advice of other checks would be about the empty folder below the mount.
+            # Other checks would give advice about the empty mount point.
             fix = f"{command('mount', point)} && systemctl restart {daemon.unit}"
             return [failed("mount", f"{folder} is on {point}, which is not mounted", fix)]
     checks = [*_of_unit(daemon), *_proxy(daemon)]
     if not (shared := _shared_folder(daemon)):
         return checks
-    # A change of owner would take the files from the other daemon.
+    # Replace the check of that name: its `chown` would take the files from the other daemon.
     return [*(check for check in checks if check["name"] != shared["name"]), shared]
 
 
@@ -102,7 +102,7 @@ def _shared_folder(daemon: Daemon) -> Check | None:
 
 
 def _role_of(options: list[tuple[str, str]]) -> str:
-    """Take a file without a mode for a worker's if it is a whole one."""
+    """Return `worker` if the file is a complete worker's configuration, even without a mode."""
     try:
         found = Daemon(role="worker", options=options, env=os.environ).resolve()
     except ConfigError:
@@ -151,7 +151,7 @@ def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
             return failed("unit", f"{detail}: {state.status}" if state.status else detail)
         if last := systemctl.last_error(unit):
             detail += f"; its log says: {last}"
-        if state.is_refused:  # Another start would end the same way.
+        if state.is_refused:  # A restart would be refused too.
             again = f"To join again, run `{_JOIN_AGAIN[daemon.role]}` with a new token."
             if daemon.role == "worker":
                 again += " On a clone, add --name, or it may get the name of the original."

@@ -39,7 +39,7 @@ from zlayer_native.replicas.checks.node import check_node
 from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned
 from zlayer_native.system.files import private_files as files
 
-#: Milliseconds from the cluster's time at which a server's clock is wrong, as for `zlayerd clock`.
+#: Clock skew in milliseconds above which a server's clock is wrong, as in `zlayerd clock`.
 _SKEW_MS = 5000
 _WORKER_RENEWS = (
     "a start renews it within cluster.renewal_grace; after that, run `zlayerd setup worker"
@@ -69,7 +69,7 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
         has_peers=isinstance(config.cluster, Raft),
     )
     checks = await check_node(**asdict(subject))
-    # The checks of a start would report these again.
+    # `check_start` would report these a second time.
     repeated = ("data-folder", "replica-account")
     if not any(check["name"] in repeated and check["status"] == "failed" for check in checks):
         try:
@@ -164,7 +164,7 @@ def _skews(config: Config) -> Iterator[str]:
 
 
 def _of_dates(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterator[Check]:
-    """Yield the checks `certificate` and `clock`, for files and the commands that renew them."""
+    """Yield the checks `certificate` and `clock`, given each file and its renewal command."""
     now, ends = datetime.now(UTC), []
     for file, fix in certificates:
         with contextlib.suppress(OSError, ValueError):  # Another check has reported it.

@@ -33,7 +33,7 @@ async def check_addresses(subject: Subject, config: Config, own: RaftPeer | None
 
 
 def _ports(config: Config, own: RaftPeer) -> dict[str, str]:
-    """Return where the server listens, by each address that it advertises."""
+    """Map each address that the server advertises to the address that it listens at."""
     cluster, http = config.cluster, config.http
     ports = {own.raft_addr: getattr(cluster, "raft_bind", None) or own.raft_addr}
     if isinstance(cluster, WorkerTierServer):
@@ -61,7 +61,7 @@ async def _check_port(subject: Subject, advertised: str, listening: str) -> Chec
     if not any(map(is_own, await asyncio.to_thread(resolve, bound))):
         return failed(name, f"{_not_own(bound)}: bring the address up, or {_move(subject)}")
     if not any(map(is_own, ips)) or port != split(listening)[1]:
-        # Many routers do not forward what comes from inside, so a connection would prove nothing.
+        # Many routers lack hairpin NAT, so a failed connection from here would prove nothing.
         return warned(name, f"NAT must forward {advertised} to {listening}; that is not tested")
     if is_wildcard(bound) and not any(covers(listening, f"[{ip}]:{port}") for ip in ips):
         reason = f"{advertised} needs IPv6, and the server listens on {listening}, which is IPv4"
@@ -90,7 +90,7 @@ def has_no_address(checks: Sequence[Check]) -> bool:
 
 
 def advice_for_worker(problems: Sequence[str]) -> str:
-    """Return what to do about servers that a worker can't reach for these reasons."""
+    """Return advice for a worker that can't reach its servers for these reasons."""
     if all(os.strerror(errno.ENETUNREACH) in problem for problem in problems):
         present = ", ".join(machine_addresses()) or "no address"
         return f"this machine has {present}, and no route there; bring its network up"
@@ -118,7 +118,7 @@ async def _check_peer(member: Member) -> Check:
         "worker": member["worker_addr"],
         "API": member["api_addr"],
     }
-    # At another machine's loopback address, this machine would answer.
+    # Skip loopback addresses, which would connect to this machine instead of the peer.
     ports = {
         kind: address
         for kind, address in ports.items()
@@ -145,7 +145,7 @@ async def check_packets(servers: Sequence[str], trust: Trust) -> list[Check]:
 
 
 def _gravest(checks: Sequence[Check]) -> list[Check]:
-    """Merge checks of one name into one, with the details of the gravest."""
+    """Merge checks of the same name into one, keeping the details of the most severe."""
     if not checks:
         return []
     worst = max(checks, key=lambda check: _GRAVITY.index(check["status"]))

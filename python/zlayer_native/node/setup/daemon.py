@@ -22,7 +22,7 @@ from zlayer_native.node.setup.unit_text import UNIT_NAMES
 from zlayer_native.replicas.checks.calling import call
 
 UNITS = Path("/etc/systemd/system")
-#: The configuration key of each option of the daemons that stands for one.
+#: The configuration key that each daemon option sets.
 _KEYS = {
     "--name": "name",
     "--advertise": "advertise",
@@ -43,7 +43,7 @@ class Daemon:
     Attributes:
         role: `server` or `worker`.
         user: the account that it runs as.
-        program: the words before the role.
+        program: the command-line words before the role.
         options: the words after the role, as pairs of an option and its value.
         env: the variables that its unit sets.
         variable_lines: the lines of the unit's own file that set variables.
@@ -94,7 +94,7 @@ class Daemon:
             flags["cluster.labels"] = labels_of(self._values("--label")) or None
         flags |= dict(text.partition("=")[::2] for text in self._values("--set"))
         for key, value in (changes or {}).items():
-            before = flags.pop(key, None)  # A later key wins over one that it is a part of.
+            before = flags.pop(key, None)  # Re-insert it last, so that it overrides a parent key.
             flags[key] = before | value if isinstance(before, dict) else value
         return resolve(self.config_file, env=self.env, flags=flags, implied=implied)
 
@@ -140,7 +140,7 @@ def installed(role: str) -> Daemon | None:
     """Read a daemon's unit with its drop-ins; None if it has no unit.
 
     Raises:
-        ConfigError: the unit is masked, or starts something else than `zlayerd ROLE`.
+        ConfigError: the unit is masked, or starts something other than `zlayerd ROLE`.
     """
     unit = UNITS / UNIT_NAMES[role]
     if not unit.exists():
@@ -205,7 +205,7 @@ def _options(words: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def _environment(settings: Sequence[tuple[str, str]]) -> dict[str, str]:
-    """Return the variables of a unit. An empty value resets its list, and files win."""
+    """Return a unit's variables. An empty value resets its list, and files take precedence."""
     lists: dict[str, list[str]] = {key: [] for key in _VARIABLES}
     for key, value in settings:
         if key in lists:

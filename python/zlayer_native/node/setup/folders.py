@@ -1,6 +1,6 @@
-"""The data folder of a daemon: which one it gets, and how it is made or moved.
+"""Chooses, creates and moves a daemon's data folder.
 
-A server and a worker never share one: at each start, systemd gives all below a unit's
+A server and a worker never share one: at each start, systemd gives everything below a unit's
 `StateDirectory=` to that unit's account.
 """
 
@@ -23,7 +23,7 @@ from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.private_files import sync_dir
 
 SERVER_DIR, WORKER_DIR = Path("/var/lib/zlayerd"), Path("/var/lib/zlayerd-worker")
-#: Holds all that a worker keeps in its data folder.
+#: The subfolder that holds all of a worker's data.
 _OF_WORKER = "worker"
 
 
@@ -45,11 +45,11 @@ def data_dir_of(daemon: Daemon, changes: Mapping[str, Any] | None = None) -> Pat
 def choose_folders(
     before: Daemon | None, base: Daemon, changes: Mapping[str, Any]
 ) -> tuple[Path, Path]:
-    """Return the data folder that a daemon has, and the one that it gets.
+    """Return a daemon's current data folder, and the one that it will use.
 
     Args:
-        before: as its unit starts it now, if it has one.
-        base: with the configuration file that it is to use.
+        before: the daemon as its unit starts it now, if it has a unit.
+        base: the daemon with the configuration file that it will use.
         changes: the options of the set-up, by dotted key.
 
     Raises:
@@ -105,7 +105,7 @@ def is_unused(folder: Path) -> bool:
 
 
 def make_folder(folder: Path, user: str) -> None:
-    """Make a folder, or take an empty one, that only an account can enter."""
+    """Create a folder, or take over an empty one, that only `user` can enter."""
     entry, folder = account(user), without_links(folder)
     make_public_folder(folder.parent)
     ensure_folder(folder, 0o700, (entry.pw_uid, entry.pw_gid))
@@ -115,7 +115,7 @@ def check_move(old: Path, new: Path) -> None:
     """Check that a worker's files can be renamed into another data folder.
 
     Raises:
-        ConfigError: they can't.
+        ConfigError: the files can't be renamed.
     """
     source, target = old / _OF_WORKER, new / _OF_WORKER
     without_links(cache_folder(source / "services"))
@@ -132,10 +132,11 @@ def check_move(old: Path, new: Path) -> None:
 def move_worker(old: Path, new: Path, user: str) -> None:
     """Move the identity, volumes, images and logs of a stopped worker, with one rename."""
     entry = account(user)
-    # Its Python environments name their own paths. They are installed again when they are needed.
+    # Python environments contain their own absolute paths. They are reinstalled on demand.
     delete(cache_folder(old / _OF_WORKER / "services"))
     with Folder(without_links(old / _OF_WORKER)) as files:
-        if (taker := files.status().st_uid) != entry.pw_uid:  # The server's unit has taken them.
+        # The server's unit has taken ownership of the files.
+        if (taker := files.status().st_uid) != entry.pw_uid:
             for one in files.walk():
                 if one.status.st_uid == taker:
                     _give(one.base, one.parent, entry)

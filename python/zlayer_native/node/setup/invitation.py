@@ -28,7 +28,7 @@ _USES, _TTL_SECS = 20, 86_400
 
 
 def write_join_token(api: Api, target: Target) -> bool:
-    """Leave a token for the first workers of a new cluster; return whether one was written."""
+    """Write a token for a new cluster's first workers; return whether one was written."""
     cluster = target.config.cluster
     if not isinstance(cluster, WorkerTierServer) or target.joins_at or target.state.joined:
         return False

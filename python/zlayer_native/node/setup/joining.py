@@ -34,7 +34,7 @@ _HANDSHAKE_SECS, _ENROL_SECS = 30, 120
 
 
 def check_token(line: str, role: str, servers: Sequence[str]) -> None:
-    """Check all that can be known without using the token.
+    """Run all checks that don't spend a use of the token.
 
     Raises:
         TokenInvalid: it is damaged, has expired, or is for another role.
@@ -62,7 +62,7 @@ def _trust_of(line: str) -> Trust:
 
 
 async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | None]:
-    """Return for each address why it is no server of this cluster; None if it is one."""
+    """Return for each address why it is not a server of this cluster, or None if it is."""
 
     async def reach_one(server: str) -> EnrollmentError | None:
         try:

@@ -1,7 +1,7 @@
-"""Paths that root reads or changes, although another account may own a part of them.
+"""Paths that root reads or changes, although another account may own some of their components.
 
-The links of root are resolved once. The result is opened through a `Folder`, which follows none,
-so that a link which is planted meanwhile is refused too.
+Links owned by root are resolved once. The result is opened through a `Folder`, which follows no
+links, so a link planted in the meantime is rejected too.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from zlayer_native.system.files.folders import LINKS_MAX, Folder
 
 
 def without_links(path: Path) -> Path:
-    """Return where a path leads. It need not exist.
+    """Resolve the links in a path, which need not exist.
 
     Raises:
-        ConfigError: it passes a link of another account, or its links lead in a circle.
+        ConfigError: the path has a link owned by another account, or a link loop.
     """
     done, left, links = Path("/"), [*reversed(path.absolute().parts)], 0
     while left:
@@ -35,9 +35,9 @@ def without_links(path: Path) -> Path:
 
 
 def _target(path: Path) -> Path | None:
-    """Return the text of a link, and None for anything else."""
+    """Return the target of a link, or None for anything else."""
     with contextlib.suppress(OSError), Folder(path.parent) as parent:
-        # One descriptor, so that the owner and the text are those of the same link.
+        # Use one descriptor, so that the owner and the target belong to the same link.
         descriptor = os.open(path.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent.fd)
         try:
             status = os.fstat(descriptor)
@@ -76,7 +76,7 @@ def ensure_folder(folder: Path, mode: int, owner: tuple[int, int] = (-1, -1)) ->
 
 
 def delete(path: Path) -> None:
-    """Delete a file or a folder, if it is there."""
+    """Delete a file or a folder, if it exists."""
     path = without_links(path)
     with contextlib.suppress(FileNotFoundError), Folder(path.parent) as parent:
         parent.delete(path.name)

@@ -26,11 +26,11 @@ def _checksum(body: str) -> str:
 
 @dataclass(frozen=True)
 class ManagedFile:
-    """A file as it was found.
+    """A snapshot of a file, as it was read.
 
     Attributes:
-        path: where it is.
-        text: all of it; None if it is missing.
+        path: the file's path.
+        text: its contents; None if it is missing.
     """
 
     path: Path
@@ -59,7 +59,7 @@ class ManagedFile:
 
     @property
     def is_edited(self) -> bool:
-        """Whether it has anything that a set-up did not write."""
+        """Whether the file has contents that a set-up did not write."""
         checksum, body = self._parts
         return self.text is not None and checksum != _checksum(body)
 
@@ -75,7 +75,10 @@ class ManagedFile:
         return "\n".join(difflib.unified_diff(old, body.splitlines(), before, after, lineterm=""))
 
     def write(self, body: str) -> None:
-        """Replace the file at once and durably. Edits are kept in `NAME.old`, or `NAME.1.old`."""
+        """Replace the file atomically and durably.
+
+        Edits are saved as `NAME.old` or `NAME.1.old`.
+        """
         self._keep_edits()
         _replace(self.path, _STAMP.format(_checksum(body)) + body, like=self.path)
 
@@ -85,7 +88,7 @@ class ManagedFile:
         self.path.unlink(missing_ok=True)
 
     def restore(self) -> None:
-        """Make the file what it was when it was read."""
+        """Restore the file to the contents that were read."""
         if self.text is None:
             self.path.unlink(missing_ok=True)
         else:
@@ -102,8 +105,8 @@ class ManagedFile:
 
 
 def _replace(path: Path, text: str, *, like: Path) -> None:
-    """Write a file with the owner and mode of another one; without that, all may read it."""
-    path = without_links(path)  # A link stays one.
+    """Write a file with the owner and mode of `like`, or world-readable if that is missing."""
+    path = without_links(path)  # Replace a link's target, not the link.
     make_public_folder(path.parent)
     temporary = f".{path.name}.new"
     with Folder(path.parent) as folder:

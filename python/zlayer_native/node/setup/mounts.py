@@ -1,4 +1,4 @@
-"""The disks that /etc/fstab puts below a daemon's folder."""
+"""The mounts in /etc/fstab that hold a daemon's folder."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _LATE = {
 
 
 def missing_mount(folder: Path) -> Path | None:
-    """Return a mount point above a folder that has a line in /etc/fstab, and is not mounted."""
+    """Return a mount point above a folder that is in /etc/fstab but is not mounted."""
     mounted = {point for point, _ in _above(folder, _MOUNTED)}
     return next((point for point, _ in _above(folder, FSTAB) if point not in mounted), None)
 
@@ -41,7 +41,7 @@ def is_automounted(folder: Path) -> bool:
 
 
 def _above(folder: Path, table: Path) -> Iterator[tuple[Path, set[str]]]:
-    """Yield the mounts of a table that hold a folder, but for `/`, with their type and options."""
+    """Yield a table's mounts that contain a folder, except `/`, with their type and options."""
     with contextlib.suppress(OSError):
         ways = (folder, folder.resolve())
         for line in table.read_text(errors="replace").splitlines():

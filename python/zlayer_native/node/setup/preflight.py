@@ -34,7 +34,7 @@ def machine_for_setup() -> Iterator[None]:
     """Check for root and systemd, and keep another set-up from running meanwhile.
 
     Raises:
-        NotSupported: one of them is missing.
+        NotSupported: root or systemd is missing.
         FolderInUse: another set-up runs.
     """
     if os.geteuid() != 0:
@@ -57,11 +57,11 @@ def check(request: Request, target: Target, *, is_running: bool) -> str | None:
 
     Args:
         request: the options.
-        target: what the daemon is to become.
+        target: the desired state of the daemon.
         is_running: whether its unit has a process, which holds its ports and folders.
 
     Raises:
-        ZLayerError: it can't.
+        ZLayerError: the daemon can't be set up.
     """
     config, user = target.config, target.daemon.user
     replica_user = config.services.user if runs_replicas(config) else None
@@ -115,7 +115,7 @@ def _check_ports(target: Target, *, is_running: bool) -> None:
     for address in filter(None, [*addresses, config.dns.bind]):
         host, port = split(address)
         try:
-            # A running server holds its ports; any port shows whether the address is this one's.
+            # A running server holds its ports, but any port shows whether the address is local.
             for listening in bind_all(host, 0 if is_running else port):
                 listening.close()
         except OSError as error:

@@ -1,4 +1,4 @@
-"""Connections that only test the way to a server."""
+"""Probes of the network path to a server."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for a TCP connection, which allows for three lost packets, and for an echo.
 _CONNECT_SECS, _ECHO_SECS = 8, 15
-#: More than a jumbo frame, and less than the Enrollment service's longest answer.
+#: More than a jumbo frame, and less than the Enrollment service's largest response.
 _LARGE_BYTES = 10_000
 LOWER_MTU = (
     "lower the MTU of this machine's interface to that of the path (try `ip link set DEVICE mtu"
@@ -72,7 +72,7 @@ async def drops_large_packets(server: str, trust: Trust) -> bool:
 
 
 async def _echo(size: int, channel: grpc.aio.Channel) -> None:
-    """Send bytes in both directions: an answer of gRPC's reflection quotes its request."""
+    """Send bytes in both directions: a gRPC reflection response quotes its request."""
     request = reflection_pb2.ServerReflectionRequest(list_services="x" * size)
     method = f"/{reflection.SERVICE_NAME}/ServerReflectionInfo"
     await channel.unary_unary(method)(request.SerializeToString())

@@ -10,7 +10,7 @@ from pathlib import Path
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.setup.daemon import variables_in
 
-#: Has the variables of logins, which `sudo` may have dropped.
+#: Holds the login variables, which `sudo` may have dropped from the environment.
 LOGIN_VARIABLES = Path("/etc/environment")
 _NAME = re.compile(r"(https?|all|no)_proxy", re.IGNORECASE)
 
@@ -22,15 +22,15 @@ def proxy_in(env: Mapping[str, str]) -> dict[str, str]:
 
 
 def shell_proxy() -> dict[str, str]:
-    """Return the proxy's variables of this shell, or else of this machine's logins."""
+    """Return this shell's proxy variables, or else those in /etc/environment."""
     try:
         return proxy_in(os.environ) or proxy_in(variables_in(LOGIN_VARIABLES))
-    except ValueError:  # PAM takes lines that a shell does not.
+    except ValueError:  # PAM accepts lines that a shell does not.
         return {}
 
 
 def proxy_text(choice: bool | None, *, is_new: bool) -> str | None:
-    """Return the file with the daemon's proxy; empty to have none, None to change nothing.
+    """Return the contents of the daemon's proxy file; empty for no proxy, None for no change.
 
     Args:
         choice: `--proxy` or `--no-proxy`, if one was given.
@@ -42,7 +42,7 @@ def proxy_text(choice: bool | None, *, is_new: bool) -> str | None:
     if choice is False:
         return ""
     variables = shell_proxy()
-    # The builds of all users get these variables, so a password is not passed on unasked.
+    # Every user's builds get these variables, so a password is only copied on request.
     has_password = any("@" in value for value in variables.values())
     if choice is None and (not is_new or not variables or has_password):
         return None

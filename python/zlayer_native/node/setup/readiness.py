@@ -26,9 +26,9 @@ from zlayer_native.system.files.folders import Folder
 
 #: A worker's status for systemd while it has a session.
 _CONNECTED = re.compile(r"node \d+, connected\b")
-#: Seconds between two questions to the daemon, at first and at most. A slow machine gets fewer.
+#: Minimum and maximum seconds between polls of the daemon. The interval grows with the wait.
 _POLL_MIN_SECS, _POLL_MAX_SECS = 0.25, 3.0
-#: Seconds between two notes of what the daemon waits for.
+#: Seconds between progress messages.
 _NOTE_SECS = 10.0
 
 
@@ -55,7 +55,7 @@ def local_ca(config: Config, url: str) -> Path | None:
 
 
 def _admin_secret(config: Config) -> str:
-    """Read it through no link of the server's account, which could have root send it any file."""
+    """Read the secret, following no link of the server's account, which could point at any file."""
     path = config.data_dir / ADMIN_FILE
     try:
         found = without_links(path)
@@ -69,11 +69,11 @@ def _admin_secret(config: Config) -> str:
 
 
 def server_status(config: Config) -> tuple[bool, str]:
-    """Return whether this machine's server has a leader and a vote, and a few words on that.
+    """Return whether this machine's server has a leader and a vote, and a short description.
 
     Raises:
-        ApiError: its API can't be asked, as with a revoked admin secret or another name's
-            certificate.
+        ApiError: the API can't be queried, as with a revoked admin secret or a certificate for
+            another name.
     """
     try:
         with local_api(config) as api:
@@ -97,7 +97,7 @@ def server_status(config: Config) -> tuple[bool, str]:
 
 
 def known_servers(config: Config) -> list[Member]:
-    """Return the servers that this machine's server knows; none if it can't be asked."""
+    """Return the servers that this machine's server knows; none if it can't be queried."""
     with contextlib.suppress(ApiError, ConfigError), local_api(config) as api:
         return list(api.get("/api/v1/raft/peers")["items"])
     return []
@@ -116,7 +116,7 @@ def wait_until_joined(unit: str, config: Config, secs: float, note: Callable[[st
     """Wait until a worker is connected, or a server is ready; return a line that says so.
 
     Raises:
-        ZLayerError: the unit has ended, or the time is over.
+        ZLayerError: the unit has stopped, or the timeout expired.
     """
     began = noted = time.monotonic()
     while True:

@@ -23,7 +23,7 @@ class Request:
         servers: the worker ports of the cluster to join.
         token_file: holds the token to join with; `-` is standard input.
         as_new: whether to join as a new member, even if the cluster admits the present one.
-        proxy: whether the daemon gets this shell's proxy; with None only a new daemon does.
+        proxy: whether the daemon gets this shell's proxy; with None, only a new daemon does.
         changes: configuration values by dotted key.
     """
 

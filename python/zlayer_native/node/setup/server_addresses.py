@@ -19,7 +19,7 @@ from zlayer_native.system.network.own_addresses import resolve
 
 _RAFT_PORT, API_PORT = 3671, 3669
 _LISTENERS = ("cluster.raft_bind", "cluster.worker_grpc_addr", "http.bind")
-#: Keys that move with a server if they name its former host.
+#: Keys that are updated when a server moves, if they name its former host.
 _MOVING = (*_LISTENERS, "cluster.worker_advertise", "http.advertise", "dns.bind")
 
 
@@ -44,11 +44,11 @@ def place_server(
     """Return a server's addresses by dotted key, and its Raft address if it has yet to join.
 
     Args:
-        request: the options, whose own values win.
+        request: the options; explicit values take precedence.
         base: the daemon before this set-up.
         found: its configuration, with the options on top.
-        state: the keys that it keeps.
-        former: where it was before this set-up, if it had an address.
+        state: the daemon's existing keys.
+        former: the server's addresses before this set-up, if it had any.
 
     Raises:
         ConfigError: an option is missing, or does not suit the mode.
@@ -93,7 +93,7 @@ def place_server(
             changes["cluster.peers"] = [entry if peer == own else to_data(peer) for peer in peers]
     if not is_chosen(found, "http", "bind"):
         values["http.bind"] = None
-    # A file with addresses of the operator's own choice is left alone.
+    # Leave addresses alone that the operator wrote into the file.
     if asked or host_of(cluster.worker_advertise or "") == host:
         changes |= _listeners(values | changes, raft_addr, api_addr)
     changes = {key: value for key, value in changes.items() if key not in request.changes}
@@ -108,12 +108,12 @@ def _moved(values: Mapping[str, Any], old_host: str, host: str) -> dict[str, Any
 
 
 def _listeners(values: Mapping[str, Any], raft_addr: str, api_addr: str) -> dict[str, str]:
-    """Return the settings without which nothing would answer at the advertised addresses."""
+    """Return the listen settings that are needed to serve the advertised addresses."""
     host, changes = split(raft_addr)[0], {}
     if is_loopback(host):
         return {}
     ips = resolve(host)
-    # As on Debian. Other machines resolve the name to an address that is not known here.
+    # The name resolves to loopback here, as on Debian, so its external address is unknown.
     is_hidden = bool(ips) and all(map(is_loopback, ips))
     has_ipv6 = any(":" in ip for ip in (machine_addresses() if is_hidden else ips))
     everywhere = "[::]" if has_ipv6 else "0.0.0.0"  # noqa: S104 - other machines need it

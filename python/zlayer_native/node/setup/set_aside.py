@@ -1,4 +1,4 @@
-"""Moves a former member's files out of the way, within their folder, which may be a mount point."""
+"""Moves a former member's files aside, within their folder, which may be a mount point."""
 
 from __future__ import annotations
 
@@ -16,13 +16,14 @@ from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.modes import SET_ASIDE
 from zlayer_native.system.files.private_files import sync_dir
 
-#: What makes a member moves first. A move that was cut short is known by what moves last.
+#: The files that make a machine a member move first. The files that move last reveal an interrupted
+#: move.
 _ORDER = {"cluster": -1, "worker": -1, "cert.pem": -1, "control": 1, "key.pem": 1}
 
 
 @dataclass(frozen=True)
 class SetAside:
-    """The move of all that is in a folder to `place`, which is inside it."""
+    """A move of a folder's contents to `place`, a subfolder of it."""
 
     place: Path
 
@@ -38,7 +39,7 @@ class SetAside:
         sync_dir(self.place.parent)
 
     def undo(self) -> None:
-        """Put the files back, in place of what a refused join has made."""
+        """Move the files back, replacing any that a refused join has created."""
         with Folder(without_links(self.place.parent)) as folder:
             with folder.folder(self.place.name) as aside:
                 for name in reversed(_movable(aside)):
@@ -55,7 +56,7 @@ def _movable(folder: Folder) -> list[str]:
 
 
 def moves_of(target: Target) -> list[SetAside]:
-    """Return what has to be set aside before the daemon can join."""
+    """Return the moves that are needed before the daemon can join."""
     name = f"{SET_ASIDE}{datetime.now(UTC):%Y%m%d-%H%M%S}"
     return [SetAside(folder / name) for folder in _folders(target) if target.must_join]
 

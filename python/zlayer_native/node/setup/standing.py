@@ -1,4 +1,4 @@
-"""Whether a machine that has an identity has to join as a new member."""
+"""Decides whether a machine that already has an identity must join as a new member."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ _EXIT_SECS = 15
 def rejoin_of(
     request: Request, target: Target, failure: ZLayerError | None = None
 ) -> Rejoin | None:
-    """Return how the machine becomes a new member; None if it stays what it is.
+    """Return how the machine becomes a new member, or None if it keeps its identity.
 
     Args:
         request: the options.
         target: the daemon with its present identity.
-        failure: what has ended the attempt to start it with that identity.
+        failure: the error from trying to start it with that identity, if any.
 
     Raises:
         ConfigError: `--as-new` has no token, or would take a vote from the cluster.
@@ -71,7 +71,10 @@ def _cluster_of_token(request: Request) -> str | None:
 
 
 def _check_ended(unit: str) -> None:
-    """A server that runs may vote, even while it has no leader. One that was removed soon exits."""
+    """Check that the server has stopped.
+
+    A running server may vote, even without a leader. A removed server soon exits.
+    """
     deadline = time.monotonic() + _EXIT_SECS
     while systemctl.state_of(unit).is_active:
         if time.monotonic() > deadline:
@@ -83,7 +86,7 @@ def _check_ended(unit: str) -> None:
 
 
 def _is_removed(target: Target) -> bool | None:
-    """Ask the cluster; None without an answer, as for a certificate that it takes no more."""
+    """Ask the cluster whether the node was removed; None without a clear response."""
     servers = list(getattr(target.config.cluster, "servers", ()))
     with contextlib.suppress(ZLayerError, KeyError):
         arguments = {"fields": asdict(target.daemon), "servers": servers}
@@ -101,7 +104,7 @@ async def is_removed_here(fields: dict[str, Any], servers: list[str]) -> bool | 
         return None
     servers = ServerList(folder).with_configured(servers)
     try:
-        # No server takes an empty name, and each looks for the node first. Nothing is written.
+        # Servers look up the node first and then reject the empty name, so nothing is written.
         await change_name(servers, identity, "", retry=RetryPolicy(total_secs=10))
     except ZLayerError as error:
         reason = getattr(error, "reason", "")

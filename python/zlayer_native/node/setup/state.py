@@ -1,4 +1,4 @@
-"""What a data folder holds, as root finds it in the files of any account."""
+"""The state of a data folder, as root reads it from any account's files."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from zlayer_native.node.identity.store import Identity
 
 @dataclass(frozen=True, kw_only=True)
 class State:
-    """The keys of one daemon.
+    """The keys that a daemon has on disk.
 
     Attributes:
         folder: a worker's identity folder, or a server's CA folder.
         is_member: whether it has made or joined a cluster.
-        cluster_id: of that cluster; empty if it is not known.
+        cluster_id: id of that cluster; empty if it is not known.
         joined: the record of a server that has joined with a token.
         is_expired: whether a worker's certificate has expired.
     """
@@ -70,6 +70,6 @@ def read_state(role: str, folder: Path) -> State:
         cluster_id = json.loads((folder / CLUSTER).read_text())["cluster_id"]
     with contextlib.suppress(OSError, ValueError, TypeError):
         joined = JoinedServer(**json.loads((folder / "server.json").read_text()))
-    # A join that was interrupted has left the cluster's keys, but not its record.
+    # An interrupted join leaves the cluster's keys, but no record of the join.
     is_member = has_authority(folder) and (joined is not None or not (folder / "join.key").exists())
     return State(folder=folder, is_member=is_member, cluster_id=cluster_id, joined=joined)

@@ -1,7 +1,7 @@
-"""The changes of a set-up. Each is left out where the machine has it already.
+"""The steps of a set-up. Each is skipped if the machine already has its result.
 
-So a set-up that was interrupted goes on where it was. The order keeps every state between two steps
-safe at a reboot: a unit is installed only when its daemon has its configuration and its identity.
+An interrupted set-up therefore resumes where it stopped. The order makes a reboot between any two
+steps safe: a unit is installed only once its daemon has its configuration and its identity.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from zlayer_native.replicas.guard import end_guard, socket_path
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files.private_files import write_private
 
-#: The token for workers that the set-up of a first server leaves.
+#: The join token for workers that the set-up of a first server writes.
 JOIN_TOKEN = CONFIGS / "join.token"
 _PROFILES = Path("/etc/apparmor.d")
 _JOIN = "join the cluster"
@@ -40,14 +40,14 @@ _JOIN = "join the cluster"
 
 @dataclass(frozen=True)
 class Step:
-    """One change.
+    """One change to the machine.
 
     Attributes:
         text: what it does, as an imperative.
-        run: does it.
-        difference: of the file that it writes or deletes.
-        question: has to be answered with yes before the first step runs; empty if there is none.
-        undo: takes it back when the cluster refuses the token.
+        run: performs the change.
+        difference: diff of the file that it writes or deletes.
+        question: must be confirmed before the first step runs; empty if there is none.
+        undo: reverts the change if the cluster refuses the token.
     """
 
     text: str
@@ -85,7 +85,7 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     """Check the machine, and return what differs from the target. Nothing is changed.
 
     Raises:
-        ZLayerError: the daemon can't be set up so.
+        ZLayerError: the daemon can't be set up as requested.
     """
     daemon, state = target.daemon, systemctl.state_of(target.daemon.unit)
     is_running = state.state not in ("inactive", "failed")
@@ -137,7 +137,7 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
 
 
 def plan_record(role: str) -> list[Step]:
-    """Return the step that ties a daemon and its guard to the cluster that it has just entered."""
+    """Return the step that pins a daemon and its guard to the cluster that it just joined."""
     target = decide(Request(role=role))
     *others, with_id = _unit_files(target)
     if target.config_text is not None:
@@ -232,7 +232,7 @@ def plan_removal(role: str) -> list[Step]:
 
 
 def _remove_networks(role: str) -> Iterator[Step]:
-    """A daemon removes them when it stops, but not if it has crashed."""
+    """Yield the step that removes private networks, which a crashed daemon leaves behind."""
     try:
         if (daemon := installed(role)) is None:
             return
@@ -298,7 +298,7 @@ def _do(verb: str, unit: str) -> Step:
 
 
 def _stop(present: Sequence[str]) -> list[Step]:
-    """The daemon stops first, which lets the cluster move its replicas."""
+    """Return the steps that stop the units, the daemon first so that its replicas can move."""
     return [_do(verb, unit) for unit in present for verb in ("stop", "disable")]
 
 
@@ -322,7 +322,7 @@ def _folders(target: Target) -> Iterator[Step]:
     for folder in (data_dir, *(key for key in keys if not key.is_relative_to(data_dir))):
         make = partial(folders.make_folder, folder, user)
         if not folder.exists():
-            # Never what a move has put there.
+            # Never delete a folder that a move has filled.
             undo = None if target.moved_from else partial(links.delete, folder)
             yield Step(f"create {folder}", make, undo=undo)
         elif folders.is_unused(folder) and not _is_owner(user, folder):

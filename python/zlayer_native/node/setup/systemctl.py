@@ -1,4 +1,4 @@
-"""This machine's systemd, and the other tools of the system that a set-up runs."""
+"""Runs systemctl and the other system tools that a set-up needs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PROPERTIES = (
     "ActiveState,ExecMainCode,ExecMainStatus,MainPID,NeedDaemonReload,StatusText,UnitFileState"
 )
 _LOG_LINES, _SEARCHED_LINES = 8, 200
-#: What systemd logs at the end of any process.
+#: Routine messages that systemd logs whenever a process ends.
 _ROUTINE = re.compile(
     r"\.service: (Consumed |Scheduled restart|Unit process |Found left-over|This usually indicates)"
 )
@@ -27,14 +27,14 @@ _ROUTINE = re.compile(
 
 @dataclass(frozen=True)
 class UnitState:
-    """What systemd knows of a unit. `status` is the last that the daemon has reported."""
+    """A unit's state in systemd. `status` is the daemon's latest status message."""
 
     state: str
     pid: int
     status: str
     is_enabled: bool
     needs_reload: bool
-    #: Of its last process; None if that runs, or was killed.
+    #: Exit code of its last process; None if that is still running, or was killed.
     exit_code: int | None = None
 
     @property
@@ -115,7 +115,7 @@ def _log(unit: str) -> list[str]:
 
 
 def _last_error_at(lines: list[str]) -> int | None:
-    """Find the daemon's last error, unless a later process has got as far as being ready."""
+    """Return the index of the daemon's last error, unless a later process became ready."""
     for at, line in reversed(list(enumerate(lines))):
         if line.startswith("error: ") or "Failed at step" in line:
             return at

@@ -1,4 +1,4 @@
-"""What a daemon is to become: its former settings, with the options of this set-up on top."""
+"""The desired state of a daemon: its former settings, overridden by this set-up's options."""
 
 from __future__ import annotations
 
@@ -37,25 +37,25 @@ _MEMBERSHIP = ("cluster.mode", "cluster.role", "cluster.node_id", "cluster.peers
 class Rejoin(enum.Enum):
     """How a machine that has an identity becomes a new member."""
 
-    #: Its node is gone, so its volumes may be the only copies.
+    #: Its node was removed, so its volumes may be the only copies.
     WITH_VOLUMES = enum.auto()
-    #: All its data is that of another member, which may still run.
+    #: Its data belongs to another member, which may still be running.
     EMPTY = enum.auto()
 
 
 @dataclass(frozen=True, kw_only=True)
 class Target:
-    """A daemon as it will be.
+    """A daemon as it will be after the set-up.
 
     Attributes:
-        daemon: as its unit will start it.
+        daemon: the daemon as its unit will start it.
         found: its configuration.
-        config_file: where that is kept.
+        config_file: path of the configuration file.
         config_text: the new text of that file; None if the file stays as it is.
         state: the keys that it has already.
         moved_from: the data folder that a worker's files leave, if they move.
         joins_at: the Raft address of a server that has yet to join.
-        rejoin: what it keeps, if it gives up its identity.
+        rejoin: how it joins anew, if it gives up its identity.
         lost_cluster: the cluster that its configuration names, if its folder has no identity.
         proxy_text: the new text of `proxy_file`; empty to delete it, None if it stays as it is.
     """
@@ -197,7 +197,7 @@ def _stale_keys(request: Request, found: Resolved, was_member: bool) -> set[str]
 
 
 def _without(stale: set[str], base: Daemon, found: Resolved) -> tuple[Daemon, dict[str, Any]]:
-    """Return a daemon and the changes that give it this configuration, but for some keys."""
+    """Return a daemon and the changes that reproduce this configuration without `stale`."""
     values = {key: value for key, value in _written(found).items() if key not in stale}
     if stale == {"cluster_id"} and found.origin_of(("cluster_id",)).kind == "flag":
         options = [pair for pair in base.options if not pair[1].startswith("cluster_id=")]
@@ -208,7 +208,7 @@ def _without(stale: set[str], base: Daemon, found: Resolved) -> tuple[Daemon, di
 
 
 def _can_record_cluster(role: str, config: Config, state: State) -> bool:
-    """Whether `cluster_id` is missing, and the daemon has all that it would then insist on."""
+    """Whether `cluster_id` is unset, and the daemon has all the data that it would require."""
     has_started = role == "worker" or any(config.data_dir.glob("control/*"))
     return bool(state.is_member and state.cluster_id and has_started and not config.cluster_id)
 
@@ -232,7 +232,7 @@ def _base(request: Request, before: Daemon | None) -> tuple[Daemon, Path]:
 
 
 def _former(base: Daemon) -> Resolved | None:
-    """Return the configuration without this set-up's options; None if it is not whole so."""
+    """Return the configuration without this set-up's options; None if it is invalid then."""
     with contextlib.suppress(ConfigError):
         return base.resolve()
     return None
@@ -250,7 +250,7 @@ def _is_for_joining(role: str, option: str) -> bool:
 
 
 def _role_keys(role: str) -> dict[str, str]:
-    """Return what `config validate` needs to know a worker's file as one."""
+    """Return the keys by which `config validate` recognizes a worker's file."""
     return WORKER_DEFAULTS if role == "worker" else {}
 
 

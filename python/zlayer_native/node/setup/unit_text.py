@@ -19,15 +19,15 @@ from zlayer_native.system.processes import exits
 _STATE = Path("/var/lib")
 #: Folders whose contents `PrivateTmp=` hides.
 _TEMPORARY = ("/tmp/", "/var/tmp/")  # noqa: S108 - compared with, not written to
-#: Seconds for replicas to end (the default `stop.timeout` of a service), and for the goodbye.
+#: Seconds for replicas to stop (a service's default `stop.timeout`), and for leaving the cluster.
 _REPLICAS_SECS, _GOODBYE_SECS = 60, 30
-#: Characters that mean the same in every setting of a unit.
+#: Characters that need no escaping in any setting of a unit.
 _PLAIN = re.compile(r"[\w./@:+,=~-]+")
-#: Name or number of an account; those of a directory may have `\` or a space inside.
+#: An account's name or number. Names from a directory service may contain `\` or a space.
 _USER = re.compile(r"[\w.@+-]+(?:[ \\][\w.@+-]+)*\$?")
 #: Control characters, and bytes of a path that are not UTF-8.
 _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f\udc80-\udcff]")
-#: Characters that command lines write in another way.
+#: Characters that must be escaped in a command line.
 _ESCAPES = (("\\", r"\\"), ('"', r"\""), ("\n", r"\n"), ("%", "%%"), ("$", "$$"))
 
 _HEAD = """\
@@ -73,7 +73,7 @@ _LOW_PORTS = """
 AmbientCapabilities=CAP_NET_BIND_SERVICE
 """
 
-#: For the unit that the guard runs in, the daemon's or its own.
+#: Settings for the unit that the guard runs in: the daemon's, or its own.
 _OF_REPLICAS = """\
 # The guard keeps each replica in a control group of its own, below this unit's. One that runs out
 # of memory does not end the others, and the number of their processes is not limited here.
@@ -174,12 +174,12 @@ class Unit:
         folders: absolute paths of the folders that it writes to.
         stop_secs: seconds that a stop gives the cluster to move replicas; None for a daemon that
             runs none.
-        token: the command's option for a file with a token, and that file, which systemd reads as
-            root; None without one.
+        token: the option for a token file, and that file, which systemd reads as root; None without
+            a token.
         has_low_port: whether it listens on a port below 1024.
         profile: name of its AppArmor profile, if it needs one.
         variable_lines: lines that set its variables, from the unit that this one replaces.
-        identity: a folder of its keys that exists before it starts, if its disk is mounted.
+        identity: a folder with its keys, which exists once its disk is mounted.
 
     Raises:
         ConfigError: the user is not a user's name, or a folder is relative.
@@ -213,7 +213,7 @@ class Unit:
         """Return the unit file.
 
         Raises:
-            ConfigError: a path has characters that units give a meaning.
+            ConfigError: a path has characters that are special in a unit.
         """
         after = "" if self.stop_secs is None else f" {_FILE_SYSTEMS}"
         if self.role == "worker":  # At a shutdown, it needs this machine's server to leave.
@@ -240,13 +240,13 @@ class Unit:
         return head + body + _TAIL.format(late_mounts=late, wanted_by="multi-user.target")
 
     def guard_text(self, command: Sequence[str]) -> str:
-        """Return the file of a unit of its own for the guard of this daemon's replicas.
+        """Return the text of a separate unit for the guard of this daemon's replicas.
 
         Args:
             command: the guard's program and arguments.
 
         Raises:
-            ConfigError: a path has characters that units give a meaning.
+            ConfigError: a path has characters that are special in a unit.
         """
         daemon = UNIT_NAMES[self.role]
         head = _GUARD.format(
@@ -272,8 +272,8 @@ class Unit:
     def _required_folders(self) -> list[Path]:
         """Return the folders of the data, program and configuration, and where their links lead.
 
-        systemd never repeats a start that has failed for a mount. Without that dependency it does,
-        and each try makes an automount try again.
+        Automounted folders are left out: systemd never retries a start that failed for a required
+        mount. Without the dependency it does retry, and each attempt triggers the automount again.
         """
         files = [word for before, word in itertools.pairwise(self.command) if before == "--config"]
         paths = [*self.folders, *(Path(file).parent for file in (self.command[0], *files))]
@@ -293,11 +293,12 @@ class Unit:
             yield "${CREDENTIALS_DIRECTORY}/token"
 
     def _folders(self) -> Iterator[str]:
-        """Name the folders: systemd makes those below /var/lib itself."""
+        """Yield the settings for the daemon's folders; systemd creates those below /var/lib."""
         made = [path for path in self.folders if _is_state(path)]
         if made:
             yield "StateDirectory=" + " ".join(_plain(path.relative_to(_STATE)) for path in made)
-            # systemd sets the mode at each start, while replicas of other users pass through.
+            # systemd resets the mode at each start, and replicas of other users must traverse the
+            # folder.
             has_users = self.role == "worker" or self.replica_user is not None
             has_users = has_users and self.user == "root" and self.stop_secs is not None
             yield f"StateDirectoryMode={'0711' if has_users else '0700'}"
@@ -314,7 +315,7 @@ class Unit:
             yield f"AppArmorProfile=-{self.profile}"
 
     def _temporary(self) -> str:
-        """Return the setting for temporary folders: its own, unless that hides what it needs."""
+        """Return `PrivateTmp=yes`, unless that would hide a path that the daemon needs."""
         paths = [*(word.rpartition("=")[2] for word in self.command), *map(str, self.folders)]
         if not any(path.startswith(_TEMPORARY) for path in paths):
             return "PrivateTmp=yes"
@@ -329,7 +330,7 @@ class Unit:
 
 
 def _is_state(path: Path) -> bool:
-    """Whether `StateDirectory=` can name the folder: it takes no `..`, and `a:b` makes a link."""
+    """Whether `StateDirectory=` can name the folder: it rejects `..`, and `a:b` makes a link."""
     return _STATE in path.parents and ".." not in path.parts and ":" not in str(path)
 
 
@@ -343,7 +344,7 @@ def _plain(path: Path) -> str:
 
 
 def _quoted(word: str) -> str:
-    """Return a word of a command line as systemd reads it."""
+    """Quote a command-line word for systemd."""
     if _PLAIN.fullmatch(word):
         return word
     for character, escaped in _ESCAPES:

@@ -16,11 +16,11 @@ from zlayer_native.replicas.checks.containers import is_kept_by_apparmor
 from zlayer_native.replicas.checks.subject import Subject
 from zlayer_native.replicas.guard_program import find_guard
 
-#: Keys of folders that can be set apart from the data folder.
+#: Keys of the folders that can be configured outside the data folder.
 _FOLDERS = ("worker_ca_dir", "identity_dir")
 #: Lowest port that needs no privilege.
 _FIRST_FREE_PORT = 1024
-#: Some 30 years: a guard that waits for its daemon does not end.
+#: About 30 years, so that a guard never exits while it waits for its daemon.
 _GUARD_IDLE_MS = 10**12
 
 #: It restricts nothing. Ubuntu lets only processes with such a profile use user namespaces.
@@ -76,7 +76,7 @@ def guard_text(unit: Unit) -> str:
     """Return the unit of the guard of a daemon's replicas.
 
     Raises:
-        ZLayerError: the installation has no guard, or a path can't stand in a unit.
+        ZLayerError: the installation has no guard, or a path can't be used in a unit.
     """
     folder = Subject(role=unit.role, data_dir=str(unit.folders[0])).guard_folder
     words = [find_guard(), "start", "--dir", folder, "--idle-ms", _GUARD_IDLE_MS]

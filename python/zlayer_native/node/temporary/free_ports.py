@@ -6,7 +6,7 @@ import socket
 
 
 def free_ports(count: int) -> list[int]:
-    """Find free ports; all are bound at once, so that no two are alike."""
+    """Find free ports. They are all bound at the same time, so that they are distinct."""
     probes = [socket.socket() for _ in range(count)]
     try:
         for probe in probes:

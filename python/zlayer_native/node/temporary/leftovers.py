@@ -22,11 +22,12 @@ from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.time_limits import time_limit
 
 _PREFIX = "zlayer-"
-#: File with the id of the process that a folder belongs to, which also holds a lock on it.
+#: File with the pid of the folder's owner, which also holds a lock on this file.
 _OWNER = "owner.pid"
-#: Seconds for a killed process to be gone, and for a guard to end its replicas. Chosen.
+#: Seconds for a killed process to exit, and for a guard to stop its replicas.
 _END_SECS = 30.0
-#: The cleaner's program. It imports nothing until its input ends, which is when its owner has died.
+#: The cleaner's program. It imports nothing until EOF on its input, which means that its owner
+#: died.
 _CLEANER = """\
 import sys
 started = sys.stdin.readlines()
@@ -44,19 +45,20 @@ class OwnedFolder:
         self._owner = (self.path / _OWNER).open("w")
         fcntl.flock(self._owner, fcntl.LOCK_EX)
         print(os.getpid(), file=self._owner, flush=True)
-        # It holds none of our output open, and signals to our process group do not reach it.
+        # The cleaner keeps none of our output open, and signals to our process group do not reach
+        # it.
         self._cleaner = subprocess.Popen(  # noqa: S603 - our own program
             [sys.executable, "-c", _CLEANER, str(self.path)],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             bufsize=0,
-            pass_fds=[self._owner.fileno()],  # The lock lasts until it has cleaned up.
+            pass_fds=[self._owner.fileno()],  # The lock lasts until the cleaner is done.
             start_new_session=True,
         )
 
     def adopt(self, pid: int) -> None:
-        """Have a child's process group killed if this process dies."""
+        """Register a child whose process group is killed if this process dies."""
         with contextlib.suppress(BrokenPipeError, psutil.NoSuchProcess):
             if self._cleaner.stdin is not None:
                 self._cleaner.stdin.write(f"{pid} {_start_ticks(pid)}\n".encode())
@@ -84,7 +86,7 @@ def end_guards(data_dirs: Iterable[Path]) -> None:
                 await asyncio.gather(*(end_guard(folder, timeout_ms=0) for folder in folders))
 
     if folders:
-        with ThreadPoolExecutor(1) as thread:  # The caller's may have an event loop.
+        with ThreadPoolExecutor(1) as thread:  # The caller's thread may have an event loop.
             thread.submit(asyncio.run, end()).result()
         _remove_networks(folders)
 
@@ -105,10 +107,10 @@ def clean_up(folder: str, started: Iterable[str]) -> None:
     for line in started:
         pid, ticks = line.split()
         with contextlib.suppress(OSError, psutil.NoSuchProcess):
-            if _start_ticks(int(pid)) == ticks:  # Otherwise another process has the id by now.
+            if _start_ticks(int(pid)) == ticks:  # Otherwise the pid has been reused.
                 killed.append(psutil.Process(int(pid)))
                 os.killpg(int(pid), signal.SIGKILL)
-    # Not for long: without an init process that reaps them, they stay as zombies.
+    # Wait only briefly: without an init process to reap them, they remain as zombies.
     psutil.wait_procs(killed, 1)
     try:
         end_guards(Path(folder).iterdir())
@@ -131,7 +133,8 @@ def remove_leftovers(temporary: Path) -> None:
             if owner.lstat().st_uid != os.geteuid() or not owner.parent.is_dir():
                 continue
             with owner.open() as file:
-                # An owner in another container has an id that means nothing here.
+                # Test the lock too, because the pid of an owner in another container means nothing
+                # here.
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
                 if not psutil.pid_exists(int(file.read())):
                     shutil.rmtree(owner.parent)

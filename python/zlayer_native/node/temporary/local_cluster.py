@@ -22,7 +22,7 @@ _FIRST = "server"
 
 
 class _Server(LocalServer):
-    """A server whose settings may move its API: it writes into a file where that is."""
+    """A server whose API address may be configured, and is therefore read from its address file."""
 
     addresses: Addresses
 
@@ -39,13 +39,13 @@ class _Server(LocalServer):
 
 
 class LocalCluster:
-    """Context manager that starts servers, waits until they have settled, and leaves nothing.
+    """Context manager that starts servers, waits until they have settled, and cleans up.
 
     Each daemon has the data directory `folder/NAME` and the log `folder/NAME.log`.
 
     Args:
         settings: configuration by dotted key, over the defaults of `zlayerd server`.
-        servers: how many; all but the first join it.
+        servers: number of servers; the others join the first.
         start_secs: how long a server may take to start, and the cluster to settle.
     """
 
@@ -95,7 +95,7 @@ class LocalCluster:
         self.servers[name] = server
 
     def run(self, daemon: Daemon) -> None:
-        """Start the process of a server or worker; after its end, again with its data and ports."""
+        """Start a server's or worker's process, or restart it with the same data and ports."""
         daemon.start()
         self._owned.adopt(daemon.pid)
 
@@ -125,7 +125,7 @@ class LocalCluster:
         return self.server.admin_token
 
     def get(self, path: str, **query: Any) -> Any:
-        """Get a document of the API."""
+        """Send a GET request to the API, and return its JSON response."""
         return self._request("GET", path, params=query).json()
 
     def metrics(self) -> dict[str, float]:
@@ -156,7 +156,7 @@ class LocalCluster:
         }
 
     def change(self, method: str, path: str, document: object, **query: Any) -> Any:
-        """Send a change, and return what the server says of it.
+        """Send a request that changes something, and return its JSON response.
 
         Raises:
             CoreError: the server refused it.
@@ -167,7 +167,7 @@ class LocalCluster:
             raise CoreError(f"{method} {path}: {error.response.text}") from error
 
     def put(self, path: str, document: object) -> bool:
-        """Put a document; return whether the server took it."""
+        """PUT a document; return whether the server accepted it."""
         try:
             self._request("PUT", path, json=document)
         except httpx.HTTPStatusError:
@@ -175,10 +175,11 @@ class LocalCluster:
         return True
 
     def _request(self, method: str, path: str, **options: Any) -> httpx.Response:
-        """Ask the API.
+        """Send a request to the first server's API.
 
         Raises:
-            CoreError: the server does not answer; it says why, if it has ended.
+            CoreError: the server does not respond. If it has exited, the message has the end of its
+                log.
         """
         try:
             return self.server.client.request(method, path, **options).raise_for_status()
@@ -188,14 +189,15 @@ class LocalCluster:
             raise CoreError(f"the server exited:\n{self.server.log_tail()}") from error
 
     def start_workers(self, names: list[str]) -> None:
-        """Start a worker for each name; they enrol by themselves, and are not waited for."""
+        """Start a worker for each name, without waiting for them to enrol."""
         token = self.write_token("workers", self.new_token(len(names)))
         for name in names:
             self.start_worker(name, token)
 
     def start_worker(self, name: str, token: Path, settings: Mapping[str, object] = {}) -> None:
         """Start a worker with the token in a file, and with configuration by dotted key."""
-        # They share a machine, and all of them end together.
+        # Workers share one machine, so they need distinct ports. They all stop together, so there
+        # is nowhere to move replicas.
         chosen = {
             "services.ports": self._ports.block() or shared_block(),
             "services.network.port": self._ports.udp_port(),

@@ -1,4 +1,4 @@
-"""A server or worker on this machine: starting, killing and pausing it, and asking a server."""
+"""A server or worker on this machine: starting, killing and pausing it, and querying a server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from zlayer_native.system.processes.child_process import ChildProcess, LoggedPro
 
 #: Seconds for a signal to take effect, also on a busy machine.
 _SIGNAL_SECS = 30.0
-#: Seconds for an answer to `/health`, after which the process is checked again.
+#: Timeout of a `/health` request in seconds, after which the process is checked again.
 _HEALTH_SECS = 2.0
 
 
@@ -29,13 +29,13 @@ class Daemon:
         self.name = name
         self.data = data
         self.log = log
-        #: The verb and the arguments of its next start.
+        #: The subcommand and arguments for its next start.
         self.args: list[str] = []
         #: Its latest process.
         self.process: LoggedProcess | None = None
 
     def start(self, spawn: Callable[[Sequence[str], Path], LoggedProcess] = ChildProcess) -> None:
-        """Start a process, which `spawn` makes of the arguments and the log; do not wait."""
+        """Start the process by calling `spawn` with the arguments and the log; do not wait."""
         self.process = spawn(self.args, self.log)
 
     @property
@@ -66,23 +66,23 @@ class Daemon:
         return self._started.log_tail(lines)
 
     def check_up(self) -> None:
-        """Raise `CoreError`, with the last lines of its log, if it has ended."""
+        """Raise `CoreError`, with the last lines of the log, if the process has exited."""
         if not self.is_up:
             raise CoreError(f"{self.name} exited:\n{self.log_tail()}")
 
     def signal(self, number: int) -> None:
-        """Send a signal, unless it has ended."""
+        """Send a signal, unless the process has exited."""
         self._started.signal(number)
 
     def kill(self) -> None:
-        """Kill it, and the helpers in a process group that it leads; a guard is not among them."""
+        """Kill the process, and the helpers in its process group. A guard is not among them."""
         if self.is_up:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.pid, signal.SIGKILL)
         self._started.kill()
 
     def pause(self) -> None:
-        """Freeze it with SIGSTOP; raises `ConfigError` if it is down."""
+        """Freeze the process with SIGSTOP; raises `ConfigError` if it is down."""
         if not self.is_up:
             raise ConfigError(
                 f"{self.name} can't be paused, because it is down: restart() it first"
@@ -91,7 +91,7 @@ class Daemon:
         wait_until(lambda: not self.is_active, _SIGNAL_SECS, f"{self.name} to be paused")
 
     def resume(self) -> None:
-        """Let it continue after a pause."""
+        """Resume the process after `pause`."""
         self.signal(signal.SIGCONT)
 
 
@@ -189,7 +189,7 @@ class LocalServer(Daemon):
             headers=headers,
             timeout=timeout,
             transport=self.transport(),
-            trust_env=False,  # A proxy has no business with the loopback.
+            trust_env=False,  # Never use a proxy for loopback.
             verify=False,  # noqa: S501 - our own child on loopback; loading the CAs takes 50 ms
         )
 

@@ -1,4 +1,4 @@
-"""Ports for temporary servers and replicas that no other temporary cluster gets meanwhile."""
+"""Reserves ports for temporary servers and replicas, so that temporary clusters don't collide."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import socket
 
 from zlayer_native.errors import CoreError
 
-#: Below those that Linux gives to outgoing connections: none of them may take one while the
-#: server that it belongs to is down.
+#: Below Linux's ephemeral ports, so that no outgoing connection takes a port while its server is
+#: down.
 _PORTS = range(10_000, 24_000)
 #: Size and first ports of the blocks for replicas, in the same range.
 _BLOCK = 100
@@ -18,8 +18,8 @@ _BLOCKS = range(24_000, 32_000, _BLOCK)
 class ReservedPorts:
     """Reservations that last until `release`, or until the process ends.
 
-    Each is a name in the abstract socket namespace, which like the ports belongs to the network
-    namespace, and leaves no file.
+    Each reservation is a name in the abstract socket namespace. Like the ports, it belongs to the
+    network namespace, and it leaves no file behind.
     """
 
     def __init__(self) -> None:
@@ -47,12 +47,12 @@ class ReservedPorts:
         return None if first is None else _span(first)
 
     def release(self) -> None:
-        """Give all of them back."""
+        """Release all reservations."""
         while self._held:
             self._held.pop().close()
 
     def _take(self, firsts: range, count: int, kind: int = socket.SOCK_STREAM) -> int | None:
-        # Not the seed of a test: two runs must not go through the ports in step.
+        # Ignore a test's random seed, so that two runs don't try the ports in the same order.
         start = random.SystemRandom().randrange(len(firsts))
         for offset in range(len(firsts)):
             first = firsts[(start + offset) % len(firsts)]
@@ -71,7 +71,7 @@ class ReservedPorts:
 
 
 def shared_block() -> str:
-    """Return any block of ports. A replica whose port is taken starts again on another one."""
+    """Return an unreserved block of ports. A replica whose port is taken restarts on another."""
     return _span(random.SystemRandom().choice(_BLOCKS))
 
 

@@ -17,14 +17,14 @@ _Server = TypeVar("_Server", bound=LocalServer)
 #: The highest feature level that this version supports.
 LEVEL_MAX = feature_levels()[1]
 _STATUS = "/api/v1/status"
-#: Seconds for an answer; after that the server is asked again.
+#: Timeout of a request in seconds, after which it is retried.
 _ANSWER_SECS = 20.0
-#: The most nodes in one answer of the API.
+#: Maximum number of nodes in one API response.
 _PAGE = 1000
 
 
 def wait_leader(servers: Sequence[_Server], timeout: float) -> _Server:
-    """Wait until those of the servers that answer follow one of themselves; return it."""
+    """Wait until the responding servers agree that one of them is the leader; return it."""
 
     def agreed() -> _Server | None:
         said = {}
@@ -47,12 +47,12 @@ def wait_settled(
 
     Args:
         servers: the servers that have to answer; a majority of the cluster.
-        workers: those that each server has to show as Ready, with their inventories.
-        timeout: seconds for all of it.
+        workers: the workers that each server must show as Ready, with their inventories.
+        timeout: total time limit in seconds.
         level: the feature level to reach, unless it is held; 0 for any.
 
     Raises:
-        CoreError: one of them has ended.
+        CoreError: a server or worker has exited.
         WaitTimeout: it takes too long; the message says what is missing.
     """
     missing = None
@@ -71,7 +71,7 @@ def wait_settled(
 def _missing(
     servers: Sequence[LocalServer], workers: Sequence[LocalWorker], level: int
 ) -> str | None:
-    """Return the first thing that the cluster lacks; None if it has settled."""
+    """Return the first condition that is not met yet, or None if the cluster has settled."""
     for server in servers:
         if not server.answers():
             return f"{server.name} to answer"
@@ -110,6 +110,6 @@ def _leader(said: Mapping[_Server, Mapping[str, Any]]) -> _Server | None:
 
 
 def _get(server: LocalServer, path: str, **query: int) -> Any:
-    # Not the server's lasting client: a restore may have changed the secret.
+    # Use a new client, because a restore may have changed the secret.
     with server.new_client(_ANSWER_SECS) as client:
         return client.get(path, params=query).raise_for_status().json()

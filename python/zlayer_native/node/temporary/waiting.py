@@ -12,7 +12,7 @@ _Found = TypeVar("_Found")
 
 
 class WaitTimeout(CoreError, TimeoutError):
-    """A cluster on this machine did not do in time what was waited for."""
+    """A wait for a cluster on this machine timed out."""
 
     @classmethod
     def after(cls, timeout: float, what: str) -> WaitTimeout:
@@ -21,9 +21,9 @@ class WaitTimeout(CoreError, TimeoutError):
 
 
 def polls(timeout: float, pause: float = 0) -> Iterator[None]:
-    """Yield at once, and then after each pause, until `timeout` seconds have passed.
+    """Yield immediately, and then after each pause, until `timeout` seconds have passed.
 
-    By default the pause grows from 20 to 100 ms, and so leaves the processor to what is awaited.
+    By default the pause grows from 20 to 100 ms, to leave the CPU to the awaited processes.
     """
     began = time.monotonic()
     yield

@@ -93,7 +93,7 @@ class ReplicaClient(Client):
         return cast("ReplicaClient", started)
 
     async def follow(self, folder: Path, current: ReplicaIdentity) -> None:
-        """Use whatever the worker writes to the folder, until cancelled."""
+        """Apply the identities and server lists that the worker writes, until cancelled."""
         while True:
             await asyncio.sleep(_FOLLOW_SECS)
             # The folder is removed with the replica; calls then get the cluster's refusal.

@@ -62,7 +62,7 @@ class _BackgroundReading:
         self._thread: threading.Thread | None = None
 
     def value(self) -> tuple[int, int]:
-        """Return the last figures that were read, 0 before there are any, and read them anew."""
+        """Start a new reading, wait briefly, and return the latest values; initially zeros."""
         if self._thread is None or not self._thread.is_alive():
             secs = _FIRST_SECS if self._thread is None else _READ_WAIT_SECS
             self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)

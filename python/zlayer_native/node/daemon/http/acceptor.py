@@ -1,4 +1,4 @@
-"""Accepting of HTTP connections, in front of uvicorn: the gate decides, uvicorn serves."""
+"""Accepts HTTP connections ahead of uvicorn: the gate admits them, and uvicorn serves them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from zlayer_native.node.daemon.http.gate import FIRST_BYTE_SECS, Connection, Htt
 from zlayer_native.node.daemon.http.handover import Handover
 from zlayer_native.system.supervision import spawn
 
-#: Connections accepted before the loop gets its turn: those before them are read in between.
+#: Connections to accept before yielding to the event loop, so that earlier ones get read.
 _BATCH = 16
 #: Descriptors that HTTP leaves free, for the control log and the workers' port.
 _DESCRIPTORS_RESERVED = 64
@@ -33,8 +33,9 @@ class HttpAcceptor:
         listening: a non-blocking socket; its owner closes it.
         gate: admits connections.
         protocol: makes the protocol of an admitted connection.
-        tls: gives the context for a handshake; None for plain HTTP.
-        is_plain_allowed: whether a connection over loopback may do without TLS all the same.
+        tls: returns the TLS context for a handshake; None for plain HTTP.
+        is_plain_allowed: whether loopback connections may use plain HTTP even though TLS is
+            configured.
     """
 
     def __init__(
@@ -56,12 +57,12 @@ class HttpAcceptor:
         self._pause: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
-        """Accept from now on."""
+        """Start accepting connections."""
         self._pause = None
         self._loop.add_reader(self._socket.fileno(), self._accept)
 
     async def stop(self) -> None:
-        """Accept no more, and end the handshakes."""
+        """Stop accepting, and cancel the handshakes in progress."""
         if self._pause is not None:
             self._pause.cancel()
         self._loop.remove_reader(self._socket.fileno())
@@ -81,18 +82,18 @@ class HttpAcceptor:
                     self._loop.remove_reader(self._socket.fileno())
                     self._pause = self._loop.call_later(_EXHAUSTED_PAUSE_SECS, self.start)
                     return
-                continue  # The client was quicker; the next one need not be.
+                continue  # This client has already disconnected; try the next.
             self._take(accepted, source_of(address[0]))
 
     def _take(self, accepted: socket.socket, source: str) -> None:
-        # The kernel gives the lowest free number: all below it are in use.
+        # The kernel assigns the lowest free descriptor, so all lower ones are in use.
         soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft != resource.RLIM_INFINITY and accepted.fileno() >= soft - _DESCRIPTORS_RESERVED:
             self._gate.closed["no_descriptors"] += 1
             accepted.close()
             return
 
-        def abort() -> None:  # Until the protocol has a transport.
+        def abort() -> None:  # Used until the protocol has a transport.
             with contextlib.suppress(OSError):
                 accepted.shutdown(socket.SHUT_RDWR)
 
@@ -114,7 +115,7 @@ class HttpAcceptor:
                 ssl=tls() if tls else None,
                 ssl_handshake_timeout=FIRST_BYTE_SECS if tls else None,
             )
-        except OSError:  # Of TLS as well: SSLError is one.
+        except OSError:  # Includes `SSLError`.
             self._gate.closed["handshake"] += 1
             self._gate.forget(connection)
             accepted.close()
@@ -124,7 +125,7 @@ class HttpAcceptor:
             raise
 
     async def _is_plain(self, accepted: socket.socket) -> bool:
-        """Whether the connection may do without TLS, and does. The gate ends the wait."""
+        """Whether the connection is allowed to skip TLS, and does. The gate limits the wait."""
         if self._tls is None:
             return True
         if not (self._is_plain_allowed and _ip(accepted.getsockname()[0]).is_loopback):
@@ -144,7 +145,7 @@ def _ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
 
 
 def source_of(host: str) -> str:
-    """Return what counts as one source: an IPv4 address, or the /64 of an IPv6 address."""
+    """Return the source that limits apply to: an IPv4 address, or an IPv6 address's /64."""
     address = _ip(host)
     if isinstance(address, ipaddress.IPv4Address):
         return str(address)

@@ -1,9 +1,8 @@
-"""Admission of HTTP connections: caps in all and per source, deadlines, and a reserve.
+"""Admission of HTTP connections: total and per-source caps, deadlines, and a reserve.
 
-A connection that has no request under way is the first to go: when a cap is reached, the oldest of
-these is closed in favour of the new one, so that clients who send nothing can't lock out those who
-do. Where all are busy, a few connections are still admitted to the reserve: for health checks, and
-for a short time.
+When a cap is reached, the oldest connection with no request in flight is closed in favour of the
+new one, so that silent clients can't lock out active ones. If all connections are busy, a few more
+are admitted to the reserve, briefly and only for health checks.
 """
 
 from __future__ import annotations
@@ -14,22 +13,22 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-#: Connections in all, those of the reserve not counted. Chosen: far above what operators need.
+#: Maximum total connections, excluding the reserve. Far above what operators need.
 TOTAL_MAX = 2048
-#: Connections of one source address. Chosen: a script may send 1,000 changes at once.
+#: Maximum connections from one source address. A script may send 1,000 changes concurrently.
 SOURCE_MAX = 1024
-#: Connections beyond the caps that get answers to health checks alone.
+#: Extra connections beyond the caps, which only serve health checks.
 RESERVE_MAX = 32
 
 #: Seconds from the connection to the first byte of a request; a TLS handshake counts.
 FIRST_BYTE_SECS = 5.0
 #: Seconds for a request's line and headers, and for its body.
 HEAD_SECS, BODY_SECS = 10.0, 15.0
-#: Seconds without progress after which a client that does not read its answer is closed.
+#: Seconds without progress before closing a client that does not read its response.
 UNREAD_SECS = 30.0
-#: Seconds for what is unsent on a connection that the server has closed.
+#: Seconds to flush unsent data on a connection that the server has closed.
 CLOSING_SECS = 5.0
-#: Seconds that a connection of the reserve may take in all.
+#: Maximum lifetime of a reserve connection, in seconds.
 RESERVE_SECS = 3.0
 
 
@@ -40,9 +39,9 @@ class Phase(enum.Enum):
     OPENING = "opening"
     #: A request's line and headers are incomplete.
     HEAD = "head"
-    #: A request is under way, its body incomplete.
+    #: A request is in flight, and its body is incomplete.
     BODY = "body"
-    #: A request is under way.
+    #: A request is in flight.
     BUSY = "busy"
     #: Between two requests.
     IDLE = "idle"
@@ -50,7 +49,7 @@ class Phase(enum.Enum):
     CLOSING = "closing"
 
 
-#: Phases in which a connection is closed in favour of a new one; the first ones go first.
+#: Phases in which a connection may be closed in favour of a new one, in order of preference.
 _REPLACEABLE = (Phase.OPENING, Phase.HEAD, Phase.IDLE)
 _LIMITS = {
     Phase.OPENING: (FIRST_BYTE_SECS, "no_request"),
@@ -66,14 +65,14 @@ class Connection:
 
     source: str
     opened: float
-    #: Closes it at once, unsent bytes and all.
+    #: Closes the connection immediately, discarding unsent data.
     abort: Callable[[], None]
-    #: Admitted beyond the caps: for health checks alone.
+    #: Admitted beyond the caps, for health checks only.
     is_reserve: bool = False
     phase: Phase = Phase.OPENING
     #: When the phase began.
     since: float = 0.0
-    #: Bytes that the client has not taken, and since when they have not become fewer.
+    #: Bytes that the client has not read yet, and when that number last fell.
     unsent: int = 0
     unsent_since: float = 0.0
 
@@ -81,13 +80,13 @@ class Connection:
         self.since = self.opened
 
     def enter(self, phase: Phase, now: float) -> None:
-        """Note the phase; its time begins when it changes."""
+        """Set the phase, and restart its timer if it changed."""
         if phase is not self.phase:
             self.phase, self.since = phase, now
 
 
 class HttpGate:
-    """Connections that are admitted, and counts of those that were not."""
+    """Tracks the admitted connections, and counts those that were rejected or closed."""
 
     def __init__(
         self,
@@ -106,7 +105,7 @@ class HttpGate:
         self.closed: Counter[str] = Counter()
 
     def admit(self, source: str, now: float, abort: Callable[[], None]) -> Connection | None:
-        """Admit a connection, if need be in the place of another one; None to refuse it."""
+        """Admit a connection, evicting another if necessary; return None to reject it."""
         regular = [each for each in self._open if not each.is_reserve]
         own = [each for each in regular if each.source == source]
         has_room = True
@@ -125,7 +124,7 @@ class HttpGate:
         return admitted
 
     def _replace_greediest(self, regular: Iterable[Connection]) -> bool:
-        """Close a connection of the source that has the most; False where all are busy."""
+        """Evict a connection of the source that has the most; return False if all are busy."""
         by_source: dict[str, list[Connection]] = {}
         for each in regular:
             by_source.setdefault(each.source, []).append(each)
@@ -133,7 +132,7 @@ class HttpGate:
         return any(self._replace(own, "port_limit") for own in greediest)
 
     def _replace(self, candidates: Iterable[Connection], reason: str) -> bool:
-        """Close the oldest connection without a request; False where every one has one."""
+        """Evict the oldest connection without a request; return False if there is none."""
         victims = [candidate for candidate in candidates if candidate.phase in _REPLACEABLE]
         if not victims:
             return False
@@ -142,13 +141,13 @@ class HttpGate:
         return True
 
     def close(self, connection: Connection, reason: str) -> None:
-        """Close a connection at once and count why."""
+        """Close a connection immediately, and count the reason."""
         self.closed[reason] += 1
         self.forget(connection)
         connection.abort()
 
     def forget(self, connection: Connection) -> None:
-        """Note that a connection has ended."""
+        """Remove a connection that has ended."""
         self._open.discard(connection)
         if not self._open:
             self.is_used.clear()
@@ -165,20 +164,20 @@ class HttpGate:
         return connection in self._open
 
     def close_all(self) -> None:
-        """Close every connection at once; the server stops."""
+        """Close every connection immediately, at shutdown."""
         for connection in list(self._open):
             self.forget(connection)
             connection.abort()
 
     def metrics(self) -> dict[str, int]:
-        """Gauge and counters, by the names that /metrics splits by reason."""
+        """Return the gauge and the counters, named so that /metrics can label them by reason."""
         by_reason = {f"http_closed_total_{reason}": n for reason, n in self.closed.items()}
         closed = {"http_closed_total": self.closed.total(), **by_reason}
         return {"http_connections": len(self._open), **closed}
 
 
 def _overdue(connection: Connection, now: float) -> str:
-    """The reason why a connection is to be closed, or ""."""
+    """Return the reason to close a connection that has missed a deadline, or ""."""
     age = now - connection.since
     seconds, reason = _LIMITS.get(connection.phase, (float("inf"), ""))
     if age > seconds:

@@ -1,4 +1,4 @@
-"""Receiver of the connections that the core hands over, where the API shares its port."""
+"""Receives the connections that the core hands over when the API shares its port."""
 
 from __future__ import annotations
 
@@ -26,12 +26,13 @@ class Handover:
     """
 
     def __init__(self, folder: Path) -> None:
-        # A name of its own: another server may still have the folder, and this one be refused.
+        # A unique name: another server may still be using the folder, and this one be refused.
         self._file = folder / f"api-{secrets.token_hex(4)}.sock"
         self._folder = os.open(folder, os.O_PATH | os.O_DIRECTORY)
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
-        #: Path for this process. A socket's path has 107 bytes at most, and a folder's has more.
+        #: A path through /proc, since a socket's path is limited to 107 bytes and the folder's may
+        #: be longer.
         self.path = f"/proc/self/fd/{self._folder}/{self._file.name}"
         try:
             self._socket.bind(self.path)
@@ -50,7 +51,7 @@ class Handover:
                     file.unlink()
 
     def fileno(self) -> int:
-        """Return the descriptor, which is readable while a connection waits."""
+        """Return the descriptor, which is readable while a connection is pending."""
         return self._socket.fileno()
 
     def accept(self) -> tuple[socket.socket, Any]:
@@ -68,7 +69,7 @@ class Handover:
             raise
 
     def close(self) -> None:
-        """Close the socket, and with it the connections that wait."""
+        """Close the socket, and with it any pending connections."""
         if self._socket.fileno() >= 0:
             self._socket.close()
             with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Server TLS with a certificate that the cluster's CA issues, and renews when it is needed."""
+"""Server TLS with a certificate that the cluster's CA issues and renews automatically."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ _log = get_logger("zlayer.server")
 class IssuedTls:
     """TLS contexts of the HTTP API.
 
-    The certificate is replaced at half of its life, when another CA signs, and when the server's
-    names have changed. Each start has a new one.
+    The certificate is replaced at half its lifetime, when the signing CA changes, and when the
+    server's names change. Each start issues a new one.
 
     Args:
         authority: the cluster's CA.
-        folder: of the CA's files.
+        folder: folder of the CA's files.
         node_id: id of this server.
         hosts: returns the names and IP addresses that clients may use.
-        file: is written with key and certificate, because OpenSSL loads them from a file.
+        file: where the key and certificate are written, because OpenSSL loads them from a file.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class IssuedTls:
 
     @property
     def not_after(self) -> datetime:
-        """End of the certificate's validity; in the past while there is none."""
+        """The certificate's expiry; a time in the past if there is no certificate."""
         self._refresh()
         return self._pair.not_after if self._pair else datetime.fromtimestamp(0, UTC)
 
@@ -90,7 +90,7 @@ class IssuedTls:
         _log.info("the cluster's CA has issued an https certificate", hosts=sorted(hosts))
 
     def _chain(self) -> bytes:
-        """Return what leads from the signing CA to the one before it, which clients may trust."""
+        """Return the cross-signed certificate, for clients that only trust the previous CA."""
         path = self._folder / CROSS_PEM
         if not files.exists(path):
             return b""

@@ -28,9 +28,9 @@ from zlayer_native.node.daemon.http.tls_files import TlsFiles
 from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import time_limit
 
-#: Connections that are admitted however few descriptors there are.
+#: Minimum connection cap, however low the descriptor limit is.
 _TOTAL_MIN = 16
-#: Seconds between two looks at the connections' deadlines.
+#: Seconds between checks of the connections' deadlines.
 _SWEEP_SECS = 0.25
 #: Resolution of the header `Date`.
 _DATE_SECS = 1.0
@@ -47,14 +47,14 @@ class _Uvicorn(Server):
         self._stopping = asyncio.Event()
 
     def ask_to_stop(self) -> None:
-        """Have `serve` refuse new requests, finish those in flight, and return."""
+        """Make `serve` reject new requests, finish those in flight, and return."""
         self.should_exit = True
         self._stopping.set()
 
     async def main_loop(self) -> None:
-        """Renew the time in the answers' headers each second, until `ask_to_stop`.
+        """Refresh the `Date` header every second, until `ask_to_stop`.
 
-        uvicorn's own loop wakes up ten times as often, to look whether it is to stop.
+        uvicorn's own loop wakes up ten times as often, to check whether it should stop.
         """
         while not await self.on_tick(0):
             with contextlib.suppress(TimeoutError):
@@ -68,7 +68,7 @@ class _Uvicorn(Server):
 
 
 class HttpListener:
-    """Server of an application. Made with `bind`, before anything else runs.
+    """Serves an ASGI application. Create it with `bind`, before anything else starts.
 
     Args:
         bound: a listening socket for each address.
@@ -90,7 +90,7 @@ class HttpListener:
 
     @classmethod
     def bind(cls, config: HttpConfig) -> HttpListener:
-        """Bind the configured address: of a name, all addresses that this machine has.
+        """Bind the configured address. For a host name, bind all of its local addresses.
 
         Raises:
             ConfigError: it can't be used.
@@ -109,7 +109,7 @@ class HttpListener:
 
         Args:
             address: `host:port`.
-            handover: brings the connections, if the core listens there.
+            handover: supplies the connections, if the core listens at that address.
 
         Raises:
             OSError: the address can't be used.
@@ -130,7 +130,7 @@ class HttpListener:
 
     @property
     def certificate_not_after(self) -> datetime | None:
-        """End of the certificate that new connections are shown; None without TLS."""
+        """Expiry of the certificate presented to new connections; None without TLS."""
         return self._tls.not_after if self._tls else None
 
     def metrics(self) -> dict[str, float]:
@@ -145,7 +145,8 @@ class HttpListener:
 
         Args:
             app: the application.
-            issued: for TLS where the operator has no certificate. Over loopback it is optional.
+            issued: TLS to use if the operator configured no certificate. It is optional over
+                loopback.
 
         Raises:
             ConfigError: certificate or key can't be used.
@@ -153,7 +154,7 @@ class HttpListener:
         config = Config(
             app,
             http="h11",
-            ws="none",  # `GatedProtocol` brings its own.
+            ws="none",  # `GatedProtocol` provides its own.
             ws_max_size=FRAME_BYTES_MAX + 4,
             ws_ping_interval=None,
             ws_per_message_deflate=False,
@@ -199,7 +200,8 @@ class HttpListener:
         loop = asyncio.get_running_loop()
         while True:
             await self.gate.is_used.wait()
-            # Judge by a time after which the sockets were read: a busy loop is no client's fault.
+            # Compare deadlines with the time before the sleep, during which the sockets are read,
+            # so that a busy event loop does not time out clients.
             began = loop.time()
             await asyncio.sleep(_SWEEP_SECS)
             for protocol in list(state.connections):
@@ -207,7 +209,7 @@ class HttpListener:
             self.gate.sweep(began)
 
     async def wait_failed(self) -> ZLayerError:
-        """Wait until a part of it ends, which none does before `stop`; return the error."""
+        """Wait until one of the server's tasks ends unexpectedly, and return the error."""
         ended, _ = await asyncio.wait(self._tasks, return_when=asyncio.FIRST_COMPLETED)
         task = ended.pop()
         reason = "cancelled" if task.cancelled() else task.exception() or "it returned"
@@ -240,7 +242,7 @@ def _address_of(listening: socket.socket) -> str:
 
 
 def _gate() -> HttpGate:
-    """Make a gate that takes a quarter of the process's descriptors at most."""
+    """Create a gate that uses at most a quarter of the process's descriptors."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return HttpGate()

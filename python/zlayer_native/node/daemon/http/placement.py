@@ -1,4 +1,4 @@
-"""Where the HTTP API listens, and under which names, by the configuration.
+"""Derives the HTTP API's listen addresses and host names from the configuration.
 
 `http.bind` decides if it is set. Otherwise the API listens on loopback for this machine's own
 commands, and at this server's `api_addr` for everybody else.
@@ -23,8 +23,8 @@ class Placement:
 
     Attributes:
         bind: `http.bind`, unless the core listens there.
-        api_addr: this server's in `cluster.peers`.
-        extra: `api_addr`, if it needs a socket beside `bind`.
+        api_addr: this server's `api_addr` in `cluster.peers`.
+        extra: `api_addr`, if it needs a socket in addition to `bind`.
         shared: in mode `static`, where the core listens for both the probes and the API.
     """
 
@@ -35,7 +35,7 @@ class Placement:
 
     @classmethod
     def of(cls, config: Config) -> Placement:
-        """Return the addresses that a configuration stands for."""
+        """Derive the addresses from a configuration."""
         http, cluster = config.http, config.cluster
         peers = getattr(cluster, "peers", ())
         own = getattr(cluster, "node_id", None)
@@ -47,7 +47,7 @@ class Placement:
         elif api_addr and "bind" not in http.model_fields_set and not http.advertise:
             if is_static:
                 return cls(bind=http.bind, api_addr=api_addr, shared=api_addr)
-            # Releases did not listen at `api_addr`, so it may name one of the core's ports.
+            # Earlier releases did not listen at `api_addr`, so it may name one of the core's ports.
             taken = (getattr(cluster, key, None) for key in ("worker_grpc_addr", "raft_bind"))
             if not any(one and covers(one, api_addr) for one in taken):
                 return cls(bind=http.bind, api_addr=api_addr, extra=api_addr)
@@ -55,7 +55,7 @@ class Placement:
 
     @property
     def listening(self) -> list[str]:
-        """All addresses."""
+        """All addresses that the API listens at."""
         return [address for address in (self.bind, self.extra, self.shared) if address]
 
     @property
@@ -65,7 +65,7 @@ class Placement:
 
     @property
     def is_at_api_addr(self) -> bool:
-        """Whether the API is where `cluster.peers` says."""
+        """Whether the API listens at the `api_addr` in `cluster.peers`."""
         return bool(self.api_addr) and any(covers(one, self.api_addr) for one in self.listening)
 
     @property
@@ -85,7 +85,7 @@ class Placement:
         return frozenset(name.lower() for name in names if name and not is_wildcard(name))
 
     def certified_hosts(self, config: Config) -> frozenset[str]:
-        """Return the names and IP addresses that an issued certificate must have at present."""
+        """Return the names and IP addresses that an issued certificate must currently cover."""
         own = machine_addresses() if self.is_on_every_interface else ()
         return _LOCAL_HOSTS.union(own, filter(str.isascii, self.hosts(config)))
 

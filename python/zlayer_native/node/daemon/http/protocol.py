@@ -18,7 +18,7 @@ class GatedProtocol(H11Protocol):
     def __init__(
         self, config: Config, state: ServerState, gate: HttpGate, connection: Connection
     ) -> None:
-        # The application sees in its state whether the connection is of the reserve.
+        # Lets the application see whether this is a reserve connection.
         shared = {"is_reserve": connection.is_reserve, "note_progress": self._note_progress}
         super().__init__(config, state, shared)
         self._gate = gate
@@ -29,26 +29,26 @@ class GatedProtocol(H11Protocol):
 
     def _upgrade(self, **arguments: Any) -> asyncio.Protocol:
         from zlayer_native.node.daemon.http.websocket import (
-            GatedSocket,  # Many servers never need it.
+            GatedSocket,  # Imported late: many servers never need it.
         )
 
         self.look = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).look  # type: ignore[method-assign]
         return upgraded
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        """Take the connection over."""
+        """Attach the transport to the gate's connection."""
         super().connection_made(transport)
         self._connection.abort = transport.abort
-        if not self._gate.is_open(self._connection):  # Replaced during its handshake.
+        if not self._gate.is_open(self._connection):  # Evicted during its handshake.
             transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Give the place free."""
+        """Release the connection's slot at the gate."""
         self._gate.forget(self._connection)
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """Read on; note whether a request has begun or is under way."""
+        """Process received data, and track whether a request has started."""
         before = self.cycle
         self._is_head_begun = True
         super().data_received(data)
@@ -57,14 +57,14 @@ class GatedProtocol(H11Protocol):
         self.look()
 
     def on_response_complete(self) -> None:
-        """Note that the request is done."""
+        """Record that the request is done."""
         self._is_head_begun = False
         self._requests += 1
         super().on_response_complete()
         self.look()
 
     def look(self) -> None:
-        """Note the phase, and whether the client takes what it is sent."""
+        """Update the connection's phase, and whether the client is reading its response."""
         now = self.loop.time()
         connection = self._connection
         connection.enter(self._phase(), now)

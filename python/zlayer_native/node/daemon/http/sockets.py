@@ -13,8 +13,8 @@ _BACKLOG = 1024
 
 
 def bind_all(host: str, port: int) -> list[socket.socket]:
-    """Return a listening socket for each address; with port 0 for the first one alone."""
-    name = host.encode() if host.isascii() else host  # Text loads the IDNA codec and its tables.
+    """Return a listening socket for each of a host's addresses; with port 0, only the first."""
+    name = host.encode() if host.isascii() else host  # A `str` would load the IDNA codec.
     found = socket.getaddrinfo(name, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     addresses = sorted({(family, address) for family, _, _, _, address in found})
     bound: list[socket.socket] = []
@@ -24,8 +24,8 @@ def bind_all(host: str, port: int) -> list[socket.socket]:
             try:
                 bound.append(opened.enter_context(_listen(family, address, len(addresses) > 1)))
             except OSError as error:
-                # A name may be that of several machines, or have an address of a protocol that is
-                # turned off here.
+                # A name may also resolve to other machines, or to an address family that is
+                # disabled here.
                 if error.errno not in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
                     raise
                 absent = error
@@ -36,7 +36,7 @@ def bind_all(host: str, port: int) -> list[socket.socket]:
 
 
 def outward_addresses(host: str) -> list[str]:
-    """Return the IP addresses that a host stands for, other than loopback."""
+    """Return the non-loopback IP addresses that a host resolves to."""
     found = socket.getaddrinfo(
         host.encode() if host.isascii() else host, 0, type=socket.SOCK_STREAM
     )
@@ -49,7 +49,7 @@ def _listen(family: int, address: Any, has_others: bool) -> socket.socket:
         listening = opened.enter_context(socket.socket(family, socket.SOCK_STREAM))
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6 and has_others:
-            # `::` would take the IPv4 addresses, too.
+            # Otherwise `::` would also bind the IPv4 addresses.
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listening.bind(address)
         listening.listen(_BACKLOG)

@@ -14,7 +14,7 @@ from zlayer_native.node.identity.certificate import parse_pem
 from zlayer_native.system.files.limited_input import PEM_BYTES_MAX, check_size, read_limited
 from zlayer_native.system.log import get_logger
 
-#: Seconds between two looks at the files. Chosen: a look is two stat calls.
+#: Seconds between checks of the files for changes. A check is two `stat` calls.
 _LOOK_SECS = 5.0
 
 _log = get_logger("zlayer.server")
@@ -23,13 +23,13 @@ _Seen = tuple[tuple[int, int, int], ...]
 
 
 class TlsFiles:
-    """TLS contexts of a certificate and its key. Handshakes that have begun keep theirs."""
+    """TLS contexts from a certificate and a key file. A reload only affects new handshakes."""
 
     def __init__(self, cert_file: Path, key_file: Path) -> None:
         self._files = cert_file, key_file
         self._seen = self._look()
         self._context = tls_context(*self._files)
-        #: End of the certificate's validity.
+        #: Expiry of the certificate.
         self.not_after = _not_after(cert_file)
         self._looked = time.monotonic()
 
@@ -43,7 +43,7 @@ class TlsFiles:
         return self._context
 
     def reload(self, cert_file: Path, key_file: Path) -> None:
-        """Read these files; where they can't be used, log why and go on with the old certificate.
+        """Load these files. If they are unusable, log the reason and keep the old certificate.
 
         They are watched from then on.
         """
@@ -62,13 +62,13 @@ class TlsFiles:
     def _look(self) -> _Seen:
         try:
             stats = [file.stat() for file in self._files]
-        except OSError:  # Between two renames, say.
+        except OSError:  # For example, between two renames.
             return ()
         return tuple((stat.st_ino, stat.st_mtime_ns, stat.st_size) for stat in stats)
 
 
 def _not_after(cert_file: Path) -> datetime:
-    """Return the end of the file's first certificate, which is the one that is shown.
+    """Return the expiry of the file's first certificate, which is the one presented.
 
     Raises:
         ConfigError: the file can't be read.
@@ -87,7 +87,7 @@ def tls_context(cert_file: Path, key_file: Path) -> ssl.SSLContext:
         ConfigError: a file can't be read, the key has a passphrase, or they do not belong together.
     """
 
-    def refuse_passphrase() -> str:  # OpenSSL would ask on the terminal, and stop all else.
+    def refuse_passphrase() -> str:  # OpenSSL would prompt on the terminal, and block.
         raise ConfigError(
             f"http.key_file {key_file} has a passphrase; write it without one, with mode 0600:"
             f" openssl pkey -in {key_file} -out FILE"

@@ -10,8 +10,8 @@ from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIO
 
 from zlayer_native.node.daemon.http.gate import Connection, HttpGate, Phase
 
-#: Unanswered retransmissions, and probes of a closed window, after which a caller counts as gone:
-#: about half a minute. A caller that only does not read, as under `| less`, still answers.
+#: Unanswered retransmissions, and zero-window probes, after which a caller is considered gone:
+#: about half a minute. A caller that merely stops reading, as under `| less`, still acknowledges.
 _RETRANSMITS_MAX, _PROBES_MAX = 7, 4
 
 
@@ -24,21 +24,21 @@ class GatedSocket(WebSocketsSansIOProtocol):
         connection.unsent = 0
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Give the place free."""
+        """Release the connection's slot at the gate."""
         self._gate.forget(self._connection)
         super().connection_lost(exc)
 
     async def send(self, message: Any) -> None:
-        """Send a message. A refusal ends the handshake too: uvicorn would log it as an error."""
+        """Send a message. Mark a rejected handshake as complete, or uvicorn would log an error."""
         await super().send(message)
         if self.initial_response is not None and self.close_sent:
             self.handshake_complete = True
 
     def look(self) -> None:
-        """Note the phase, and close the connection if the caller's machine is gone."""
+        """Update the phase, and close the connection if the caller's machine is unreachable."""
         phase = Phase.CLOSING if self.transport.is_closing() else Phase.BUSY
         self._connection.enter(phase, self.loop.time())
-        with contextlib.suppress(OSError, AttributeError):  # It is closed.
+        with contextlib.suppress(OSError, AttributeError):  # The socket is closed.
             own = self.transport.get_extra_info("socket")
             _, _, retransmits, probes = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
             if retransmits >= _RETRANSMITS_MAX or probes >= _PROBES_MAX:
