@@ -82,7 +82,8 @@ class AdminSecret:
             try:
                 if sha256 != shared:
                     await core.propose({"type": "note_server_secret", "id": own_id, "hash": sha256})
-                shared, wait = sha256, _LOOK_SECS
+                shared = sha256
+                wait = _LOOK_SECS
             except ZLayerError as error:  # No leader yet, or it runs an earlier version.
                 _log.debug("the cluster does not know the admin secret yet", reason=str(error))
                 wait = min(2 * wait, _LOOK_SECS)

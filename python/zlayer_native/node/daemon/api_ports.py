@@ -54,12 +54,14 @@ class ApiPorts:
             ConfigError: no address can be used, or this server is already running.
         """
         wanted = Placement.of(config)
-        listener, failure = HttpListener([], config.http), None
+        listener = HttpListener([], config.http)
+        failure = None
         try:
             listener = HttpListener.bind(config.http) if wanted.bind else listener
         except ConfigError as error:
             _check_not_running(config)
-            failure, wanted = error, replace(wanted, bind="")
+            failure = error
+            wanted = replace(wanted, bind="")
         why_closed = ""
         if wanted.extra:
             host, _ = split(wanted.extra)

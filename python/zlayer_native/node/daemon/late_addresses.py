@@ -33,7 +33,8 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
     Raises:
         ServerCopied: the address is missing because this machine is a clone of a running server.
     """
-    used, repeats = LastStart.read(config.data_dir).hosts, RepeatFilter()
+    used = LastStart.read(config.data_dir).hosts
+    repeats = RepeatFilter()
     for address in _needed(config):
         host, _ = split(address)
         if is_loopback(host) or is_wildcard(host):
@@ -73,7 +74,8 @@ async def _refuse_clone(config: Config) -> None:
 
 def _needed(config: Config) -> list[str]:
     """Return the addresses without which the server does not start."""
-    cluster, placement = config.cluster, Placement.of(config)
+    cluster = config.cluster
+    placement = Placement.of(config)
     addresses = [placement.bind, config.dns.bind]
     if isinstance(cluster, Static):
         addresses.append(placement.shared or placement.api_addr)

@@ -39,7 +39,8 @@ async def watch_membership(
     if reason := await asyncio.to_thread(unreachable_name, raft_addr):
         _log.warning(reason, raft_addr=raft_addr)
     loop = asyncio.get_running_loop()
-    since, told = loop.time(), ""
+    since = loop.time()
+    told = ""
     noted: list[str] = []
     while not core.is_stopped and not core.failed.done():
         members = core.members()

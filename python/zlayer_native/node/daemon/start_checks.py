@@ -56,7 +56,9 @@ def _checks(config: Config) -> Iterator[_Check]:
     yield ("data_dir",), lambda: files.check_usable_dir(config.data_dir)
     yield ("data_dir",), lambda: _check_api_tokens(config)
     yield ("http", "cert_file"), lambda: _check_tls(config)
-    folder, servers, node_id = config.data_dir / "cluster", 1, _SINGLE_NODE_ID
+    folder = config.data_dir / "cluster"
+    servers = 1
+    node_id = _SINGLE_NODE_ID
     key: KeyPath = ("data_dir",)
     if isinstance(cluster, Raft | Static | WorkerTierServer):
         servers, node_id = len(cluster.peers), cluster.node_id

@@ -165,7 +165,8 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespa
         # Plain data, because the daemon may run an earlier release that lacks the current classes.
         return SimpleNamespace(values=to_values(config))
     check_known_cluster(config)
-    settings, identity = _with_piped_token(settings), None
+    settings = _with_piped_token(settings)
+    identity = None
     # The worker reports any problem with the identity, once it has locked the folder.
     with files.judged_as_after_start(), contextlib.suppress(IdentityError):
         identity = IdentityStore(settings.identity_dir).peek()

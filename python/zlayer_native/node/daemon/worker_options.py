@@ -123,7 +123,8 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     if unknown := unknown_variable(_VERB, variables.values(), os.environ):
         parser.error(f"{unknown}: {UNKNOWN}")
     for option, variable in variables.items():
-        given, value = getattr(parsed, option.name), os.environ.get(variable)
+        given = getattr(parsed, option.name)
+        value = os.environ.get(variable)
         if given and not option.is_repeated:
             warn_of_repeats(option.flags[0], len(given))
             setattr(parsed, option.name, given[-1])

@@ -165,7 +165,8 @@ def _skews(config: Config) -> Iterator[str]:
 
 def _of_dates(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterator[Check]:
     """Yield the checks `certificate` and `clock`, given each file and its renewal command."""
-    now, ends = datetime.now(UTC), []
+    now = datetime.now(UTC)
+    ends = []
     for file, fix in certificates:
         with contextlib.suppress(OSError, ValueError):  # Another check has reported it.
             first = x509.load_pem_x509_certificates(file.read_bytes())[0]

@@ -47,7 +47,9 @@ def _ports(config: Config, own: RaftPeer) -> dict[str, str]:
 
 
 async def _check_port(subject: Subject, advertised: str, listening: str) -> Check:
-    name, (host, port), bound = "addresses", split(advertised), split(listening)[0]
+    name = "addresses"
+    host, port = split(advertised)
+    bound = split(listening)[0]
     setup = "zlayerd setup server" if subject.unit else ""
     ips = await asyncio.to_thread(resolve, host)
     if not ips:

@@ -55,7 +55,8 @@ def choose_folders(
     Raises:
         ConfigError: it would share its folder, or leave a cluster's keys behind.
     """
-    role, found = base.role, base.resolve(changes)
+    role = base.role
+    found = base.resolve(changes)
     rest = {key: value for key, value in changes.items() if key != "data_dir"}
     asked = found.config.data_dir if is_chosen(found, "data_dir") else None
     if asked is not None and (not asked.is_absolute() or ".." in asked.parts):
@@ -106,7 +107,8 @@ def is_unused(folder: Path) -> bool:
 
 def make_folder(folder: Path, user: str) -> None:
     """Create a folder, or take over an empty one, that only `user` can enter."""
-    entry, folder = account(user), without_links(folder)
+    entry = account(user)
+    folder = without_links(folder)
     make_public_folder(folder.parent)
     ensure_folder(folder, 0o700, (entry.pw_uid, entry.pw_gid))
 

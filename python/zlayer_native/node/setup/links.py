@@ -21,7 +21,9 @@ def without_links(path: Path) -> Path:
     Raises:
         ConfigError: the path has a link owned by another account, or a link loop.
     """
-    done, left, links = Path("/"), [*reversed(path.absolute().parts)], 0
+    done = Path("/")
+    left = [*reversed(path.absolute().parts)]
+    links = 0
     while left:
         if (part := left.pop()) == "..":
             done = done.parent

@@ -53,7 +53,8 @@ def place_server(
     Raises:
         ConfigError: an option is missing, or does not suit the mode.
     """
-    cluster, asked = found.config.cluster, _host(request.advertise)
+    cluster = found.config.cluster
+    asked = _host(request.advertise)
     wants_to_join = bool(request.servers or request.token_file)
     if not isinstance(cluster, WorkerTierServer):
         if wants_to_join:
@@ -109,7 +110,8 @@ def _moved(values: Mapping[str, Any], old_host: str, host: str) -> dict[str, Any
 
 def _listeners(values: Mapping[str, Any], raft_addr: str, api_addr: str) -> dict[str, str]:
     """Return the listen settings that are needed to serve the advertised addresses."""
-    host, changes = split(raft_addr)[0], {}
+    host = split(raft_addr)[0]
+    changes = {}
     if is_loopback(host):
         return {}
     ips = resolve(host)

@@ -56,13 +56,16 @@ def keys_folder(config: Config) -> Path:
 
 def read_state(role: str, folder: Path) -> State:
     """Read the folder that `keys_folder` names. The daemon reports files that are damaged."""
-    cluster_id, joined, is_expired = "", None, False
+    cluster_id = ""
+    joined = None
+    is_expired = False
     if role == "worker":
         is_member = any((folder / name).exists() for name in ("cert.pem", "next-cert.pem"))
         with contextlib.suppress(OSError, ValueError, IdentityError):
             texts = [(folder / name).read_text() for name in ("cert.pem", "key.pem", "ca.pem")]
             identity = Identity.of(*texts)
-            cluster_id, is_expired = identity.cluster_id, identity.not_after <= datetime.now(UTC)
+            cluster_id = identity.cluster_id
+            is_expired = identity.not_after <= datetime.now(UTC)
         return State(
             folder=folder, is_member=is_member, cluster_id=cluster_id, is_expired=is_expired
         )

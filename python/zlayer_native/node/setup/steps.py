@@ -87,7 +87,8 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     Raises:
         ZLayerError: the daemon can't be set up as requested.
     """
-    daemon, state = target.daemon, systemctl.state_of(target.daemon.unit)
+    daemon = target.daemon
+    state = systemctl.state_of(daemon.unit)
     is_running = state.state not in ("inactive", "failed")
     unit_files = list(_unit_files(target))
     line = preflight.check(request, target, is_running=is_running)
@@ -199,7 +200,8 @@ def _set_aside(target: Target) -> Iterator[Step]:
 
 def _proxy(target: Target) -> Iterator[Step]:
     """The file may hold a password, so it is private, and no difference is shown."""
-    file, text = ManagedFile.read(proxy_file(target.daemon.role)), target.proxy_text
+    file = ManagedFile.read(proxy_file(target.daemon.role))
+    text = target.proxy_text
     if text is None or text == (file.text or ""):
         return
 

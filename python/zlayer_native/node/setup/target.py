@@ -94,7 +94,8 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     Raises:
         ConfigError: the options are wrong, or contradict what this machine has.
     """
-    role, before = request.role, installed(request.role)
+    role = request.role
+    before = installed(role)
     base, file = _base(request, before)
     changes = dict(request.changes)
     if role == "worker" and base.config_file is None and not (before or request.servers):

@@ -74,8 +74,10 @@ class IssuedTls:
         signer = self._authority.certificates[0]
         if time.monotonic() < self._next_look and signer is self._signer:
             return
-        self._signer, self._next_look = signer, time.monotonic() + _LOOK_SECS
-        hosts, pair = self._hosts(), self._pair
+        self._signer = signer
+        self._next_look = time.monotonic() + _LOOK_SECS
+        hosts = self._hosts()
+        pair = self._pair
         is_fresh = pair is not None and pair.not_before <= self._authority.now() < pair.renew_at
         if is_fresh and self._issued_for == (signer, hosts):
             return
