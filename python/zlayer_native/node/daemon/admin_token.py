@@ -27,7 +27,7 @@ from zlayer_native.system.files.token_file import bare_token
 from zlayer_native.system.log import get_logger
 
 #: Seconds before the first retry to record the secret, and between checks for a changed secret.
-_RETRY_SECS, _LOOK_SECS = 0.5, 10.0
+_RETRY_SECS, _CHECK_SECS = 0.5, 10.0
 
 _log = get_logger("zlayer.server")
 
@@ -83,10 +83,10 @@ class AdminSecret:
                 if sha256 != shared:
                     await core.propose({"type": "note_server_secret", "id": own_id, "hash": sha256})
                 shared = sha256
-                wait = _LOOK_SECS
+                wait = _CHECK_SECS
             except ZLayerError as error:  # No leader yet, or it runs an earlier version.
                 _log.debug("the cluster does not know the admin secret yet", reason=str(error))
-                wait = min(2 * wait, _LOOK_SECS)
+                wait = min(2 * wait, _CHECK_SECS)
             await asyncio.sleep(wait)
 
     def hash(self) -> str:

@@ -62,24 +62,24 @@ class ApiPorts:
             _check_not_running(config)
             failure = error
             wanted = replace(wanted, bind="")
-        why_closed = ""
+        closed_reason = ""
         if wanted.extra:
             host, _ = split(wanted.extra)
             try:
                 listener.add(wanted.extra)
                 if not is_loopback(host) and not outward_addresses(host):
-                    why_closed = _ONLY_LOOPBACK
+                    closed_reason = _ONLY_LOOPBACK
             except OSError as error:
-                why_closed = error.strerror or str(error)
-            if why_closed:
+                closed_reason = error.strerror or str(error)
+            if closed_reason:
                 _log.warning(
                     "the HTTP API can't listen at api_addr: correct it, or set http.bind to an"
                     " address of this machine; it keeps trying",
                     api_addr=wanted.extra,
-                    why=why_closed,
+                    why=closed_reason,
                 )
         else:
-            _warn_if_elsewhere(config, wanted)
+            _warn_if_api_addr_unused(config, wanted)
         if failure is not None:
             if not (listener.address or wanted.shared):
                 raise failure
@@ -89,13 +89,13 @@ class ApiPorts:
             files.make_private_dir(config.data_dir / "run")
             handover = Handover(config.data_dir / "run")
             listener.add(wanted.shared, handover)
-        if wanted.is_open and not why_closed and "bind" not in config.http.model_fields_set:
+        if wanted.is_open and not closed_reason and "bind" not in config.http.model_fields_set:
             _log.warning(
                 "the HTTP API is open to other machines at api_addr, with TLS and API tokens;"
                 " to keep it on this machine, set http.bind to 127.0.0.1:3669",
                 api_addr=wanted.api_addr,
             )
-        return cls(config, listener, wanted, handover, why_closed)
+        return cls(config, listener, wanted, handover, closed_reason)
 
     def notes(self) -> list[str]:
         """Return a note for operators if the API is not listening at `api_addr` yet."""
@@ -151,14 +151,14 @@ class ApiPorts:
             return []
         placement = self.placement
         listening = placement.api_addr if placement.is_at_api_addr else self.address
-        own = [self.config.http.advertise or listening]
-        host, port = split(own[0])
+        own_addresses = [self.config.http.advertise or listening]
+        host, port = split(own_addresses[0])
         if placement.is_on_every_interface and (is_wildcard(host) or is_loopback(host)):
             ips = machine_addresses()[:_OFFERED_MAX]
-            own = [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in ips]
+            own_addresses = [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in ips]
         members = server.core.members()["items"]
         others = [member["api_addr"] for member in members if member["id"] != server.node_id]
-        addresses = dict.fromkeys(filter(None, (*own, *others)))
+        addresses = dict.fromkeys(filter(None, (*own_addresses, *others)))
         return [f"https://{address}" for address in addresses if not is_loopback(split(address)[0])]
 
 
@@ -171,10 +171,10 @@ def _check_not_running(config: Config) -> None:
         )
 
 
-def _warn_if_elsewhere(config: Config, placement: Placement) -> None:
+def _warn_if_api_addr_unused(config: Config, placement: Placement) -> None:
     """Warn if `api_addr` is meant for other machines, but `http.bind` keeps them out."""
-    is_named = placement.api_addr and not is_loopback(split(placement.api_addr)[0])
-    if is_named and not placement.is_open and not config.http.advertise:
+    is_api_addr_remote = placement.api_addr and not is_loopback(split(placement.api_addr)[0])
+    if is_api_addr_remote and not placement.is_open and not config.http.advertise:
         _log.warning(
             "the HTTP API is not listening at api_addr, because http.bind is local only;"
             " leave http.bind out to open it",

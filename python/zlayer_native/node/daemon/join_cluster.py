@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from zlayer_native.node.enroll.join_server import ServerDescription
 
 
-def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = None) -> Config:
+def as_joined(resolved: Resolved, cluster: WorkerTierServer, *, raft: str | None = None) -> Config:
     """Return the configuration with the id and the addresses that the server joined with.
 
     A server that has not joined keeps its configuration. Configured addresses take precedence, and
     the server reports them to the cluster. A new Raft address is saved for later starts.
 
     Args:
-        found: the configuration, and where each value comes from.
+        resolved: the configuration, and where each value comes from.
         cluster: its `cluster` block.
         raft: value of `--raft`, if it was given.
 
@@ -38,27 +38,27 @@ def as_joined(found: Resolved, cluster: WorkerTierServer, *, raft: str | None = 
     """
     joined = JoinedServer.read(cluster.worker_ca_dir)
     if joined is None:
-        return found.config
-    if not is_chosen(found, "cluster", "node_id"):
-        is_listed = is_chosen(found, "cluster", "peers")
+        return resolved.config
+    if not is_chosen(resolved, "cluster", "node_id"):
+        is_listed = is_chosen(resolved, "cluster", "peers")
         if is_listed:
             _check_listed(cluster, joined.node_id, raft)
         if raft is not None:
-            joined = joined.moved(cluster.worker_ca_dir, _dialled(raft))
+            joined = joined.moved(cluster.worker_ca_dir, _parse_raft_flag(raft))
         peer = RaftPeer(id=joined.node_id, raft_addr=joined.raft_addr, api_addr=joined.api_addr)
         update = {"node_id": joined.node_id, "peers": cluster.peers if is_listed else (peer,)}
-        return found.config.model_copy(update={"cluster": cluster.model_copy(update=update)})
+        return resolved.config.model_copy(update={"cluster": cluster.model_copy(update=update)})
     if joined.node_id != cluster.node_id:
         raise ConfigError(
             f"cluster.node_id is {cluster.node_id}, but this server joined as {joined.node_id}"
             f" ({cluster.worker_ca_dir}); set cluster.node_id to {joined.node_id}, or use another"
             " data_dir"
         )
-    return found.config
+    return resolved.config
 
 
 def join(
-    found: Resolved,
+    resolved: Resolved,
     cluster: WorkerTierServer,
     *,
     token_file: str,
@@ -78,32 +78,34 @@ def join(
 
     if not servers:
         raise ConfigError("--join needs --server HOST:PORT: the worker port of a server")
-    is_numbered = is_chosen(found, "cluster", "node_id")
-    if is_chosen(found, "cluster", "peers") and not is_numbered:
+    has_node_id = is_chosen(resolved, "cluster", "node_id")
+    if is_chosen(resolved, "cluster", "peers") and not has_node_id:
         raise ConfigError(
             "--join: cluster.peers does not identify this server; set cluster.node_id, or use"
             " --raft instead of cluster.peers"
         )
     line = read_token_file(Path(token_file))
-    place = _place(found.config, cluster, is_numbered=is_numbered)
-    passphrase = read_passphrase(found.config.ca)
-    asyncio.run(join_server(servers, line, cluster.worker_ca_dir, place, passphrase=passphrase))
+    description = _place(resolved.config, cluster, has_node_id=has_node_id)
+    passphrase = read_passphrase(resolved.config.ca)
+    asyncio.run(
+        join_server(servers, line, cluster.worker_ca_dir, description, passphrase=passphrase)
+    )
 
 
 def _check_listed(cluster: WorkerTierServer, node_id: int, raft: str | None) -> None:
-    own = next((peer for peer in cluster.peers if peer.id == node_id), None)
-    if own is None:
+    own_peer = next((peer for peer in cluster.peers if peer.id == node_id), None)
+    if own_peer is None:
         raise ConfigError(
             f"cluster.peers: this server joined as {node_id} ({cluster.worker_ca_dir}), and no"
             " peer has that id; add it, or leave the peers out"
         )
-    if raft is not None and _dialled(raft) != own.raft_addr:
+    if raft is not None and _parse_raft_flag(raft) != own_peer.raft_addr:
         raise ConfigError(
-            f"--raft {raft}: cluster.peers has this server at {own.raft_addr}; change it there"
+            f"--raft {raft}: cluster.peers has this server at {own_peer.raft_addr}; change it there"
         )
 
 
-def _dialled(raft: str) -> str:
+def _parse_raft_flag(raft: str) -> str:
     try:
         return parse_dial(raft)
     except ValueError as error:
@@ -112,32 +114,32 @@ def _dialled(raft: str) -> str:
         ) from None
 
 
-def _api_listening(config: Config, own: RaftPeer) -> str:
+def _api_listen_address(config: Config, own_peer: RaftPeer) -> str:
     """Return where the API is to listen: without `http.bind`, where other machines can reach it.
 
     Clients need the API of every server, to carry on when one is lost.
     """
-    if "bind" in config.http.model_fields_set or is_loopback(split(own.raft_addr)[0]):
+    if "bind" in config.http.model_fields_set or is_loopback(split(own_peer.raft_addr)[0]):
         return config.http.bind
-    if not is_loopback(split(own.api_addr)[0]):
-        return own.api_addr
-    return f"{own.raft_addr.rpartition(':')[0]}:{split(own.api_addr)[1]}"
+    if not is_loopback(split(own_peer.api_addr)[0]):
+        return own_peer.api_addr
+    return f"{own_peer.raft_addr.rpartition(':')[0]}:{split(own_peer.api_addr)[1]}"
 
 
-def _place(config: Config, cluster: WorkerTierServer, *, is_numbered: bool) -> ServerDescription:
+def _place(config: Config, cluster: WorkerTierServer, *, has_node_id: bool) -> ServerDescription:
     from zlayer_native.node.enroll.join_server import ServerDescription
 
-    own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+    own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
     if cluster.raft_bind and split(cluster.raft_bind)[1] == 0:
         raise ConfigError("--raft: a joining server needs a fixed port, not 0")
-    api_addr = api_address(config, _api_listening(config, own))
+    api_addr = api_address(config, _api_listen_address(config, own_peer))
     try:
         parse_dial(api_addr)
     except ValueError as error:
         raise ConfigError(f"http.advertise, or --http: {error}") from None
     return ServerDescription(
         name=config.name or "",
-        node_id=cluster.node_id if is_numbered else 0,
-        raft_addr=own.raft_addr,
-        api_addr=api_addr if not is_wildcard(split(api_addr)[0]) else own.api_addr,
+        node_id=cluster.node_id if has_node_id else 0,
+        raft_addr=own_peer.raft_addr,
+        api_addr=api_addr if not is_wildcard(split(api_addr)[0]) else own_peer.api_addr,
     )

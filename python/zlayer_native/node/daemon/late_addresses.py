@@ -33,13 +33,13 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
     Raises:
         ServerCopied: the address is missing because this machine is a clone of a running server.
     """
-    used = LastStart.read(config.data_dir).hosts
+    used_hosts = LastStart.read(config.data_dir).hosts
     repeats = RepeatFilter()
-    for address in _needed(config):
+    for address in _required_addresses(config):
         host, _ = split(address)
         if is_loopback(host) or is_wildcard(host):
             continue
-        while (config.cluster_id or host in used) and (
+        while (config.cluster_id or host in used_hosts) and (
             reason := await asyncio.to_thread(_lack, host)
         ):
             text = f"waiting for the address {address}: {reason}; if it has changed, correct it"
@@ -72,7 +72,7 @@ async def _refuse_clone(config: Config) -> None:
             await refuse_copy(config.data_dir, read_cluster_id(folder), cluster.node_id, ca_pem)
 
 
-def _needed(config: Config) -> list[str]:
+def _required_addresses(config: Config) -> list[str]:
     """Return the addresses without which the server does not start."""
     cluster = config.cluster
     placement = Placement.of(config)
@@ -80,8 +80,8 @@ def _needed(config: Config) -> list[str]:
     if isinstance(cluster, Static):
         addresses.append(placement.shared or placement.api_addr)
     if isinstance(cluster, WorkerTierServer | Raft):
-        own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
-        addresses.append(cluster.raft_bind or own.raft_addr)
+        own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+        addresses.append(cluster.raft_bind or own_peer.raft_addr)
     if isinstance(cluster, WorkerTierServer):
         addresses.append(cluster.worker_grpc_addr)
     return [address for address in addresses if address]

@@ -15,7 +15,7 @@ _Config = TypeVar("_Config")
 _log = get_logger("zlayer.daemon")
 
 #: Keys that a reload applies; the last two only if HTTPS is already in use.
-_LIVE = ("log.level", "http.cert_file", "http.key_file")
+_RELOADABLE_KEYS = ("log.level", "http.cert_file", "http.key_file")
 
 
 class LiveConfig(Generic[_Config]):
@@ -57,13 +57,15 @@ class LiveConfig(Generic[_Config]):
             return self._config
         self._config = config
         _log.info("reloaded", log_level=values["log.level"])
-        if waiting := self._waiting(values):
-            _log.warning("these keys have changed, and take effect after a restart", keys=waiting)
+        if restart_keys := self._keys_needing_restart(values):
+            _log.warning(
+                "these keys have changed, and take effect after a restart", keys=restart_keys
+            )
         return config
 
-    def _waiting(self, values: Mapping[str, Any]) -> list[str]:
+    def _keys_needing_restart(self, values: Mapping[str, Any]) -> list[str]:
         has_https = self._started["http.cert_file"] and values["http.cert_file"]
-        live = _LIVE if has_https else _LIVE[:1]
+        live = _RELOADABLE_KEYS if has_https else _RELOADABLE_KEYS[:1]
         keys = self._started.keys() | values.keys()
         changed = {key for key in keys if self._started.get(key) != values.get(key)}
         return sorted(changed.difference(live))

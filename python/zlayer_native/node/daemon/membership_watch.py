@@ -16,7 +16,7 @@ from zlayer_native.node.daemon import notify
 from zlayer_native.system.log import get_logger
 
 #: Seconds between checks.
-_LOOK_SECS = 1.0
+_CHECK_SECS = 1.0
 #: Seconds to wait before warning. An ordinary election or join takes less.
 _PATIENCE_SECS = 5.0
 
@@ -39,29 +39,29 @@ async def watch_membership(
     if reason := await asyncio.to_thread(unreachable_name, raft_addr):
         _log.warning(reason, raft_addr=raft_addr)
     loop = asyncio.get_running_loop()
-    since = loop.time()
-    told = ""
-    noted: list[str] = []
+    healthy_at = loop.time()
+    reported = ""
+    logged_notes: list[str] = []
     while not core.is_stopped and not core.failed.done():
         members = core.members()
         if members["leader"] is not None:
             notes = peer_notes(members, listed)
             for note in notes:
-                if note not in noted:
+                if note not in logged_notes:
                     _log.warning(note)
-            noted = notes
+            logged_notes = notes
         reason = missing(members, node_id, raft_addr)
         if not reason:
-            since = loop.time()
-            if told:
+            healthy_at = loop.time()
+            if reported:
                 _log.info("this server has a leader again")
                 notify.status("member of the cluster")
-            told = ""
-        elif reason != told and loop.time() - since >= _PATIENCE_SECS:
+            reported = ""
+        elif reason != reported and loop.time() - healthy_at >= _PATIENCE_SECS:
             _log.warning(reason, raft_addr=raft_addr)
             notify.status(reason)
-            told = reason
-        await asyncio.sleep(_LOOK_SECS)
+            reported = reason
+        await asyncio.sleep(_CHECK_SECS)
 
 
 def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
@@ -96,10 +96,14 @@ def unreachable_name(raft_addr: str) -> str:
     if is_loopback(host):
         return ""  # Intentional: all servers are on one machine.
     try:
-        found = {entry[4][0] for entry in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+        addresses = {
+            entry[4][0] for entry in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        }
     except OSError as error:
         return f"the name {host} can't be resolved on this machine: {error.strerror or error}"
-    local = sorted(str(address) for address in found if ipaddress.ip_address(address).is_loopback)
+    local = sorted(
+        str(address) for address in addresses if ipaddress.ip_address(address).is_loopback
+    )
     if not local:
         return ""
     return (

@@ -234,9 +234,9 @@ class ServerProcess:
 
     async def _wait_tick(self) -> None:
         """Wait for the core's next periodic tick."""
-        seen = self._core.metrics()["ticks_total"]
+        ticks = self._core.metrics()["ticks_total"]
         # polled, as there is no event for it
-        while self._core.metrics()["ticks_total"] == seen:  # noqa: ASYNC110
+        while self._core.metrics()["ticks_total"] == ticks:  # noqa: ASYNC110
             await asyncio.sleep(_TICK_SECS)
 
     def reload(self, http: HttpConfig) -> None:
@@ -273,9 +273,9 @@ def _raft_address(cluster: ClusterMode, core: Server) -> str:
     """Return the `host:port` at which other servers dial this one; empty without Raft."""
     if not isinstance(cluster, WorkerTierServer | Raft) or core.raft_address is None:
         return ""
-    own = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
-    takes_any_port = split(cluster.raft_bind or own.raft_addr)[1] == 0
-    return core.raft_address if takes_any_port else own.raft_addr
+    own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
+    takes_any_port = split(cluster.raft_bind or own_peer.raft_addr)[1] == 0
+    return core.raft_address if takes_any_port else own_peer.raft_addr
 
 
 def _join_address(cluster: ClusterMode, listening: str) -> str:

@@ -66,16 +66,16 @@ def resolved(
         if not equals or not key:
             raise ConfigError(f"--set {text!r}: expected KEY=VALUE, such as cluster.node_id=2")
         given[key] = value
-    found = resolve(path, env=env, flags=given, implied=implied)
+    result = resolve(path, env=env, flags=given, implied=implied)
     for key, count in Counter(text.partition("=")[0] for text in settings or ()).items():
         warn_of_repeats(f"--set {key}", count)
-    for advice in advise(found.config, found.origin_of):
+    for advice in advise(result.config, result.origin_of):
         if advice.origin.kind in ("default", "implied"):
             continue  # Not set by the user, so only `zlayerd config validate` mentions it.
         print(f"warning: {advice}", file=sys.stderr)
-    return found
+    return result
 
 
-def is_chosen(found: Resolved, *path: str | int) -> bool:
+def is_chosen(result: Resolved, *path: str | int) -> bool:
     """Whether the user set the value: it is neither a default nor implied by the subcommand."""
-    return found.origin_of(path).kind not in ("default", "implied")
+    return result.origin_of(path).kind not in ("default", "implied")

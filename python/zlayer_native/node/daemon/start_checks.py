@@ -51,7 +51,7 @@ def _checks(config: Config) -> Iterator[_Check]:
     yield ("services", "user"), lambda: _check_user(config.services.user)
     yield ("cluster_id",), lambda: check_known_cluster(config)
     if isinstance(cluster, WorkerTierWorker):
-        yield from _worker(cluster)
+        yield from _worker_checks(cluster)
         return
     yield ("data_dir",), lambda: files.check_usable_dir(config.data_dir)
     yield ("data_dir",), lambda: _check_api_tokens(config)
@@ -72,10 +72,10 @@ def _checks(config: Config) -> Iterator[_Check]:
         if folder.is_relative_to(config.data_dir) and not _is_usable(config.data_dir):
             return
         try:
-            found = passphrase()
+            ca_passphrase = passphrase()
         except IdentityError:
             return  # Reported by its own check.
-        check_authority(folder, servers, node_id, found)
+        check_authority(folder, servers, node_id, ca_passphrase)
 
     yield key, check_ca
 
@@ -100,7 +100,7 @@ def _check_api_tokens(config: Config) -> None:
         check_api_tokens(config.data_dir)
 
 
-def _worker(cluster: WorkerTierWorker) -> Iterator[_Check]:
+def _worker_checks(cluster: WorkerTierWorker) -> Iterator[_Check]:
     store = IdentityStore(cluster.identity_dir)
     yield ("cluster", "identity_dir"), store.check
     yield ("cluster", "token_file"), lambda: _check_token(store, cluster.token_file)

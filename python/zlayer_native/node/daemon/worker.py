@@ -49,7 +49,7 @@ def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
     soft_limits.remember()
     forbid_core_dumps(keep_hard_limit=True)
 
-    keeping = threading.Event()
+    keep_replicas = threading.Event()
 
     async def work(stopping: asyncio.Event) -> None:
         folder = config.settings.identity_dir
@@ -74,7 +74,7 @@ def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
         finally:
             notify.stopping()
             signal.cancel()
-        if keeping.is_set():
+        if keep_replicas.is_set():
             agent.keep_replicas()
         membership.cancel()
         guard_folder = config.settings.data_dir / "worker" / "services"
@@ -83,7 +83,7 @@ def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
         if not membership.cancelled():
             membership.result()
 
-    loop.run(work, live.reload, keep=keeping.set, is_busy=False)
+    loop.run(work, live.reload, keep=keep_replicas.set, is_busy=False)
 
 
 def _report_enrol_retry(error: Exception) -> None:
@@ -99,7 +99,7 @@ def _report_state(agent: Agent) -> None:
     from zlayer_native.node.daemon import notify
 
     state = agent.state()
-    where = (
+    detail = (
         f" to {state.server}" if state.server else f": {state.last_error or 'for the first time'}"
     )
-    notify.ready(f"node {state.node_id}, {state.phase}{where}")
+    notify.ready(f"node {state.node_id}, {state.phase}{detail}")

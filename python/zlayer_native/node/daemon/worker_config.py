@@ -72,19 +72,19 @@ def read_in_subprocess(arguments: Sequence[str]) -> WorkerConfig:
         NotSupported: the mode has no workers, or the role is a server's.
         ZLayerError: as `TokenSource.read`; or the subprocess gave no answer.
     """
-    config: WorkerConfig = _ask(arguments, is_start=True)
+    config: WorkerConfig = _run_subprocess(arguments, is_start=True)
     return config
 
 
 def reread_in_subprocess(arguments: Sequence[str]) -> Mapping[str, Any]:
     """Return the values by key for a reload. Raises as `read_in_subprocess`, but reads no token."""
-    values: Mapping[str, Any] = _ask(arguments, is_start=False).values
+    values: Mapping[str, Any] = _run_subprocess(arguments, is_start=False).values
     return values
 
 
-def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
+def _run_subprocess(arguments: Sequence[str], *, is_start: bool) -> Any:
     paths = own_package.search_path()
-    answers, writer = os.pipe()
+    reader, writer = os.pipe()
     os.set_inheritable(writer, True)
     child = subprocess.Popen(  # noqa: S603 - the same interpreter, with the code above
         [
@@ -97,7 +97,7 @@ def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
     )
     os.close(writer)
     try:
-        with open(answers, "rb") as pipe:  # noqa: PTH123 - a descriptor
+        with open(reader, "rb") as pipe:  # noqa: PTH123 - a descriptor
             if is_parsed := bool(pipe.read(len(_PARSED))):
                 # Needed next, so load it while the subprocess works, possibly on another CPU.
                 import zlayer_native.node.worker.agent  # noqa: F401
@@ -109,10 +109,10 @@ def _ask(arguments: Sequence[str], *, is_start: bool) -> Any:
         child.wait()
         raise
     if content:
-        answer = pickle.loads(content)  # noqa: S301 - written by `main`
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = pickle.loads(content)  # noqa: S301 - written by `main`
+        if isinstance(response, Exception):
+            raise response
+        return response
     if not is_parsed and code >= 0:
         sys.exit(code)
     raise ZLayerError(f"the program that reads the configuration exited with {code}")
@@ -130,14 +130,14 @@ def main() -> NoReturn:
         options = parse_options(arguments)
         output.write(_PARSED)
         output.flush()
-        answer: WorkerConfig | SimpleNamespace | Exception
+        response: WorkerConfig | SimpleNamespace | Exception
         try:
-            answer = _read(options, is_start=is_start == "1")
+            response = _read(options, is_start=is_start == "1")
         except Exception as error:
             if not isinstance(error, ZLayerError):
                 error.add_note(traceback.format_exc())  # It is re-raised in the parent.
-            answer = error
-        pickle.dump(answer, output)
+            response = error
+        pickle.dump(response, output)
     collector.exiting()
     sys.exit(0)
 

@@ -111,13 +111,13 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     )
     variables = {option: _variable(option) for option in OPTIONS}
     for option, variable in variables.items():
-        is_told = option.variable is None and variable in os.environ
+        shows_variable = option.variable is None and variable in os.environ
         parser.add_argument(
             *option.flags,
             dest=option.name,
             action="append",
             metavar=option.metavar,
-            help=f"{option.help} [env var: {variable}]" if is_told else option.help,
+            help=f"{option.help} [env var: {variable}]" if shows_variable else option.help,
         )
     parsed = parser.parse_args(arguments)
     if unknown := unknown_variable(_VERB, variables.values(), os.environ):

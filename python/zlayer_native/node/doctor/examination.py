@@ -24,8 +24,8 @@ from zlayer_native.replicas.checks.subject import Check, Subject, command, faile
 
 _CHECK_DAEMON = "zlayer_native.node.doctor.membership:check_daemon"
 #: The checks of `check_replicas` that are meaningless without a daemon.
-_OF_DAEMONS = ("replica-account", "hard-limits")
-_NEEDED = ("addresses", "servers", "peers", "packets", "executables")
+_DAEMON_ONLY_CHECKS = ("replica-account", "hard-limits")
+_ESSENTIAL_CHECKS = ("addresses", "servers", "peers", "packets", "executables")
 _JOIN_AGAIN = {
     "worker": "zlayerd setup worker --token-file FILE",
     "server": "zlayerd setup server --as-new --advertise IP --server HOST:3670 --token-file FILE",
@@ -44,14 +44,14 @@ def examine(config: Path | None = None) -> dict[str, list[Check]]:
     if config is not None:
         user = pwd.getpwuid(os.geteuid()).pw_name
         options = [("--config", str(config.absolute()))]
-        role = _role_of(options)
+        role = _detect_role(options)
         daemon = Daemon(role=role, user=user, options=options, env=dict(os.environ))
-        return {role: _as_daemon(daemon, 0)}
-    if found := {role: checks for role in UNIT_NAMES if (checks := examine_unit(role))}:
-        return found
+        return {role: _check_as_daemon_user(daemon, 0)}
+    if by_role := {role: checks for role in UNIT_NAMES if (checks := examine_unit(role))}:
+        return by_role
     reason = "no daemon is set up here: see `zlayerd setup worker --help`, or pass --config FILE"
     checks = asyncio.run(check_replicas(Subject(role="worker", data_dir="/nonexistent")))
-    checks = [check for check in checks if check["name"] not in _OF_DAEMONS]
+    checks = [check for check in checks if check["name"] not in _DAEMON_ONLY_CHECKS]
     checks += [check_installation("nobody")] if os.geteuid() == 0 else []
     return {"machine": [warned("unit", reason), *checks]}
 
@@ -68,8 +68,8 @@ def examine_unit(role: str) -> list[Check]:
             # Other checks would give advice about the empty mount point.
             fix = f"{command('mount', point)} && systemctl restart {daemon.unit}"
             return [failed("mount", f"{folder} is on {point}, which is not mounted", fix)]
-    checks = [*_of_unit(daemon), *_proxy(daemon)]
-    if not (shared := _shared_folder(daemon)):
+    checks = [*_unit_checks(daemon), *_check_proxy(daemon)]
+    if not (shared := _check_shared_folder(daemon)):
         return checks
     # Replace the check of that name: its `chown` would take the files from the other daemon.
     return [*(check for check in checks if check["name"] != shared["name"]), shared]
@@ -77,10 +77,14 @@ def examine_unit(role: str) -> list[Check]:
 
 def obstacles(checks: Iterable[Check]) -> list[Check]:
     """Return the failed checks that keep other machines from using a daemon that runs."""
-    return [check for check in checks if check["status"] == "failed" and check["name"] in _NEEDED]
+    return [
+        check
+        for check in checks
+        if check["status"] == "failed" and check["name"] in _ESSENTIAL_CHECKS
+    ]
 
 
-def _proxy(daemon: Daemon) -> Iterator[Check]:
+def _check_proxy(daemon: Daemon) -> Iterator[Check]:
     with contextlib.suppress(ConfigError):
         # Only root can read the daemon's variables.
         if os.geteuid() != 0 or not runs_replicas(daemon.resolve().config):
@@ -92,7 +96,7 @@ def _proxy(daemon: Daemon) -> Iterator[Check]:
             yield warned("proxy", reason, command("zlayerd", "setup", daemon.role, "--proxy"))
 
 
-def _shared_folder(daemon: Daemon) -> Check | None:
+def _check_shared_folder(daemon: Daemon) -> Check | None:
     other = "worker" if daemon.role == "server" else "server"
     with contextlib.suppress(ConfigError, OSError):  # Other checks report these.
         if installed(other) and is_shared(folder := data_dir_of(daemon), other):
@@ -101,21 +105,21 @@ def _shared_folder(daemon: Daemon) -> Check | None:
     return None
 
 
-def _role_of(options: list[tuple[str, str]]) -> str:
+def _detect_role(options: list[tuple[str, str]]) -> str:
     """Return `worker` if the file is a complete worker's configuration, even without a mode."""
     try:
-        found = Daemon(role="worker", options=options, env=os.environ).resolve()
+        resolved = Daemon(role="worker", options=options, env=os.environ).resolve()
     except ConfigError:
         return "server"
-    return "worker" if found.config.cluster.is_worker_tier_worker() else "server"
+    return "worker" if resolved.config.cluster.is_worker_tier_worker() else "server"
 
 
-def _of_unit(daemon: Daemon) -> Iterator[Check]:
+def _unit_checks(daemon: Daemon) -> Iterator[Check]:
     pid = 0
     if systemctl.has_systemd():
         state = systemctl.state_of(daemon.unit)
         pid = state.pid
-        yield _unit(daemon, state)
+        yield _check_unit(daemon, state)
     try:
         uid = account(daemon.user).pw_uid
     except KeyError:
@@ -131,17 +135,17 @@ def _of_unit(daemon: Daemon) -> Iterator[Check]:
         yield (installation := check_installation(daemon.user))
         if installation["status"] != "ok":
             return
-    yield from _as_daemon(daemon, pid)
+    yield from _check_as_daemon_user(daemon, pid)
 
 
-def _as_daemon(daemon: Daemon, pid: int) -> list[Check]:
+def _check_as_daemon_user(daemon: Daemon, pid: int) -> list[Check]:
     try:
         return list(asyncio.run(daemon.call(_CHECK_DAEMON, fields=asdict(daemon), pid=pid)))
     except ZLayerError as error:
         return [failed("account", f"the checks can't run as {daemon.user}: {error}")]
 
 
-def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
+def _check_unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
     unit, setup = daemon.unit, command("zlayerd", "setup", daemon.role)
     if not os.access(daemon.program[0], os.X_OK) and os.geteuid() == 0:
         return failed("unit", f"{unit} starts {daemon.program[0]}, which is gone", setup)
@@ -152,10 +156,10 @@ def _unit(daemon: Daemon, state: systemctl.UnitState) -> Check:
         if last := systemctl.last_error(unit):
             detail += f"; its log says: {last}"
         if state.is_refused:  # A restart would be refused too.
-            again = f"To join again, run `{_JOIN_AGAIN[daemon.role]}` with a new token."
+            advice = f"To join again, run `{_JOIN_AGAIN[daemon.role]}` with a new token."
             if daemon.role == "worker":
-                again += " On a clone, add --name, or it may get the name of the original."
-            return failed("unit", f"{detail}\n{again}")
+                advice += " On a clone, add --name, or it may get the name of the original."
+            return failed("unit", f"{detail}\n{advice}")
         return failed("unit", detail, f"systemctl enable {unit} && systemctl restart {unit}")
     if not state.is_enabled:
         detail = f"{unit} is not enabled, so it will not start at the next boot"

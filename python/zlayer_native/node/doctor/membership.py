@@ -52,10 +52,10 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
     """Run the checks of the `Daemon` with these fields, whose process is `pid` or 0."""
     daemon = Daemon(**fields)
     try:
-        found = daemon.resolve()
+        resolved = daemon.resolve()
     except ConfigError as error:
         return [failed("configuration", str(error))]
-    config = found.config
+    config = resolved.config
     subject = Subject(
         role=daemon.role,
         data_dir=str(config.data_dir),
@@ -73,38 +73,40 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
     repeated = ("data-folder", "replica-account")
     if not any(check["name"] in repeated and check["status"] == "failed" for check in checks):
         try:
-            check_start(found)
+            check_start(resolved)
             checks.insert(0, passed("configuration", "it is valid, and its files can be used"))
         except ConfigError as error:
             checks.insert(0, failed("configuration", str(error)))
     if isinstance(config.cluster, WorkerTierWorker):
         checks += await check_addresses(subject, config, None)
-        return checks + await _of_worker(subject, config.cluster, config.cluster_id)
-    checks += await _of_server_network(subject, found)
-    can_ask = bool(subject.pid or not subject.unit) and not has_no_address(checks)
-    return checks + await asyncio.to_thread(_of_server, config, can_ask=can_ask)
+        return checks + await _worker_checks(subject, config.cluster, config.cluster_id)
+    checks += await _server_network_checks(subject, resolved)
+    is_api_reachable = bool(subject.pid or not subject.unit) and not has_no_address(checks)
+    return checks + await asyncio.to_thread(
+        _server_checks, config, is_api_reachable=is_api_reachable
+    )
 
 
-async def _of_server_network(subject: Subject, found: Resolved) -> list[Check]:
-    config = found.config
+async def _server_network_checks(subject: Subject, resolved: Resolved) -> list[Check]:
+    config = resolved.config
     try:
         state = read_state("server", keys_folder(config))
         trust = Trust(state.cluster_id, (state.folder / CA_PEM).read_text())
     except (OSError, IdentityError):
         return []  # Another check has reported it.
-    own = own_peer(found, state)
-    checks = await check_addresses(subject, config, own)
-    if own is None or has_no_address(checks):
+    peer = own_peer(resolved, state)
+    checks = await check_addresses(subject, config, peer)
+    if peer is None or has_no_address(checks):
         return checks
     members = await asyncio.to_thread(known_servers, config)
-    checks += await check_peers(own.id, members)
-    ports = [member["worker_addr"] for member in members if member["id"] != own.id]
+    checks += await check_peers(peer.id, members)
+    ports = [member["worker_addr"] for member in members if member["id"] != peer.id]
     return checks + await check_packets(
-        [at for at in ports if at and not await why_closed(at)], trust
+        [port for port in ports if port and not await why_closed(port)], trust
     )
 
 
-async def _of_worker(
+async def _worker_checks(
     subject: Subject, cluster: WorkerTierWorker, cluster_id: str | None
 ) -> list[Check]:
     try:
@@ -131,19 +133,19 @@ async def _of_worker(
         reason = f"{'; '.join(problems)}: {advice_for_worker(problems)}"
         reached = (failed if len(problems) == len(servers) else warned)("servers", reason)
     certificates = [(cluster.identity_dir / "cert.pem", subject.and_restart())]
-    return [reached, *await check_packets(answering, trust), *_of_dates(certificates, skews)]
+    return [reached, *await check_packets(answering, trust), *_date_checks(certificates, skews)]
 
 
-def _of_server(config: Config, *, can_ask: bool) -> list[Check]:
+def _server_checks(config: Config, *, is_api_reachable: bool) -> list[Check]:
     checks, skews = [], []
-    if can_ask:
+    if is_api_reachable:
         try:
             is_ready, status = server_status(config)
-            way_out = "start the other servers, or open the servers' Raft ports to each other"
+            advice = "start the other servers, or open the servers' Raft ports to each other"
             checks.append(
                 passed("servers", f"it has a leader: {status}")
                 if is_ready
-                else failed("servers", f"{status}: {way_out}")
+                else failed("servers", f"{status}: {advice}")
             )
         except (ApiError, ConfigError) as error:
             checks.append(warned("servers", f"the server can't be asked: {error}"))
@@ -151,36 +153,36 @@ def _of_server(config: Config, *, can_ask: bool) -> list[Check]:
             skews = list(_skews(config))
     certificates = [(keys_folder(config) / CA_PEM, "")]
     certificates += [(config.http.cert_file, "")] if config.http.cert_file else []
-    return [*checks, *_of_dates(certificates, skews)]
+    return [*checks, *_date_checks(certificates, skews)]
 
 
 def _skews(config: Config) -> Iterator[str]:
     joined = read_state("server", keys_folder(config)).joined
-    own = joined.node_id if joined else getattr(config.cluster, "node_id", None)
+    own_id = joined.node_id if joined else getattr(config.cluster, "node_id", None)
     with local_api(config) as api:
         for server in (api.get("/api/v1/status").get("clock") or {}).get("servers", ()):
-            if server["id"] == own and abs(skew_ms := server["skew_ms"] or 0) > _SKEW_MS:
+            if server["id"] == own_id and abs(skew_ms := server["skew_ms"] or 0) > _SKEW_MS:
                 yield f"it is {abs(skew_ms) // 1000} s from the time of the other servers"
 
 
-def _of_dates(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterator[Check]:
+def _date_checks(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterator[Check]:
     """Yield the checks `certificate` and `clock`, given each file and its renewal command."""
     now = datetime.now(UTC)
-    ends = []
+    expiries = []
     for file, fix in certificates:
         with contextlib.suppress(OSError, ValueError):  # Another check has reported it.
             first = x509.load_pem_x509_certificates(file.read_bytes())[0]
-            ends.append((first.not_valid_after_utc, file, fix))
+            expiries.append((first.not_valid_after_utc, file, fix))
             if now < first.not_valid_before_utc:
                 skews.append(f"{file} was made after {first.not_valid_before_utc:%F %T} UTC")
-    if ends:
-        end, file, fix = min(ends)
-        if end > now:
-            yield passed("certificate", f"it is valid until {end:%F %T} UTC")
+    if expiries:
+        expiry, file, fix = min(expiries)
+        if expiry > now:
+            yield passed("certificate", f"it is valid until {expiry:%F %T} UTC")
         else:
-            way_out = _WORKER_RENEWS if file.name == "cert.pem" and fix else "replace it"
-            yield failed("certificate", f"{file} expired at {end:%F %T} UTC: {way_out}", fix)
+            advice = _WORKER_RENEWS if file.name == "cert.pem" and fix else "replace it"
+            yield failed("certificate", f"{file} expired at {expiry:%F %T} UTC: {advice}", fix)
     if skews:
         yield failed("clock", f"it says {now:%F %T} UTC, but {skews[0]}", _SET_CLOCK)
-    elif ends:
+    elif expiries:
         yield passed("clock", f"it says {now:%F %T} UTC, which fits the cluster's certificates")

@@ -17,33 +17,39 @@ from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_
 from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned
 from zlayer_native.system.network.own_addresses import is_own, resolve
 
-_GRAVITY = ("ok", "warning", "failed")
+_SEVERITIES = ("ok", "warning", "failed")
 
 
-async def check_addresses(subject: Subject, config: Config, own: RaftPeer | None) -> list[Check]:
+async def check_addresses(
+    subject: Subject, config: Config, own_peer: RaftPeer | None
+) -> list[Check]:
     """Return the check `addresses`; nothing for a daemon that advertises none."""
-    ports = _ports(config, own) if own else {}
-    found = await asyncio.gather(*(_check_port(subject, *pair) for pair in ports.items()))
+    ports = _ports(config, own_peer) if own_peer else {}
+    checks = await asyncio.gather(*(_check_port(subject, *pair) for pair in ports.items()))
     if config.advertise and is_own(config.advertise):
-        found.append(passed("addresses", f"{config.advertise} is this machine's"))
+        checks.append(passed("addresses", f"{config.advertise} is this machine's"))
     elif config.advertise:
-        reason = f"{_not_own(config.advertise)}: unless NAT forwards it, {_move(subject)}"
-        found.append(warned("addresses", reason))
-    return _gravest(found)
+        reason = f"{_not_local_message(config.advertise)}: unless NAT forwards it, {_move_advice(subject)}"
+        checks.append(warned("addresses", reason))
+    return _most_severe(checks)
 
 
-def _ports(config: Config, own: RaftPeer) -> dict[str, str]:
+def _ports(config: Config, own_peer: RaftPeer) -> dict[str, str]:
     """Map each address that the server advertises to the address that it listens at."""
     cluster, http = config.cluster, config.http
-    ports = {own.raft_addr: getattr(cluster, "raft_bind", None) or own.raft_addr}
+    ports = {own_peer.raft_addr: getattr(cluster, "raft_bind", None) or own_peer.raft_addr}
     if isinstance(cluster, WorkerTierServer):
         listening = cluster.worker_grpc_addr
         ports[cluster.worker_advertise or reachable(listening)] = listening
     if "bind" not in http.model_fields_set and not http.advertise:
-        ports[own.api_addr] = own.api_addr
+        ports[own_peer.api_addr] = own_peer.api_addr
     elif not is_loopback(split(http.bind)[0]):
         ports[http.advertise or reachable(http.bind)] = http.bind
-    return {advertised: at for advertised, at in ports.items() if split(at)[1]}
+    return {
+        advertised: listen_address
+        for advertised, listen_address in ports.items()
+        if split(listen_address)[1]
+    }
 
 
 async def _check_port(subject: Subject, advertised: str, listening: str) -> Check:
@@ -53,7 +59,7 @@ async def _check_port(subject: Subject, advertised: str, listening: str) -> Chec
     setup = "zlayerd setup server" if subject.unit else ""
     ips = await asyncio.to_thread(resolve, host)
     if not ips:
-        reason = f"the name {host} does not resolve here: add it to DNS, or {_move(subject)}"
+        reason = f"the name {host} does not resolve here: add it to DNS, or {_move_advice(subject)}"
         return (failed if bound == host else warned)(name, reason)
     if not is_loopback(host) and all(map(is_loopback, ips)):
         reason = f"{host} resolves to {ips[0]} here"
@@ -61,7 +67,9 @@ async def _check_port(subject: Subject, advertised: str, listening: str) -> Chec
             return failed(name, f"{reason}, so the server listens on loopback alone", setup)
         return warned(name, f"{reason}: make sure that other machines resolve it to this one")
     if not any(map(is_own, await asyncio.to_thread(resolve, bound))):
-        return failed(name, f"{_not_own(bound)}: bring the address up, or {_move(subject)}")
+        return failed(
+            name, f"{_not_local_message(bound)}: bring the address up, or {_move_advice(subject)}"
+        )
     if not any(map(is_own, ips)) or port != split(listening)[1]:
         # Many routers lack hairpin NAT, so a failed connection from here would prove nothing.
         return warned(name, f"NAT must forward {advertised} to {listening}; that is not tested")
@@ -77,12 +85,12 @@ async def _check_port(subject: Subject, advertised: str, listening: str) -> Chec
     return passed(name, f"the server listens at {host}")
 
 
-def _not_own(host: str) -> str:
+def _not_local_message(host: str) -> str:
     present = ", ".join(machine_addresses()) or "only loopback"
     return f"{host} is no address of this machine, which has {present}"
 
 
-def _move(subject: Subject) -> str:
+def _move_advice(subject: Subject) -> str:
     return f"run `zlayerd setup {subject.role} --advertise ADDRESS`"
 
 
@@ -105,13 +113,13 @@ def advice_for_worker(problems: Sequence[str]) -> str:
 async def check_peers(own_id: int, members: Sequence[Member]) -> list[Check]:
     """Return the check `peers`; nothing for a server that is alone."""
     others = [member for member in members if member["id"] != own_id]
-    found = await asyncio.gather(*map(_check_peer, others))
+    checks = await asyncio.gather(*map(_check_peer, others))
     for member in members:
         if member["id"] == own_id and (ids := member.get("unreached_by")):
             callers = " and ".join(f"server {server_id}" for server_id in ids)
             reason = f"{callers} can't reach this server at {member['raft_addr']}"
-            found.append(failed("peers", f"{reason}: open that port in the firewall"))
-    return _gravest(found)
+            checks.append(failed("peers", f"{reason}: open that port in the firewall"))
+    return _most_severe(checks)
 
 
 async def _check_peer(member: Member) -> Check:
@@ -126,8 +134,8 @@ async def _check_peer(member: Member) -> Check:
         for kind, address in ports.items()
         if address and (kind == "Raft" or not is_loopback(split(address)[0]))
     }
-    answers = await asyncio.gather(*map(why_closed, ports.values()))
-    closed = {kind: reason for kind, reason in zip(ports, answers, strict=True) if reason}
+    results = await asyncio.gather(*map(why_closed, ports.values()))
+    closed = {kind: reason for kind, reason in zip(ports, results, strict=True) if reason}
     if not closed:
         return passed("peers", "the other servers can be reached")
     listed = ", ".join(f"{kind} port {ports[kind]} ({reason})" for kind, reason in closed.items())
@@ -139,17 +147,17 @@ async def _check_peer(member: Member) -> Check:
 
 async def check_packets(servers: Sequence[str], trust: Trust) -> list[Check]:
     """Return the check `packets` for worker ports that can be reached; nothing without any."""
-    answers = await asyncio.gather(*(drops_large_packets(server, trust) for server in servers))
-    if lossy := [server for server, drops in zip(servers, answers, strict=True) if drops]:
+    results = await asyncio.gather(*(drops_large_packets(server, trust) for server in servers))
+    if lossy := [server for server, drops in zip(servers, results, strict=True) if drops]:
         reason = f"the path to {', '.join(lossy)} drops large packets, so work would hang"
         return [failed("packets", f"{reason}: {LOWER_MTU}")]
     return [passed("packets", "no path to a server drops large packets")] if servers else []
 
 
-def _gravest(checks: Sequence[Check]) -> list[Check]:
+def _most_severe(checks: Sequence[Check]) -> list[Check]:
     """Merge checks of the same name into one, keeping the details of the most severe."""
     if not checks:
         return []
-    worst = max(checks, key=lambda check: _GRAVITY.index(check["status"]))
+    worst = max(checks, key=lambda check: _SEVERITIES.index(check["status"]))
     details = (check["detail"] for check in checks if check["status"] == worst["status"])
     return [{**worst, "detail": "\n".join(dict.fromkeys(details))}]

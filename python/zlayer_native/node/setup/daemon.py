@@ -106,8 +106,10 @@ class Daemon:
             KeyError: there is no such account.
         """
         entry = account(self.user)
-        kept = {name: os.environ[name] for name in ("PYTHONPATH", "LANG") if name in os.environ}
-        env = {**kept, "PATH": SYSTEM_PATH, "HOME": entry.pw_dir, **self.env}
+        inherited = {
+            name: os.environ[name] for name in ("PYTHONPATH", "LANG") if name in os.environ
+        }
+        env = {**inherited, "PATH": SYSTEM_PATH, "HOME": entry.pw_dir, **self.env}
         if (credentials := Path("/run/credentials", self.unit)).exists():
             env["CREDENTIALS_DIRECTORY"] = str(credentials)
         options: dict[str, Any] = {"env": env}
@@ -147,15 +149,15 @@ def installed(role: str) -> Daemon | None:
         return None
     if not unit.is_file():
         raise ConfigError(f"{unit} is masked: run `systemctl unmask {unit.name}` first")
-    own = list(_settings(unit))
+    unit_settings = list(_settings(unit))
     drop_ins = sorted(UNITS.glob(f"{unit.name}.d/*.conf"))
-    added = [setting for file in drop_ins for setting in _settings(file)]
-    last = dict(own + added)
+    drop_in_settings = [setting for file in drop_ins for setting in _settings(file)]
+    effective = dict(unit_settings + drop_in_settings)
     try:
-        words = _words(last.get("ExecStart", ""))
-        at = words.index(role, 1)
-        options = list(_options(words[at + 1 :]))
-        env = _environment(own + added)
+        words = _words(effective.get("ExecStart", ""))
+        role_index = words.index(role, 1)
+        options = list(_options(words[role_index + 1 :]))
+        env = _environment(unit_settings + drop_in_settings)
     except ValueError as error:
         raise ConfigError(
             f"{unit} does not start a {role} with plain options ({error}): correct its"
@@ -163,14 +165,14 @@ def installed(role: str) -> Daemon | None:
         ) from None
     return Daemon(
         role=role,
-        user=last.get("User") or "root",
-        program=words[:at],
+        user=effective.get("User") or "root",
+        program=words[:role_index],
         options=options,
         env=env,
-        variable_lines=[f"{key}={value}" for key, value in own if key in _VARIABLES],
-        profile=last.get("AppArmorProfile", "").removeprefix("-"),
+        variable_lines=[f"{key}={value}" for key, value in unit_settings if key in _VARIABLES],
+        profile=effective.get("AppArmorProfile", "").removeprefix("-"),
         files=[str(file) for file in (unit, *drop_ins)],
-        is_overridden=any(key in ("ExecStart", "User") for key, _ in added),
+        is_overridden=any(key in ("ExecStart", "User") for key, _ in drop_in_settings),
     )
 
 

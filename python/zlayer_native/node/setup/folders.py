@@ -24,7 +24,7 @@ from zlayer_native.system.files.private_files import sync_dir
 
 SERVER_DIR, WORKER_DIR = Path("/var/lib/zlayerd"), Path("/var/lib/zlayerd-worker")
 #: The subfolder that holds all of a worker's data.
-_OF_WORKER = "worker"
+_WORKER_FOLDER = "worker"
 
 
 def data_dir_of(daemon: Daemon, changes: Mapping[str, Any] | None = None) -> Path:
@@ -33,9 +33,9 @@ def data_dir_of(daemon: Daemon, changes: Mapping[str, Any] | None = None) -> Pat
     Raises:
         ConfigError: its configuration is wrong.
     """
-    found = daemon.resolve(changes)
-    if is_chosen(found, "data_dir"):
-        return Path("/", found.config.data_dir)
+    resolved = daemon.resolve(changes)
+    if is_chosen(resolved, "data_dir"):
+        return Path("/", resolved.config.data_dir)
     with contextlib.suppress(KeyError):
         if (entry := account(daemon.user)).pw_uid:
             return Path(entry.pw_dir, ".local/share/zlayerd")
@@ -56,16 +56,18 @@ def choose_folders(
         ConfigError: it would share its folder, or leave a cluster's keys behind.
     """
     role = base.role
-    found = base.resolve(changes)
+    resolved = base.resolve(changes)
     rest = {key: value for key, value in changes.items() if key != "data_dir"}
-    asked = found.config.data_dir if is_chosen(found, "data_dir") else None
-    if asked is not None and (not asked.is_absolute() or ".." in asked.parts):
-        raise ConfigError(f"data_dir {str(asked)!r}: expected an absolute path without '..'")
+    requested = resolved.config.data_dir if is_chosen(resolved, "data_dir") else None
+    if requested is not None and (not requested.is_absolute() or ".." in requested.parts):
+        raise ConfigError(f"data_dir {str(requested)!r}: expected an absolute path without '..'")
     if before or is_chosen(base.resolve(rest), "data_dir"):
         old = data_dir_of(before or base, rest)
     else:  # Root's default, where a daemon that was started by hand has its files.
-        old = asked or (SERVER_DIR if role == "server" or _has(SERVER_DIR, role) else WORKER_DIR)
-    new = asked or old
+        old = requested or (
+            SERVER_DIR if role == "server" or _has_data(SERVER_DIR, role) else WORKER_DIR
+        )
+    new = requested or old
     if role == "worker" and "data_dir" not in changes and is_shared(new, "server"):
         new = WORKER_DIR
     if role == "worker" and is_shared(new, "server"):
@@ -75,7 +77,7 @@ def choose_folders(
             f"{new} is this machine's worker's, and the two can't share a folder: move the"
             f" worker's files first, with `zlayerd setup worker --data-dir {WORKER_DIR}`"
         )
-    if role == "server" and old.resolve() != new.resolve() and _has(old, role):
+    if role == "server" and old.resolve() != new.resolve() and _has_data(old, role):
         raise ConfigError(
             f"{old} holds this server's cluster, and {new} would start without it: stop the"
             " server, move the folder there, and try again"
@@ -83,26 +85,26 @@ def choose_folders(
     return (new if old.resolve() == new.resolve() else old), new
 
 
-def _has(folder: Path, role: str) -> bool:
+def _has_data(folder: Path, role: str) -> bool:
     if role == "worker":
-        return (folder / _OF_WORKER / "identity").exists()
+        return (folder / _WORKER_FOLDER / "identity").exists()
     return has_authority(folder / "cluster") or (folder / "control").exists()
 
 
 def is_shared(folder: Path, other_role: str) -> bool:
     """Whether this machine's daemon of the other role has files in a folder, or will have."""
-    if _has(folder, other_role):
+    if _has_data(folder, other_role):
         return True
     with contextlib.suppress(ConfigError):  # Such a daemon does not start.
         if other := installed(other_role):
-            one, two = folder.resolve(), data_dir_of(other).resolve()
-            return one.is_relative_to(two) or two.is_relative_to(one)
+            ours, theirs = folder.resolve(), data_dir_of(other).resolve()
+            return ours.is_relative_to(theirs) or theirs.is_relative_to(ours)
     return False
 
 
 def is_unused(folder: Path) -> bool:
     """Whether a folder is missing or empty, as the root of a new disk is."""
-    return not folder.exists() or all(one.name == "lost+found" for one in folder.iterdir())
+    return not folder.exists() or all(path.name == "lost+found" for path in folder.iterdir())
 
 
 def make_folder(folder: Path, user: str) -> None:
@@ -119,7 +121,7 @@ def check_move(old: Path, new: Path) -> None:
     Raises:
         ConfigError: the files can't be renamed.
     """
-    source, target = old / _OF_WORKER, new / _OF_WORKER
+    source, target = old / _WORKER_FOLDER, new / _WORKER_FOLDER
     without_links(cache_folder(source / "services"))
     if target.exists():
         raise ConfigError(f"both {source} and {target} hold a worker's files: remove one of them")
@@ -135,19 +137,19 @@ def move_worker(old: Path, new: Path, user: str) -> None:
     """Move the identity, volumes, images and logs of a stopped worker, with one rename."""
     entry = account(user)
     # Python environments contain their own absolute paths. They are reinstalled on demand.
-    delete(cache_folder(old / _OF_WORKER / "services"))
-    with Folder(without_links(old / _OF_WORKER)) as files:
+    delete(cache_folder(old / _WORKER_FOLDER / "services"))
+    with Folder(without_links(old / _WORKER_FOLDER)) as files:
         # The server's unit has taken ownership of the files.
-        if (taker := files.status().st_uid) != entry.pw_uid:
-            for one in files.walk():
-                if one.status.st_uid == taker:
-                    _give(one.base, one.parent, entry)
-            _give(".", files.fd, entry)
+        if (current_uid := files.status().st_uid) != entry.pw_uid:
+            for file in files.walk():
+                if file.status.st_uid == current_uid:
+                    _chown(file.base, file.parent, entry)
+            _chown(".", files.fd, entry)
     with Folder(without_links(old)) as source, Folder(without_links(new)) as target:
-        os.rename(_OF_WORKER, _OF_WORKER, src_dir_fd=source.fd, dst_dir_fd=target.fd)
+        os.rename(_WORKER_FOLDER, _WORKER_FOLDER, src_dir_fd=source.fd, dst_dir_fd=target.fd)
     sync_dir(new)
     sync_dir(old)
 
 
-def _give(name: str, parent: int | None, owner: pwd.struct_passwd) -> None:
+def _chown(name: str, parent: int | None, owner: pwd.struct_passwd) -> None:
     os.chown(name, owner.pw_uid, owner.pw_gid, dir_fd=parent, follow_symlinks=False)

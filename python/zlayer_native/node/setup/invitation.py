@@ -35,9 +35,11 @@ def write_join_token(api: Api, target: Target) -> bool:
     if _has_live_token(api) or _has_workers(api):
         return False
     secs = min(_TTL_SECS, cluster.token_max_ttl)
-    made = api.post(_TOKENS, {"role": "worker", "uses": _USES, "name": "setup", "ttl_secs": secs})
+    created = api.post(
+        _TOKENS, {"role": "worker", "uses": _USES, "name": "setup", "ttl_secs": secs}
+    )
     make_public_folder(JOIN_TOKEN.parent)
-    files.write_private(JOIN_TOKEN, f"{made['token']}\n".encode())
+    files.write_private(JOIN_TOKEN, f"{created['token']}\n".encode())
     return True
 
 
@@ -48,8 +50,8 @@ def _has_workers(api: Api) -> bool:
 def _has_live_token(api: Api) -> bool:
     with contextlib.suppress(ZLayerError):
         token = api.get(f"{_TOKENS}/{decode(read_token_file(JOIN_TOKEN)).claims.jti}")
-        is_left = token["use_count"] < token["uses_max"] and not token["revoked"]
-        return bool(is_left and token["expires_ms"] > time.time() * 1000)
+        has_uses_left = token["use_count"] < token["uses_max"] and not token["revoked"]
+        return bool(has_uses_left and token["expires_ms"] > time.time() * 1000)
     return False
 
 
@@ -57,17 +59,17 @@ def invitation(api: Api, config: Config) -> Iterator[str]:
     """Yield the lines that say how other machines join. They hold no secret."""
     cluster = config.cluster
     access = api.get("/api/v1/discovery/servers")
-    local = {"ZLAYER_TOKEN_FILE": str(config.data_dir / "admin.token")}
-    local = local if config.data_dir != SERVER_DIR else {}
+    variables = {"ZLAYER_TOKEN_FILE": str(config.data_dir / "admin.token")}
+    variables = variables if config.data_dir != SERVER_DIR else {}
     if api.url != "http://127.0.0.1:3669":
-        local["ZLAYER_ADDR"] = api.url
+        variables["ZLAYER_ADDR"] = api.url
     if not parse_address(api.url).is_loopback:
-        local["ZLAYER_TOKEN_FILE"] = str(config.data_dir / "admin.token")
+        variables["ZLAYER_TOKEN_FILE"] = str(config.data_dir / "admin.token")
     if ca := local_ca(config, api.url):
-        local["ZLAYER_CACERT"] = str(ca)
-    if local:
+        variables["ZLAYER_CACERT"] = str(ca)
+    if variables:
         yield "Commands on this machine need:"
-        yield "  " + command("export", *(f"{name}={value}" for name, value in local.items()))
+        yield "  " + command("export", *(f"{name}={value}" for name, value in variables.items()))
     if isinstance(cluster, WorkerTierServer):
         address = cluster.worker_advertise or reachable(cluster.worker_grpc_addr)
         join = ("--server", address, "--token-file")

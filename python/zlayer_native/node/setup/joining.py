@@ -49,14 +49,14 @@ def check_token(line: str, role: str, servers: Sequence[str]) -> None:
             f" {datetime.now(UTC):%F %T}: create another one with `zlayerd token create`",
             code="token_invalid",
         )
-    trust = _trust_of(line)
+    trust = _trust_from_token(line)
     errors = [error for error in asyncio.run(reach(servers, trust)) if error is not None]
     if len(errors) == len(servers):
         errors[0].add_note("hint: --server is the worker port of a server, usually HOST:3670")
         raise errors[0]
 
 
-def _trust_of(line: str) -> Trust:
+def _trust_from_token(line: str) -> Trust:
     token = decode(line)
     return Trust(token.claims.cluster_id, "".join(profiles.pem(ca).decode() for ca in token.cas))
 
@@ -105,7 +105,7 @@ async def join_here(fields: dict[str, Any], line: str, servers: list[str]) -> An
     except ZLayerError as error:
         if getattr(error, "code", "") == "DEADLINE_EXCEEDED":
             for server in servers:
-                if await drops_large_packets(server, _trust_of(line)):
+                if await drops_large_packets(server, _trust_from_token(line)):
                     error.add_note(f"hint: the path to {server} drops large packets: {LOWER_MTU}")
         return encode_error(error)
     return None

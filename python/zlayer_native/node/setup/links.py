@@ -21,19 +21,19 @@ def without_links(path: Path) -> Path:
     Raises:
         ConfigError: the path has a link owned by another account, or a link loop.
     """
-    done = Path("/")
-    left = [*reversed(path.absolute().parts)]
+    resolved = Path("/")
+    remaining = [*reversed(path.absolute().parts)]
     links = 0
-    while left:
-        if (part := left.pop()) == "..":
-            done = done.parent
-        elif (target := _target(done / part)) is None:
-            done /= part
+    while remaining:
+        if (part := remaining.pop()) == "..":
+            resolved = resolved.parent
+        elif (target := _target(resolved / part)) is None:
+            resolved /= part
         elif (links := links + 1) > LINKS_MAX:
             raise ConfigError(f"{path}: its links lead in a circle")
         else:
-            left += reversed(target.parts)
-    return done
+            remaining += reversed(target.parts)
+    return resolved
 
 
 def _target(path: Path) -> Path | None:
@@ -59,9 +59,9 @@ def _target(path: Path) -> Path | None:
 def make_public_folder(folder: Path) -> None:
     """Make a folder and those above it so that every account can enter, whatever the umask."""
     folder = without_links(folder)
-    for one in reversed([folder, *folder.parents]):
-        if not os.path.lexists(one):
-            ensure_folder(one, 0o755)
+    for path in reversed([folder, *folder.parents]):
+        if not os.path.lexists(path):
+            ensure_folder(path, 0o755)
 
 
 def ensure_folder(folder: Path, mode: int, owner: tuple[int, int] = (-1, -1)) -> None:

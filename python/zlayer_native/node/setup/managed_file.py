@@ -54,8 +54,8 @@ class ManagedFile:
     def _parts(self) -> tuple[str, str]:
         """The checksum of what was written last, if any, and the text below it."""
         text = self.text or ""
-        found = _STAMPED.match(text)
-        return (found[1], text[found.end() :]) if found else ("", text)
+        match = _STAMPED.match(text)
+        return (match[1], text[match.end() :]) if match else ("", text)
 
     @property
     def is_edited(self) -> bool:

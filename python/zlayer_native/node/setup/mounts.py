@@ -25,31 +25,31 @@ _LATE = {
 
 def missing_mount(folder: Path) -> Path | None:
     """Return a mount point above a folder that is in /etc/fstab but is not mounted."""
-    mounted = {point for point, _ in _above(folder, _MOUNTED)}
-    return next((point for point, _ in _above(folder, FSTAB) if point not in mounted), None)
+    mounted = {point for point, _ in _mounts_above(folder, _MOUNTED)}
+    return next((point for point, _ in _mounts_above(folder, FSTAB) if point not in mounted), None)
 
 
 def late_mount_units(folders: Iterable[Path]) -> list[str]:
     """Return the units of the mounts above some folders that a boot does not wait for."""
-    above = (mount for folder in folders for mount in _above(folder, FSTAB))
+    above = (mount for folder in folders for mount in _mounts_above(folder, FSTAB))
     return [*dict.fromkeys(_unit_name(point) for point, options in above if options & _LATE)]
 
 
 def is_automounted(folder: Path) -> bool:
     """Whether systemd mounts a folder's disk when it is used."""
-    return any("x-systemd.automount" in options for _, options in _above(folder, FSTAB))
+    return any("x-systemd.automount" in options for _, options in _mounts_above(folder, FSTAB))
 
 
-def _above(folder: Path, table: Path) -> Iterator[tuple[Path, set[str]]]:
+def _mounts_above(folder: Path, table: Path) -> Iterator[tuple[Path, set[str]]]:
     """Yield a table's mounts that contain a folder, except `/`, with their type and options."""
     with contextlib.suppress(OSError):
-        ways = (folder, folder.resolve())
+        paths = (folder, folder.resolve())
         for line in table.read_text(errors="replace").splitlines():
             fields = line.split()
             if len(fields) < 3 or fields[0].startswith("#"):
                 continue
             point = Path(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), fields[1]))
-            if point != point.parent and any(way.is_relative_to(point) for way in ways):
+            if point != point.parent and any(path.is_relative_to(point) for path in paths):
                 yield point.resolve(), set(",".join(fields[2:4]).split(","))
 
 

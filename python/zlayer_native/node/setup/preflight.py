@@ -71,8 +71,11 @@ def check(request: Request, target: Target, *, is_running: bool) -> str | None:
             f" account is {user}: pass --user root"
         )
     for name in sorted({user, replica_user or user} - {"root", "0"}):
-        if (found := check_installation(name))["status"] != "ok":
-            raise ConfigError(found["detail"] + (f": run `{found['fix']}`" if found["fix"] else ""))
+        if (installation := check_installation(name))["status"] != "ok":
+            raise ConfigError(
+                installation["detail"]
+                + (f": run `{installation['fix']}`" if installation["fix"] else "")
+            )
     _check_folder(target)
     if target.daemon.role == "server":
         _check_ports(target, is_running=is_running)
@@ -107,8 +110,10 @@ def _check_folder(target: Target) -> None:
 
 def _check_ports(target: Target, *, is_running: bool) -> None:
     config, cluster = target.config, target.config.cluster
-    own = own_peer(target.found, target.state)
-    raft = getattr(cluster, "raft_bind", None) or target.joins_at or getattr(own, "raft_addr", None)
+    peer = own_peer(target.found, target.state)
+    raft = (
+        getattr(cluster, "raft_bind", None) or target.joins_at or getattr(peer, "raft_addr", None)
+    )
     addresses = [*Placement.of(config).listening, getattr(cluster, "worker_grpc_addr", None), raft]
     if target.joins_at and "bind" not in config.http.model_fields_set:
         addresses.append(f"{target.joins_at.rpartition(':')[0]}:{API_PORT}")
@@ -120,11 +125,11 @@ def _check_ports(target: Target, *, is_running: bool) -> None:
                 listening.close()
         except OSError as error:
             raise ConfigError(
-                f"the server can't listen on {address}: {_why(error, port)}"
+                f"the server can't listen on {address}: {_describe_bind_error(error, port)}"
             ) from None
 
 
-def _why(error: OSError, port: int) -> str:
+def _describe_bind_error(error: OSError, port: int) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"the port is in use; `ss -ltnp sport = :{port}` names the program to stop"
     if error.errno == errno.EADDRNOTAVAIL:
@@ -172,9 +177,9 @@ def _token(request: Request, target: Target) -> str | None:
 
 
 def _check_cluster(line: str, target: Target) -> None:
-    own, other = target.state.cluster_id, decode(line).claims.cluster_id
-    if own and own != other:
+    own_id, token_id = target.state.cluster_id, decode(line).claims.cluster_id
+    if own_id and own_id != token_id:
         raise ConfigError(
-            f"{target.state.folder} belongs to cluster {own}, and the token is for cluster {other}:"
-            " to leave the former, add --as-new"
+            f"{target.state.folder} belongs to cluster {own_id}, and the token is for cluster"
+            f" {token_id}: to leave the former, add --as-new"
         )

@@ -17,8 +17,8 @@ _NAME = re.compile(r"(https?|all|no)_proxy", re.IGNORECASE)
 
 def proxy_in(env: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that configure a proxy; none unless one of them names a proxy."""
-    found = {name: value for name, value in env.items() if value and _NAME.fullmatch(name)}
-    return found if any(name.lower() != "no_proxy" for name in found) else {}
+    variables = {name: value for name, value in env.items() if value and _NAME.fullmatch(name)}
+    return variables if any(name.lower() != "no_proxy" for name in variables) else {}
 
 
 def shell_proxy() -> dict[str, str]:

@@ -58,8 +58,8 @@ def _admin_secret(config: Config) -> str:
     """Read the secret, following no link of the server's account, which could point at any file."""
     path = config.data_dir / ADMIN_FILE
     try:
-        found = without_links(path)
-        with Folder(found.parent) as folder, folder.read(found.name) as file:
+        resolved = without_links(path)
+        with Folder(resolved.parent) as folder, folder.read(resolved.name) as file:
             return secret_in(file, str(path)).value
     except ConfigError as error:
         raise Unreachable(str(error)) from None
@@ -118,7 +118,7 @@ def wait_until_joined(unit: str, config: Config, secs: float, note: Callable[[st
     Raises:
         ZLayerError: the unit has stopped, or the timeout expired.
     """
-    began = noted = time.monotonic()
+    began = noted_at = time.monotonic()
     while True:
         state = systemctl.state_of(unit)
         if state.state in ("inactive", "failed"):
@@ -142,8 +142,8 @@ def wait_until_joined(unit: str, config: Config, secs: float, note: Callable[[st
         if (now := time.monotonic()) - began > secs:
             error = Unreachable(f"{unit} keeps trying, but has not joined in {secs:g} s: {status}")
             break
-        if now - noted > _NOTE_SECS:
-            noted = now
+        if now - noted_at > _NOTE_SECS:
+            noted_at = now
             note(f"waiting for {unit}: {status}")
         time.sleep(min(_POLL_MAX_SECS, _POLL_MIN_SECS + (now - began) / 10))
     for line in systemctl.last_log_lines(unit):

@@ -23,10 +23,10 @@ _LISTENERS = ("cluster.raft_bind", "cluster.worker_grpc_addr", "http.bind")
 _MOVING = (*_LISTENERS, "cluster.worker_advertise", "http.advertise", "dns.bind")
 
 
-def own_peer(found: Resolved, state: State) -> RaftPeer | None:
+def own_peer(resolved: Resolved, state: State) -> RaftPeer | None:
     """Return the id and addresses that a server starts with; None in a mode without Raft peers."""
-    cluster, joined = found.config.cluster, state.joined
-    if joined and not is_chosen(found, "cluster", "peers"):
+    cluster, joined = resolved.config.cluster, state.joined
+    if joined and not is_chosen(resolved, "cluster", "peers"):
         return RaftPeer(id=joined.node_id, raft_addr=joined.raft_addr, api_addr=joined.api_addr)
     own_id = joined.node_id if joined else getattr(cluster, "node_id", None)
     peers = (peer for peer in getattr(cluster, "peers", ()) if isinstance(peer, RaftPeer))
@@ -39,63 +39,65 @@ def host_of(address: str) -> str:
 
 
 def place_server(
-    request: Request, base: Daemon, found: Resolved, state: State, former: RaftPeer | None
+    request: Request, base: Daemon, resolved: Resolved, state: State, former: RaftPeer | None
 ) -> tuple[dict[str, Any], str | None]:
     """Return a server's addresses by dotted key, and its Raft address if it has yet to join.
 
     Args:
         request: the options; explicit values take precedence.
         base: the daemon before this set-up.
-        found: its configuration, with the options on top.
+        resolved: its configuration, with the options on top.
         state: the daemon's existing keys.
         former: the server's addresses before this set-up, if it had any.
 
     Raises:
         ConfigError: an option is missing, or does not suit the mode.
     """
-    cluster = found.config.cluster
-    asked = _host(request.advertise)
+    cluster = resolved.config.cluster
+    requested_host = _host(request.advertise)
     wants_to_join = bool(request.servers or request.token_file)
     if not isinstance(cluster, WorkerTierServer):
         if wants_to_join:
             raise ConfigError(f"mode {cluster.mode} has no join: leave out --server and the token")
-        return (_of_single_node(found, asked) if asked else {}), None
-    if (own := own_peer(found, state)) is None:
+        return (_single_node_changes(resolved, requested_host) if requested_host else {}), None
+    if (this_peer := own_peer(resolved, state)) is None:
         raise ConfigError(f"cluster.peers lacks this server, whose id is in {state.folder}")
-    is_placed = is_chosen(found, "cluster", "peers") or base.option("--raft") is not None
+    has_address = is_chosen(resolved, "cluster", "peers") or base.option("--raft") is not None
     is_joining = not state.is_member and (wants_to_join or base.option("--join") is not None)
     if is_joining and not (request.servers and request.token_file):
         raise ConfigError(
             "a further server needs both --server HOST:3670 and --token-file FILE, with a token"
             " from `zlayerd token create --role server`"
         )
-    present = own if is_placed or state.is_member else former
-    if asked is None and present is None:
+    present = this_peer if has_address or state.is_member else former
+    if requested_host is None and present is None:
         raise ConfigError(
             "a new server needs --advertise, the address at which other machines reach it; this"
             f" machine has {', '.join(machine_addresses()) or 'only 127.0.0.1'}"
         )
-    before = present or own
-    host = asked or host_of(before.raft_addr)
+    before = present or this_peer
+    host = requested_host or host_of(before.raft_addr)
     raft_addr = f"{host}:{split(before.raft_addr)[1] or _RAFT_PORT}"
     api_addr = f"{host}:{split(before.api_addr)[1]}"
-    values: dict[str, Any] = to_values(found.config)
+    values: dict[str, Any] = to_values(resolved.config)
     old_host = host_of(former.raft_addr if former else cluster.worker_advertise or "")
     changes = _moved(values, old_host, host)
-    if present is not own or host != host_of(own.raft_addr):
+    if present is not this_peer or host != host_of(this_peer.raft_addr):
         if not cluster.worker_advertise or is_loopback(split(cluster.worker_advertise)[0]):
             changes["cluster.worker_advertise"] = f"{host}:{split(cluster.worker_grpc_addr)[1]}"
         # For a server that joins without peers, the cluster chooses the id.
-        if not is_joining or is_chosen(found, "cluster", "peers"):
-            entry = {"id": own.id, "raft_addr": raft_addr, "api_addr": api_addr}
-            peers = cluster.peers if len(cluster.peers) > 1 else [own]
+        if not is_joining or is_chosen(resolved, "cluster", "peers"):
+            entry = {"id": this_peer.id, "raft_addr": raft_addr, "api_addr": api_addr}
+            peers = cluster.peers if len(cluster.peers) > 1 else [this_peer]
             changes |= {"cluster.mode": cluster.mode, "cluster.role": "server"}
-            changes["cluster.node_id"] = own.id
-            changes["cluster.peers"] = [entry if peer == own else to_data(peer) for peer in peers]
-    if not is_chosen(found, "http", "bind"):
+            changes["cluster.node_id"] = this_peer.id
+            changes["cluster.peers"] = [
+                entry if peer == this_peer else to_data(peer) for peer in peers
+            ]
+    if not is_chosen(resolved, "http", "bind"):
         values["http.bind"] = None
     # Leave addresses alone that the operator wrote into the file.
-    if asked or host_of(cluster.worker_advertise or "") == host:
+    if requested_host or host_of(cluster.worker_advertise or "") == host:
         changes |= _listeners(values | changes, raft_addr, api_addr)
     changes = {key: value for key, value in changes.items() if key not in request.changes}
     return changes, raft_addr if is_joining else None
@@ -131,11 +133,14 @@ def _listeners(values: Mapping[str, Any], raft_addr: str, api_addr: str) -> dict
     return changes
 
 
-def _of_single_node(found: Resolved, host: str) -> dict[str, str]:
-    if (mode := found.config.cluster.mode) != "single-node":
+def _single_node_changes(resolved: Resolved, host: str) -> dict[str, str]:
+    if (mode := resolved.config.cluster.mode) != "single-node":
         raise ConfigError(f"--advertise: mode {mode} has its address in cluster.peers")
     changes = {"advertise": host.strip("[]")}
-    if not is_chosen(found, "http", "bind") or found.config.http.bind == f"0.0.0.0:{API_PORT}":
+    if (
+        not is_chosen(resolved, "http", "bind")
+        or resolved.config.http.bind == f"0.0.0.0:{API_PORT}"
+    ):
         changes["http.bind"] = f"[::]:{API_PORT}" if ":" in host else f"0.0.0.0:{API_PORT}"
     return changes
 

@@ -90,10 +90,10 @@ def _is_removed(target: Target) -> bool | None:
     servers = list(getattr(target.config.cluster, "servers", ()))
     with contextlib.suppress(ZLayerError, KeyError):
         arguments = {"fields": asdict(target.daemon), "servers": servers}
-        answer: bool | None = asyncio.run(
+        is_removed: bool | None = asyncio.run(
             target.daemon.call(f"{__name__}:is_removed_here", **arguments)
         )
-        return answer
+        return is_removed
     return None
 
 
@@ -108,6 +108,6 @@ async def is_removed_here(fields: dict[str, Any], servers: list[str]) -> bool | 
         await change_name(servers, identity, "", retry=RetryPolicy(total_secs=10))
     except ZLayerError as error:
         reason = getattr(error, "reason", "")
-        is_answer = reason in (Reason.NODE_REMOVED, Reason.INVALID, Reason.LABEL_NOT_PERMITTED)
-        return reason == Reason.NODE_REMOVED if is_answer else None
+        is_conclusive = reason in (Reason.NODE_REMOVED, Reason.INVALID, Reason.LABEL_NOT_PERMITTED)
+        return reason == Reason.NODE_REMOVED if is_conclusive else None
     return False

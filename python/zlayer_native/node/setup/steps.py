@@ -63,7 +63,7 @@ def carry_out(steps: Sequence[Step], announce: Callable[[str], None]) -> None:
     Raises:
         ZLayerError: a step has failed.
     """
-    for at, step in enumerate(steps):
+    for index, step in enumerate(steps):
         announce(step.text)
         try:
             step.run()
@@ -74,7 +74,7 @@ def carry_out(steps: Sequence[Step], announce: Callable[[str], None]) -> None:
             if step.text != _JOIN or not is_refusal or getattr(error, "retryable", False):
                 error.add_note("hint: once that is mended, the same command goes on from here")
                 raise
-            for undo in filter(None, (done.undo for done in reversed(steps[:at]))):
+            for undo in filter(None, (done.undo for done in reversed(steps[:index]))):
                 with contextlib.suppress(ZLayerError, OSError):
                     undo()
             error.add_note("the accounts, folders and files are as they were before")
@@ -94,17 +94,17 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     line = preflight.check(request, target, is_running=is_running)
     # One process at a time may use an identity.
     is_stopped = bool(line and daemon.files)
-    steps = [*_accounts(target), *_folders(target), *_move(target)]
+    steps = [*_account_steps(target), *_folder_steps(target), *_move_steps(target)]
     steps += _stop_to_join(target, state) if is_stopped else []
     steps += _set_aside(target)
-    config = list(_proxy(target))
+    config = list(_proxy_steps(target))
     if target.config_text is not None:
         file = ManagedFile.read(target.config_file)
-        config.append(replace(_write(file, target.config_text), undo=file.restore))
+        config.append(replace(_write_step(file, target.config_text), undo=file.restore))
     steps += config
     if line is not None:
-        steps.append(_join(target, line, request.servers))
-    written = [_write(file, text) for file, text in unit_files if not file.is_based_on(text)]
+        steps.append(_join_step(target, line, request.servers))
+    written = [_write_step(file, text) for file, text in unit_files if not file.is_based_on(text)]
     steps += written
     name = _profile_name(daemon.role)
     if units.needs_profile(target.config, daemon.user) and not is_profile_loaded(name):
@@ -119,7 +119,7 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
         has_new_mount = any(unit in step.text and ".mount" in step.difference for step in written)
         is_disabled = is_moved or (is_stopped and target.must_join and unit == daemon.unit)
         if is_disabled or has_new_mount or not unit_state.is_enabled:
-            steps.append(_do("enable", unit))
+            steps.append(_systemctl_step("enable", unit))
     subject = Subject(
         role=daemon.role,
         data_dir=str(target.config.data_dir),
@@ -129,11 +129,11 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     )
     is_changed = config or line or any(daemon.unit in step.text for step in written)
     if is_moved or is_stopped or not is_running:
-        steps.append(_do("start", daemon.unit))
+        steps.append(_systemctl_step("start", daemon.unit))
     elif is_changed or not state.is_active or check_restart(subject)["status"] != "ok":
-        steps.append(_do("restart", daemon.unit))
+        steps.append(_systemctl_step("restart", daemon.unit))
     elif guard and not _is_listening(subject.guard_folder):
-        steps.append(_do("start", guard))
+        steps.append(_systemctl_step("start", guard))
     return steps
 
 
@@ -160,7 +160,7 @@ def plan_record(role: str) -> list[Step]:
     return [Step(f"record the cluster's id in {files[0][0].path}", record)]
 
 
-def _join(target: Target, line: str, servers: Sequence[str]) -> Step:
+def _join_step(target: Target, line: str, servers: Sequence[str]) -> Step:
     daemon = target.daemon
     raft = [("--raft", target.joins_at)] if target.joins_at else []
     run = partial(joining.join, replace(daemon, options=[*daemon.options, *raft]), line, servers)
@@ -177,9 +177,12 @@ def _stop_to_join(target: Target, state: systemctl.UnitState) -> Iterator[Step]:
     unit = target.daemon.unit
     for present in _present_units(target.daemon.role) if target.must_join else [unit]:
         was_active = present == unit and state.is_active
-        yield replace(_do("stop", present), undo=_do("start", unit).run if was_active else None)
+        yield replace(
+            _systemctl_step("stop", present),
+            undo=_systemctl_step("start", unit).run if was_active else None,
+        )
     if target.must_join and state.is_enabled:  # At a boot, an empty server would found a cluster.
-        yield replace(_do("disable", unit), undo=_do("enable", unit).run)
+        yield replace(_systemctl_step("disable", unit), undo=_systemctl_step("enable", unit).run)
 
 
 def _set_aside(target: Target) -> Iterator[Step]:
@@ -198,7 +201,7 @@ def _set_aside(target: Target) -> Iterator[Step]:
         yield Step(text, move.run, question=question, undo=move.undo)
 
 
-def _proxy(target: Target) -> Iterator[Step]:
+def _proxy_steps(target: Target) -> Iterator[Step]:
     """The file may hold a password, so it is private, and no difference is shown."""
     file = ManagedFile.read(proxy_file(target.daemon.role))
     text = target.proxy_text
@@ -219,13 +222,13 @@ def _proxy(target: Target) -> Iterator[Step]:
 def plan_removal(role: str) -> list[Step]:
     """Return the steps that remove a daemon's units. Its data, configuration and accounts stay."""
     present = _present_units(role)
-    steps = [*_stop(present), *_remove_networks(role)]
+    steps = [*_stop_steps(present), *_remove_networks(role)]
     if (profile := ManagedFile.read(_PROFILES / _profile_name(role))).text is not None:
         if is_profile_loaded(profile.path.name):
             unload = partial(systemctl.run, "apparmor_parser", "--remove", str(profile.path))
             steps.append(Step(f"unload the AppArmor profile {profile.path.name}", unload))
-        steps.append(_delete(profile))
-    steps += [_delete(ManagedFile.read(UNITS / unit)) for unit in reversed(present)]
+        steps.append(_delete_step(profile))
+    steps += [_delete_step(ManagedFile.read(UNITS / unit)) for unit in reversed(present)]
     if present:
         steps.append(Step("reload systemd", partial(systemctl.run, "systemctl", "daemon-reload")))
     if role == "server" and JOIN_TOKEN.exists():
@@ -259,7 +262,7 @@ def _profile_name(role: str) -> str:
 def _unit_files(target: Target) -> Iterator[tuple[ManagedFile, str]]:
     daemon, name = target.daemon, _profile_name(target.daemon.role)
     has_profile = units.needs_profile(target.config, daemon.user)
-    unit = units.unit_of(
+    unit = units.build_unit(
         daemon.role,
         target.found,
         target.config.data_dir,
@@ -277,17 +280,17 @@ def _unit_files(target: Target) -> Iterator[tuple[ManagedFile, str]]:
     yield ManagedFile.read(UNITS / daemon.unit), unit.text()
 
 
-def _write(file: ManagedFile, text: str) -> Step:
+def _write_step(file: ManagedFile, text: str) -> Step:
     question = f"Replace {file.path}? A copy of it is kept." if file.is_edited else ""
     return Step(f"write {file.path}", partial(file.write, text), file.difference(text), question)
 
 
-def _delete(file: ManagedFile) -> Step:
+def _delete_step(file: ManagedFile) -> Step:
     question = f"Delete {file.path}? A copy of it is kept." if file.is_edited else ""
     return Step(f"delete {file.path}", file.remove, file.difference(""), question)
 
 
-def _do(verb: str, unit: str) -> Step:
+def _systemctl_step(verb: str, unit: str) -> Step:
     def run() -> None:
         try:
             systemctl.run("systemctl", verb, unit)
@@ -299,12 +302,12 @@ def _do(verb: str, unit: str) -> Step:
     return Step(f"{verb} {unit}", run)
 
 
-def _stop(present: Sequence[str]) -> list[Step]:
+def _stop_steps(present: Sequence[str]) -> list[Step]:
     """Return the steps that stop the units, the daemon first so that its replicas can move."""
-    return [_do(verb, unit) for unit in present for verb in ("stop", "disable")]
+    return [_systemctl_step(verb, unit) for unit in present for verb in ("stop", "disable")]
 
 
-def _accounts(target: Target) -> Iterator[Step]:
+def _account_steps(target: Target) -> Iterator[Step]:
     config = target.config
     replica_user = config.services.user if units.runs_replicas(config) else None
     for name in dict.fromkeys(filter(None, (target.daemon.user, replica_user))):
@@ -318,7 +321,7 @@ def _accounts(target: Target) -> Iterator[Step]:
             yield Step(f"create the account {name}", partial(systemctl.run, *words), undo=undo)
 
 
-def _folders(target: Target) -> Iterator[Step]:
+def _folder_steps(target: Target) -> Iterator[Step]:
     data_dir, user = target.config.data_dir, target.daemon.user
     keys = [] if target.state.is_member else [target.state.folder]
     for folder in (data_dir, *(key for key in keys if not key.is_relative_to(data_dir))):
@@ -337,7 +340,7 @@ def _is_owner(user: str, folder: Path) -> bool:
     return False
 
 
-def _move(target: Target) -> Iterator[Step]:
+def _move_steps(target: Target) -> Iterator[Step]:
     if (old := target.moved_from) is None:
         return
     new = target.config.data_dir
@@ -347,7 +350,7 @@ def _move(target: Target) -> Iterator[Step]:
             raise FolderInUse(f"replicas still run in {old}: start the worker, and stop it again")
         folders.move_worker(old, new, target.daemon.user)
 
-    yield from _stop(_present_units("worker"))
+    yield from _stop_steps(_present_units("worker"))
     question = f"Move the worker's files from {old} to {new}? Its replicas stop for that."
     yield Step(f"move {old / 'worker'} to {new / 'worker'}", move, question=question)
 

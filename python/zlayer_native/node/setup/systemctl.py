@@ -61,7 +61,7 @@ def run(*words: str) -> str:
     """
     env = {**os.environ, "PATH": f"{os.environ.get('PATH') or os.defpath}:{SYSTEM_PATH}"}
     try:
-        done = subprocess.run(  # noqa: S603 - no shell
+        result = subprocess.run(  # noqa: S603 - no shell
             words,
             env=env,
             stdin=subprocess.DEVNULL,
@@ -71,39 +71,39 @@ def run(*words: str) -> str:
         )
     except OSError as error:
         raise ZLayerError(f"{words[0]} can't be run: {error.strerror}") from None
-    if done.returncode:
-        reason = done.stderr.strip() or f"exit code {done.returncode}"
+    if result.returncode:
+        reason = result.stderr.strip() or f"exit code {result.returncode}"
         raise ZLayerError(f"`{shlex.join(words)}` failed: {reason}")
-    return done.stdout
+    return result.stdout
 
 
 def state_of(unit: str) -> UnitState:
     """Ask systemd about a unit, which need not exist."""
     lines = run("systemctl", "show", f"--property={_PROPERTIES}", unit).splitlines()
-    found = dict(line.partition("=")[::2] for line in lines)
-    has_exited = found.get("ExecMainCode") == str(os.CLD_EXITED)
+    properties = dict(line.partition("=")[::2] for line in lines)
+    has_exited = properties.get("ExecMainCode") == str(os.CLD_EXITED)
     return UnitState(
-        state=found.get("ActiveState", "inactive"),
-        pid=int(found.get("MainPID") or 0),
-        status=found.get("StatusText", ""),
-        is_enabled=found.get("UnitFileState") == "enabled",
-        needs_reload=found.get("NeedDaemonReload") == "yes",
-        exit_code=int(found["ExecMainStatus"]) if has_exited else None,
+        state=properties.get("ActiveState", "inactive"),
+        pid=int(properties.get("MainPID") or 0),
+        status=properties.get("StatusText", ""),
+        is_enabled=properties.get("UnitFileState") == "enabled",
+        needs_reload=properties.get("NeedDaemonReload") == "yes",
+        exit_code=int(properties["ExecMainStatus"]) if has_exited else None,
     )
 
 
 def last_log_lines(unit: str) -> list[str]:
     """Return the end of a unit's log; nothing if the journal can't be read."""
     lines = _log(unit)
-    at = _last_error_at(lines)
-    return lines[-_LOG_LINES:] if at is None else lines[max(0, at - 2) :][:_LOG_LINES]
+    index = _last_error_at(lines)
+    return lines[-_LOG_LINES:] if index is None else lines[max(0, index - 2) :][:_LOG_LINES]
 
 
 def last_error(unit: str) -> str:
     """Return the error that has ended a unit's last process, or else the end of its log."""
     lines = _log(unit)
-    at = _last_error_at(lines)
-    return "".join(lines[-1:]) if at is None else lines[at]
+    index = _last_error_at(lines)
+    return "".join(lines[-1:]) if index is None else lines[index]
 
 
 def _log(unit: str) -> list[str]:
@@ -116,9 +116,9 @@ def _log(unit: str) -> list[str]:
 
 def _last_error_at(lines: list[str]) -> int | None:
     """Return the index of the daemon's last error, unless a later process became ready."""
-    for at, line in reversed(list(enumerate(lines))):
+    for index, line in reversed(list(enumerate(lines))):
         if line.startswith("error: ") or "Failed at step" in line:
-            return at
+            return index
         if line.startswith("Started "):
             break
     return None

@@ -96,7 +96,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     """
     role = request.role
     before = installed(role)
-    base, file = _base(request, before)
+    base, file = _base_daemon(request, before)
     changes = dict(request.changes)
     if role == "worker" and base.config_file is None and not (before or request.servers):
         raise ConfigError("a new worker needs --server HOST:3670 and --token-file FILE")
@@ -104,39 +104,41 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     if point := missing_mount(data_dir):
         raise ConfigError(f"{data_dir} is on {point}, which is not mounted: run `mount {point}`")
     changes["data_dir"] = str(data_dir)
-    found = base.resolve(changes)
-    if found.config.cluster.is_worker_tier_worker() != (role == "worker"):
-        raise ConfigError(f"{found.what}: cluster.mode and cluster.role are not those of a {role}")
+    resolved = base.resolve(changes)
+    if resolved.config.cluster.is_worker_tier_worker() != (role == "worker"):
+        raise ConfigError(
+            f"{resolved.what}: cluster.mode and cluster.role are not those of a {role}"
+        )
     is_moved = role == "worker" and old_dir != data_dir and (old_dir / "worker").exists()
-    present = base.resolve(changes | {"data_dir": str(old_dir)}) if is_moved else found
+    present = base.resolve(changes | {"data_dir": str(old_dir)}) if is_moved else resolved
     state = read_state(role, keys_folder(present.config))
-    former = _former(base)
+    former = _former_config(base)
     if state.is_member and former and (before or base.config_file):
-        _check_same_mode(former.config, found.config)
-    user = _user(request, before, state, found.config)
+        _check_same_mode(former.config, resolved.config)
+    user = _user(request, before, state, resolved.config)
     is_new = before is None and not state.is_member
-    lost_cluster = None if state.is_member else found.config.cluster_id
-    was_at = _former_place(base, former, state)
+    lost_cluster = None if state.is_member else resolved.config.cluster_id
+    former_peer = _former_peer(base, former, state)
     if rejoin:
-        _check_rejoin(request, found.config, is_moved=is_moved)
+        _check_rejoin(request, resolved.config, is_moved=is_moved)
         state = State(folder=state.folder)
-    if not state.is_member and (stale := _stale_keys(request, found, bool(before or rejoin))):
-        base, changes = _without(stale, base, found)
-        found = base.resolve(changes)
+    if not state.is_member and (stale := _stale_keys(request, resolved, bool(before or rejoin))):
+        base, changes = _without(stale, base, resolved)
+        resolved = base.resolve(changes)
     joins_at = None
     if role == "server":
-        addresses, joins_at = place_server(request, base, found, state, was_at)
+        addresses, joins_at = place_server(request, base, resolved, state, former_peer)
         changes |= addresses
-    if is_new and user == "root" and runs_replicas(found.config):
-        changes["services.user"] = found.config.services.user or REPLICA_USER
-    found = base.resolve(changes)
+    if is_new and user == "root" and runs_replicas(resolved.config):
+        changes["services.user"] = resolved.config.services.user or REPLICA_USER
+    resolved = base.resolve(changes)
     if not state.is_member:
         is_joining = role == "worker" or bool(joins_at)
-        _check_new(before, found.config, user, is_joining=is_joining, is_lost=bool(lost_cluster))
+        _check_new(before, resolved.config, user, is_joining=is_joining, is_lost=bool(lost_cluster))
     options = [pair for pair in base.options if not _is_for_joining(role, pair[0])]
     text = None
-    keeps_file = bool(base.config_file and former and _is_same(former, found))
-    if _can_record_cluster(role, found.config, state):
+    keeps_file = bool(base.config_file and former and _is_same(former, resolved))
+    if _can_record_cluster(role, resolved.config, state):
         changes["cluster_id"] = state.cluster_id
         if not (keeps_file and ManagedFile.read(file).is_edited):
             keeps_file = False
@@ -148,7 +150,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
         options = [pair for pair in options if pair[0] == "--raft" and keeps_raft]
         options.insert(0, ("--config", str(file)))
     daemon = replace(base, user=user, options=options, program=program(base.program))
-    proxy = proxy_text(request.proxy, is_new=is_new and runs_replicas(found.config))
+    proxy = proxy_text(request.proxy, is_new=is_new and runs_replicas(resolved.config))
     daemon = _with_proxy(daemon, proxy)
     if before and before.is_overridden and (options != before.options or user != before.user):
         raise ConfigError(
@@ -157,7 +159,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
         )
     return Target(
         daemon=daemon,
-        found=found,
+        found=resolved,
         config_file=file,
         config_text=text,
         state=state,
@@ -169,7 +171,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     )
 
 
-def _former_place(base: Daemon, former: Resolved | None, state: State) -> RaftPeer | None:
+def _former_peer(base: Daemon, former: Resolved | None, state: State) -> RaftPeer | None:
     if former and (state.joined or base.option("--raft") or is_chosen(former, "cluster", "peers")):
         return own_peer(former, state)
     return None
@@ -185,22 +187,22 @@ def _check_rejoin(request: Request, config: Config, *, is_moved: bool) -> None:
         )
 
 
-def _stale_keys(request: Request, found: Resolved, was_member: bool) -> set[str]:
+def _stale_keys(request: Request, resolved: Resolved, was_member: bool) -> set[str]:
     """Return the keys that describe a former membership, for a daemon that has none now."""
-    stale = {"cluster_id"} if found.config.cluster_id else set()
-    cluster = found.config.cluster
+    stale = {"cluster_id"} if resolved.config.cluster_id else set()
+    cluster = resolved.config.cluster
     is_joining = isinstance(cluster, WorkerTierServer) and request.token_file is not None
     is_given = request.config or {"cluster.node_id", "cluster.peers"} & request.changes.keys()
     is_former = was_member or stale or len(getattr(cluster, "peers", ())) == 1
-    if is_joining and is_chosen(found, "cluster", "peers") and is_former and not is_given:
+    if is_joining and is_chosen(resolved, "cluster", "peers") and is_former and not is_given:
         stale.update(_MEMBERSHIP)
     return stale
 
 
-def _without(stale: set[str], base: Daemon, found: Resolved) -> tuple[Daemon, dict[str, Any]]:
+def _without(stale: set[str], base: Daemon, resolved: Resolved) -> tuple[Daemon, dict[str, Any]]:
     """Return a daemon and the changes that reproduce this configuration without `stale`."""
-    values = {key: value for key, value in _written(found).items() if key not in stale}
-    if stale == {"cluster_id"} and found.origin_of(("cluster_id",)).kind == "flag":
+    values = {key: value for key, value in _explicit_values(resolved).items() if key not in stale}
+    if stale == {"cluster_id"} and resolved.origin_of(("cluster_id",)).kind == "flag":
         options = [pair for pair in base.options if not pair[1].startswith("cluster_id=")]
         return replace(base, options=options), values
     env = {name: value for name, value in base.env.items() if name != "ZLAYER_CONFIG"}
@@ -222,7 +224,7 @@ def _with_proxy(daemon: Daemon, text: str | None) -> Daemon:
     return replace(daemon, variable_lines=[*lines, setting] if has_proxy else lines)
 
 
-def _base(request: Request, before: Daemon | None) -> tuple[Daemon, Path]:
+def _base_daemon(request: Request, before: Daemon | None) -> tuple[Daemon, Path]:
     """Return the daemon with the configuration file that it has, and where that is or will be."""
     base = before or Daemon(role=request.role)
     file = (request.config or base.config_file or CONFIGS / f"{request.role}.yaml").absolute()
@@ -232,15 +234,15 @@ def _base(request: Request, before: Daemon | None) -> tuple[Daemon, Path]:
     return base, file
 
 
-def _former(base: Daemon) -> Resolved | None:
+def _former_config(base: Daemon) -> Resolved | None:
     """Return the configuration without this set-up's options; None if it is invalid then."""
     with contextlib.suppress(ConfigError):
         return base.resolve()
     return None
 
 
-def _is_same(former: Resolved, found: Resolved) -> bool:
-    before, after = to_values(former.config), to_values(found.config)
+def _is_same(former: Resolved, resolved: Resolved) -> bool:
+    before, after = to_values(former.config), to_values(resolved.config)
     if former.origin_of(("cluster_id",)).kind == "flag":  # It is in the unit, not in the file.
         before["cluster_id"] = after["cluster_id"]
     return is_chosen(former, "data_dir") and before == after
@@ -293,28 +295,28 @@ def _user(request: Request, before: Daemon | None, state: State, config: Config)
     return request.user or (before.user if before else owner) or default
 
 
-def _written(found: Resolved) -> dict[str, Any]:
+def _explicit_values(resolved: Resolved) -> dict[str, Any]:
     """Return the values that a file or an option has set, by dotted key."""
     return {
         key: value
-        for key, value in to_values(found.config).items()
-        if found.origin_of(tuple(key.split("."))).kind in ("file", "flag")
+        for key, value in to_values(resolved.config).items()
+        if resolved.origin_of(tuple(key.split("."))).kind in ("file", "flag")
     }
 
 
 def _config_text(
-    file: Path, found: Resolved, former: Resolved | None, changes: Mapping[str, Any]
+    file: Path, resolved: Resolved, former: Resolved | None, changes: Mapping[str, Any]
 ) -> str:
     """Return a file with all values that the former file, the former unit and the options set."""
     if file.suffix not in (".yaml", ".yml"):
         raise ConfigError(f"{file}: a set-up writes only YAML; set {', '.join(changes)} there")
     before = to_values(former.config) if former else {}
     document: dict[str, Any] = {}
-    for key, value in to_values(found.config).items():
+    for key, value in to_values(resolved.config).items():
         path = tuple(key.split("."))
         if former and (origin := former.origin_of(path)).kind == "env" and value != before[key]:
             raise ConfigError(f"{key} is set by {origin} in the daemon's unit: change it there")
-    for key, value in _written(found).items():
+    for key, value in _explicit_values(resolved).items():
         block, _, name = key.rpartition(".")
         (document.setdefault(block, {}) if block else document)[name] = value
     return yaml.safe_dump(document, sort_keys=False)

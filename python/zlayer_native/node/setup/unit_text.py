@@ -74,7 +74,7 @@ AmbientCapabilities=CAP_NET_BIND_SERVICE
 """
 
 #: Settings for the unit that the guard runs in: the daemon's, or its own.
-_OF_REPLICAS = """\
+_REPLICA_SETTINGS = """\
 # The guard keeps each replica in a control group of its own, below this unit's. One that runs out
 # of memory does not end the others, and the number of their processes is not limited here.
 Delegate=yes
@@ -233,7 +233,7 @@ class Unit:
             body = _WITHOUT_REPLICAS.format(stop_secs=_GOODBYE_SECS, temporary=self._temporary())
         else:
             secs = self.stop_secs + _REPLICAS_SECS + STORE_AT_STOP_SECS + _GOODBYE_SECS
-            body = _WITH_REPLICAS.format(stop_secs=secs) + self._of_replicas()
+            body = _WITH_REPLICAS.format(stop_secs=secs) + self._replica_settings()
             body += _LOW_PORTS if self.has_low_port and self.user not in ("root", "0") else ""
         late_mounts = late_mount_units(self._required_folders())
         late = _LATE_MOUNTS.format(" ".join(late_mounts)) if late_mounts else ""
@@ -257,7 +257,7 @@ class Unit:
             user=self.user,
             settings="\n".join([*self._folders(), *self._profile(), *self._wait_for_disk()]),
         )
-        return head + self._of_replicas() + _TAIL.format(late_mounts="", wanted_by=daemon)
+        return head + self._replica_settings() + _TAIL.format(late_mounts="", wanted_by=daemon)
 
     def _wait_for_disk(self) -> Iterator[str]:
         if self.identity is not None:
@@ -277,14 +277,20 @@ class Unit:
         """
         files = [word for before, word in itertools.pairwise(self.command) if before == "--config"]
         paths = [*self.folders, *(Path(file).parent for file in (self.command[0], *files))]
-        ways = [way for path in paths for way in (os.path.normpath(path), os.path.realpath(path))]
-        ways.append(str(Path(os.path.realpath(self.command[0])).parent))
-        folders = map(Path, filter(_PLAIN.fullmatch, dict.fromkeys(ways)))
+        variants = [
+            variant
+            for path in paths
+            for variant in (os.path.normpath(path), os.path.realpath(path))
+        ]
+        variants.append(str(Path(os.path.realpath(self.command[0])).parent))
+        folders = map(Path, filter(_PLAIN.fullmatch, dict.fromkeys(variants)))
         return [folder for folder in folders if not is_automounted(folder)]
 
-    def _of_replicas(self) -> str:
+    def _replica_settings(self) -> str:
         is_same = self.replica_user in (None, self.user)
-        return _OF_REPLICAS + (_SAME_USER if is_same else _OWN_USER.format(user=self.replica_user))
+        return _REPLICA_SETTINGS + (
+            _SAME_USER if is_same else _OWN_USER.format(user=self.replica_user)
+        )
 
     def _command(self) -> Iterator[str]:
         yield from map(_quoted, self.command)
@@ -294,16 +300,18 @@ class Unit:
 
     def _folders(self) -> Iterator[str]:
         """Yield the settings for the daemon's folders; systemd creates those below /var/lib."""
-        made = [path for path in self.folders if _is_state(path)]
-        if made:
-            yield "StateDirectory=" + " ".join(_plain(path.relative_to(_STATE)) for path in made)
+        state_folders = [path for path in self.folders if _is_state(path)]
+        if state_folders:
+            yield "StateDirectory=" + " ".join(
+                _plain(path.relative_to(_STATE)) for path in state_folders
+            )
             # systemd resets the mode at each start, and replicas of other users must traverse the
             # folder.
             has_users = self.role == "worker" or self.replica_user is not None
             has_users = has_users and self.user == "root" and self.stop_secs is not None
             yield f"StateDirectoryMode={'0711' if has_users else '0700'}"
         for path in self.folders:
-            if path in made:
+            if path in state_folders:
                 continue
             yield f"# Make it first: install -d -m 0700 -o {self.user} {_plain(path)}"
             if self.stop_secs is None:
@@ -349,5 +357,5 @@ def _quoted(word: str) -> str:
         return word
     for character, escaped in _ESCAPES:
         word = word.replace(character, escaped)
-    word = _UNPRINTABLE.sub(lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", word)
+    word = _UNPRINTABLE.sub(lambda match: f"\\x{ord(match[0]) & 0xFF:02x}", word)
     return f'"{word}"'

@@ -53,19 +53,21 @@ def needs_profile(config: Config, user: str) -> bool:
     return user not in ("root", "0") and runs_replicas(config) and is_kept_by_apparmor()
 
 
-def unit_of(role: str, found: Resolved, data_dir: Path, **fields: Any) -> Unit:
+def build_unit(role: str, resolved: Resolved, data_dir: Path, **fields: Any) -> Unit:
     """Return a daemon's unit. `fields` are those of `Unit` that no configuration holds.
 
     Raises:
         ConfigError: as `Unit`.
     """
-    config = found.config
+    config = resolved.config
     has_replicas = runs_replicas(config)
-    apart = [getattr(config.cluster, key) for key in _FOLDERS if is_chosen(found, "cluster", key)]
+    separate = [
+        getattr(config.cluster, key) for key in _FOLDERS if is_chosen(resolved, "cluster", key)
+    ]
     return Unit(
         role=role,
         replica_user=config.services.user if has_replicas else None,
-        folders=[data_dir, *apart],
+        folders=[data_dir, *separate],
         stop_secs=config.services.stop_timeout if has_replicas else None,
         has_low_port=_has_low_port(config),
         **fields,
@@ -86,11 +88,13 @@ def guard_text(unit: Unit) -> str:
 def _has_low_port(config: Config) -> bool:
     """Whether the daemon is configured to listen on a port that needs a privilege."""
     cluster = config.cluster
-    own = [one for one in getattr(cluster, "peers", ()) if one.id == getattr(cluster, "node_id", 0)]
+    own_peers = [
+        peer for peer in getattr(cluster, "peers", ()) if peer.id == getattr(cluster, "node_id", 0)
+    ]
     addresses = [
         config.dns.bind,
         config.http.bind,
         getattr(cluster, "raft_bind", None),
-        *(getattr(one, key, None) for one in own for key in ("raft_addr", "api_addr")),
+        *(getattr(peer, key, None) for peer in own_peers for key in ("raft_addr", "api_addr")),
     ]
     return any(0 < split(address)[1] < _FIRST_FREE_PORT for address in addresses if address)

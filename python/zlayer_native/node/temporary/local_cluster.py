@@ -32,9 +32,9 @@ class _Server(LocalServer):
 
     def answers(self) -> bool:
         self.check_up()
-        if (found := Addresses.read(self.data)) is None or found.pid != self.pid:
+        if (addresses := Addresses.read(self.data)) is None or addresses.pid != self.pid:
             return False
-        self.addresses = found
+        self.addresses = addresses
         return True
 
 
@@ -198,14 +198,16 @@ class LocalCluster:
         """Start a worker with the token in a file, and with configuration by dotted key."""
         # Workers share one machine, so they need distinct ports. They all stop together, so there
         # is nowhere to move replicas.
-        chosen = {
+        worker_settings = {
             "services.ports": self._ports.block() or shared_block(),
             "services.network.port": self._ports.udp_port(),
             "services.stop_timeout": 0,
             **settings,
         }
-        worker = LocalWorker(self.folder, name, self.worker_ports(), token, _as_flags(chosen))
-        worker.runs_services = str(chosen.get("services.enabled", True)).lower() == "true"
+        worker = LocalWorker(
+            self.folder, name, self.worker_ports(), token, _as_flags(worker_settings)
+        )
+        worker.runs_services = str(worker_settings.get("services.enabled", True)).lower() == "true"
         self.run(worker)
         self.workers[name] = worker
 

@@ -31,27 +31,27 @@ class ReservedPorts:
         Raises:
             CoreError: all are taken.
         """
-        if (port := self._take(_PORTS, 1)) is None:
+        if (port := self._reserve(_PORTS, 1)) is None:
             raise CoreError(f"no TCP port from {_PORTS[0]} to {_PORTS[-1]} is free")
         return port
 
     def udp_port(self) -> int:
         """Reserve a UDP port that nobody has bound; raises as `port`."""
-        if (port := self._take(_PORTS, 1, socket.SOCK_DGRAM)) is None:
+        if (port := self._reserve(_PORTS, 1, socket.SOCK_DGRAM)) is None:
             raise CoreError(f"no UDP port from {_PORTS[0]} to {_PORTS[-1]} is free")
         return port
 
     def block(self) -> str | None:
         """Reserve 100 ports, written as `services.ports` is; None if all 80 blocks are taken."""
-        first = self._take(_BLOCKS, _BLOCK)
-        return None if first is None else _span(first)
+        first = self._reserve(_BLOCKS, _BLOCK)
+        return None if first is None else _format_block(first)
 
     def release(self) -> None:
         """Release all reservations."""
         while self._held:
             self._held.pop().close()
 
-    def _take(self, firsts: range, count: int, kind: int = socket.SOCK_STREAM) -> int | None:
+    def _reserve(self, firsts: range, count: int, kind: int = socket.SOCK_STREAM) -> int | None:
         # Ignore a test's random seed, so that two runs don't try the ports in the same order.
         start = random.SystemRandom().randrange(len(firsts))
         for offset in range(len(firsts)):
@@ -72,8 +72,8 @@ class ReservedPorts:
 
 def shared_block() -> str:
     """Return an unreserved block of ports. A replica whose port is taken restarts on another."""
-    return _span(random.SystemRandom().choice(_BLOCKS))
+    return _format_block(random.SystemRandom().choice(_BLOCKS))
 
 
-def _span(first: int) -> str:
+def _format_block(first: int) -> str:
     return f"{first}-{first + _BLOCK - 1}"

@@ -18,7 +18,7 @@ _Server = TypeVar("_Server", bound=LocalServer)
 LEVEL_MAX = feature_levels()[1]
 _STATUS = "/api/v1/status"
 #: Timeout of a request in seconds, after which it is retried.
-_ANSWER_SECS = 20.0
+_RESPONSE_SECS = 20.0
 #: Maximum number of nodes in one API response.
 _PAGE = 1000
 
@@ -27,12 +27,12 @@ def wait_leader(servers: Sequence[_Server], timeout: float) -> _Server:
     """Wait until the responding servers agree that one of them is the leader; return it."""
 
     def agreed() -> _Server | None:
-        said = {}
+        statuses = {}
         for server in servers:
             if server.is_active:
                 with contextlib.suppress(httpx.HTTPError, FileNotFoundError):
-                    said[server] = _get(server, _STATUS)
-        return _leader(said)
+                    statuses[server] = _get(server, _STATUS)
+        return _leader(statuses)
 
     return wait_until(agreed, timeout, "a leader")
 
@@ -75,17 +75,21 @@ def _missing(
     for server in servers:
         if not server.answers():
             return f"{server.name} to answer"
-    said = {server: _get(server, _STATUS) for server in servers}
-    if (leader := _leader(said)) is None:
+    statuses = {server: _get(server, _STATUS) for server in servers}
+    if (leader := _leader(statuses)) is None:
         return "a leader"
     # Nobody votes in mode `static`, and nobody is a learner.
     members = _get(leader, "/api/v1/raft/peers")["items"] if len(servers) > 1 else []
-    full = {member["id"] for member in members if member["role"] != "learner"}
-    for server, status in said.items():
-        if server is not leader and status["node_id"] not in full:
+    voters = {member["id"] for member in members if member["role"] != "learner"}
+    for server, status in statuses.items():
+        if server is not leader and status["node_id"] not in voters:
             return f"{server.name} to vote"
-        if level and (now := status["feature_level"])["level"] < level and not now["held"]:
-            return f"feature level {level} at {server.name}, which has {now['level']}"
+        if (
+            level
+            and (feature_level := status["feature_level"])["level"] < level
+            and not feature_level["held"]
+        ):
+            return f"feature level {level} at {server.name}, which has {feature_level['level']}"
         nodes = _nodes(server) if workers else []
         for worker in workers:
             if not worker.is_settled(nodes):
@@ -104,12 +108,14 @@ def _nodes(server: LocalServer) -> list[dict[str, Any]]:
             return nodes
 
 
-def _leader(said: Mapping[_Server, Mapping[str, Any]]) -> _Server | None:
-    leaders = {status["leader"] for status in said.values()}
-    return next((server for server, status in said.items() if leaders == {status["node_id"]}), None)
+def _leader(statuses: Mapping[_Server, Mapping[str, Any]]) -> _Server | None:
+    leaders = {status["leader"] for status in statuses.values()}
+    return next(
+        (server for server, status in statuses.items() if leaders == {status["node_id"]}), None
+    )
 
 
 def _get(server: LocalServer, path: str, **query: int) -> Any:
     # Use a new client, because a restore may have changed the secret.
-    with server.new_client(_ANSWER_SECS) as client:
+    with server.new_client(_RESPONSE_SECS) as client:
         return client.get(path, params=query).raise_for_status().json()

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from zlayer_native.errors import CoreError
 
-_Found = TypeVar("_Found")
+_Result = TypeVar("_Result")
 
 
 class WaitTimeout(CoreError, TimeoutError):
@@ -33,10 +33,10 @@ def polls(timeout: float, pause: float = 0) -> Iterator[None]:
 
 
 def wait_until(
-    check: Callable[[], _Found | None], timeout: float, what: str, pause: float = 0
-) -> _Found:
+    check: Callable[[], _Result | None], timeout: float, what: str, pause: float = 0
+) -> _Result:
     """Return the first true result of `check`, or raise `WaitTimeout` after `timeout` seconds."""
     for _ in polls(timeout, pause):
-        if found := check():
-            return found
+        if result := check():
+            return result
     raise WaitTimeout.after(timeout, what)

@@ -182,7 +182,7 @@ class _Daemon:
             raise typer.BadParameter(
                 f"only root can run replicas as {replica_user} (services.user)", param_hint="--user"
             )
-        unit = units.unit_of(
+        unit = units.build_unit(
             self.role,
             self.found,
             self.data_dir,

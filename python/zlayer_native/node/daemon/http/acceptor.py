@@ -83,9 +83,9 @@ class HttpAcceptor:
                     self._pause = self._loop.call_later(_EXHAUSTED_PAUSE_SECS, self.start)
                     return
                 continue  # This client has already disconnected; try the next.
-            self._take(accepted, source_of(address[0]))
+            self._admit(accepted, source_of(address[0]))
 
-    def _take(self, accepted: socket.socket, source: str) -> None:
+    def _admit(self, accepted: socket.socket, source: str) -> None:
         # The kernel assigns the lowest free descriptor, so all lower ones are in use.
         soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft != resource.RLIM_INFINITY and accepted.fileno() >= soft - _DESCRIPTORS_RESERVED:

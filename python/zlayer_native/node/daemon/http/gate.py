@@ -106,37 +106,39 @@ class HttpGate:
 
     def admit(self, source: str, now: float, abort: Callable[[], None]) -> Connection | None:
         """Admit a connection, evicting another if necessary; return None to reject it."""
-        regular = [each for each in self._open if not each.is_reserve]
-        own = [each for each in regular if each.source == source]
-        has_room = True
-        if len(own) >= self._source_max:
-            has_room = self._replace(own, "source_limit")
+        regular = [connection for connection in self._open if not connection.is_reserve]
+        from_source = [connection for connection in regular if connection.source == source]
+        has_capacity = True
+        if len(from_source) >= self._source_max:
+            has_capacity = self._replace(from_source, "source_limit")
         elif len(regular) >= self._total_max:
-            has_room = self._replace_greediest(regular)
-        if not has_room:
-            reserved = [each for each in self._open if each.is_reserve]
+            has_capacity = self._evict_from_largest_source(regular)
+        if not has_capacity:
+            reserved = [connection for connection in self._open if connection.is_reserve]
             if len(reserved) >= self._reserve_max and not self._replace(reserved, "reserve_limit"):
                 self.closed["refused"] += 1
                 return None
-        admitted = Connection(source, now, abort, is_reserve=not has_room)
+        admitted = Connection(source, now, abort, is_reserve=not has_capacity)
         self._open.add(admitted)
         self.is_used.set()
         return admitted
 
-    def _replace_greediest(self, regular: Iterable[Connection]) -> bool:
+    def _evict_from_largest_source(self, regular: Iterable[Connection]) -> bool:
         """Evict a connection of the source that has the most; return False if all are busy."""
         by_source: dict[str, list[Connection]] = {}
-        for each in regular:
-            by_source.setdefault(each.source, []).append(each)
+        for connection in regular:
+            by_source.setdefault(connection.source, []).append(connection)
         greediest = sorted(by_source.values(), key=len, reverse=True)
-        return any(self._replace(own, "port_limit") for own in greediest)
+        return any(self._replace(from_source, "port_limit") for from_source in greediest)
 
     def _replace(self, candidates: Iterable[Connection], reason: str) -> bool:
         """Evict the oldest connection without a request; return False if there is none."""
         victims = [candidate for candidate in candidates if candidate.phase in _REPLACEABLE]
         if not victims:
             return False
-        victim = min(victims, key=lambda each: (_REPLACEABLE.index(each.phase), each.since))
+        victim = min(
+            victims, key=lambda connection: (_REPLACEABLE.index(connection.phase), connection.since)
+        )
         self.close(victim, reason)
         return True
 

@@ -56,7 +56,7 @@ class IssuedTls:
         self._pair: KeyPair | None = None
         self._issued_for: object = None
         self._signer = authority.certificates[0]
-        self._next_look = 0.0
+        self._next_check = 0.0
         self._refresh()
 
     def context(self) -> ssl.SSLContext:
@@ -72,10 +72,10 @@ class IssuedTls:
 
     def _refresh(self) -> None:
         signer = self._authority.certificates[0]
-        if time.monotonic() < self._next_look and signer is self._signer:
+        if time.monotonic() < self._next_check and signer is self._signer:
             return
         self._signer = signer
-        self._next_look = time.monotonic() + _LOOK_SECS
+        self._next_check = time.monotonic() + _LOOK_SECS
         hosts = self._hosts()
         pair = self._pair
         is_fresh = pair is not None and pair.not_before <= self._authority.now() < pair.renew_at

@@ -78,7 +78,7 @@ class HttpListener:
     def __init__(self, bound: list[socket.socket], config: HttpConfig) -> None:
         self._sockets: list[socket.socket | Handover] = [*bound]
         #: `host:port` for clients on this machine: that of the first socket.
-        self.address = _address_of(bound[0]) if bound else ""
+        self.address = _local_address(bound[0]) if bound else ""
         self._config = config
         self._server: _Uvicorn | None = None
         self._acceptors: list[HttpAcceptor] = []
@@ -86,7 +86,7 @@ class HttpListener:
         self._tls: TlsFiles | IssuedTls | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         #: Admits connections and counts those that it turned away.
-        self.gate = _gate()
+        self.gate = _new_gate()
 
     @classmethod
     def bind(cls, config: HttpConfig) -> HttpListener:
@@ -135,10 +135,10 @@ class HttpListener:
 
     def metrics(self) -> dict[str, float]:
         """Return counters and gauges by name."""
-        found: dict[str, float] = {**self.gate.metrics()}
+        metrics: dict[str, float] = {**self.gate.metrics()}
         if self._tls is not None:
-            found["certificate_http_expires_seconds"] = self._tls.not_after.timestamp()
-        return found
+            metrics["certificate_http_expires_seconds"] = self._tls.not_after.timestamp()
+        return metrics
 
     def start(self, app: Starlette, issued: IssuedTls | None = None) -> None:
         """Start to serve.
@@ -205,7 +205,7 @@ class HttpListener:
             began = loop.time()
             await asyncio.sleep(_SWEEP_SECS)
             for protocol in list(state.connections):
-                cast("GatedProtocol", protocol).look()
+                cast("GatedProtocol", protocol).refresh()
             self.gate.sweep(began)
 
     async def wait_failed(self) -> ZLayerError:
@@ -236,12 +236,12 @@ class HttpListener:
             listening.close()
 
 
-def _address_of(listening: socket.socket) -> str:
+def _local_address(listening: socket.socket) -> str:
     host, port = listening.getsockname()[:2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _gate() -> HttpGate:
+def _new_gate() -> HttpGate:
     """Create a gate that uses at most a quarter of the process's descriptors."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:

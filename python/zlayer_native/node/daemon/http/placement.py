@@ -38,8 +38,8 @@ class Placement:
         """Derive the addresses from a configuration."""
         http, cluster = config.http, config.cluster
         peers = getattr(cluster, "peers", ())
-        own = getattr(cluster, "node_id", None)
-        api_addr = next((peer.api_addr for peer in peers if peer.id == own), "")
+        node_id = getattr(cluster, "node_id", None)
+        api_addr = next((peer.api_addr for peer in peers if peer.id == node_id), "")
         is_static = isinstance(cluster, Static)
         if api_addr and covers(http.bind, api_addr):
             if is_static:
@@ -49,7 +49,7 @@ class Placement:
                 return cls(bind=http.bind, api_addr=api_addr, shared=api_addr)
             # Earlier releases did not listen at `api_addr`, so it may name one of the core's ports.
             taken = (getattr(cluster, key, None) for key in ("worker_grpc_addr", "raft_bind"))
-            if not any(one and covers(one, api_addr) for one in taken):
+            if not any(address and covers(address, api_addr) for address in taken):
                 return cls(bind=http.bind, api_addr=api_addr, extra=api_addr)
         return cls(bind=http.bind, api_addr=api_addr)
 
@@ -66,7 +66,9 @@ class Placement:
     @property
     def is_at_api_addr(self) -> bool:
         """Whether the API listens at the `api_addr` in `cluster.peers`."""
-        return bool(self.api_addr) and any(covers(one, self.api_addr) for one in self.listening)
+        return bool(self.api_addr) and any(
+            covers(address, self.api_addr) for address in self.listening
+        )
 
     @property
     def is_on_every_interface(self) -> bool:
@@ -86,8 +88,8 @@ class Placement:
 
     def certified_hosts(self, config: Config) -> frozenset[str]:
         """Return the names and IP addresses that an issued certificate must currently cover."""
-        own = machine_addresses() if self.is_on_every_interface else ()
-        return _LOCAL_HOSTS.union(own, filter(str.isascii, self.hosts(config)))
+        local_ips = machine_addresses() if self.is_on_every_interface else ()
+        return _LOCAL_HOSTS.union(local_ips, filter(str.isascii, self.hosts(config)))
 
 
 def machine_addresses() -> list[str]:
@@ -98,11 +100,11 @@ def machine_addresses() -> list[str]:
         interfaces = psutil.net_if_addrs().values()
     except OSError:  # A sandbox may forbid it.
         return []
-    found = (
-        ipaddress.ip_address(one.address.partition("%")[0])
+    ips = (
+        ipaddress.ip_address(entry.address.partition("%")[0])
         for family in (socket.AF_INET, socket.AF_INET6)
         for interface in interfaces
-        for one in interface
-        if one.family == family
+        for entry in interface
+        if entry.family == family
     )
-    return [str(one) for one in found if not (one.is_loopback or one.is_link_local)]
+    return [str(ip) for ip in ips if not (ip.is_loopback or ip.is_link_local)]

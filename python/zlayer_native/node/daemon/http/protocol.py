@@ -32,7 +32,7 @@ class GatedProtocol(H11Protocol):
             GatedSocket,  # Imported late: many servers never need it.
         )
 
-        self.look = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).look  # type: ignore[method-assign]
+        self.refresh = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).refresh  # type: ignore[method-assign]
         return upgraded
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
@@ -54,16 +54,16 @@ class GatedProtocol(H11Protocol):
         super().data_received(data)
         if self.cycle is not before:
             self._is_head_begun = False
-        self.look()
+        self.refresh()
 
     def on_response_complete(self) -> None:
         """Record that the request is done."""
         self._is_head_begun = False
         self._requests += 1
         super().on_response_complete()
-        self.look()
+        self.refresh()
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Update the connection's phase, and whether the client is reading its response."""
         now = self.loop.time()
         connection = self._connection

@@ -15,10 +15,10 @@ _BACKLOG = 1024
 def bind_all(host: str, port: int) -> list[socket.socket]:
     """Return a listening socket for each of a host's addresses; with port 0, only the first."""
     name = host.encode() if host.isascii() else host  # A `str` would load the IDNA codec.
-    found = socket.getaddrinfo(name, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    addresses = sorted({(family, address) for family, _, _, _, address in found})
+    resolved = socket.getaddrinfo(name, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    addresses = sorted({(family, address) for family, _, _, _, address in resolved})
     bound: list[socket.socket] = []
-    absent: OSError | None = None
+    unavailable: OSError | None = None
     with contextlib.ExitStack() as opened:
         for family, address in addresses[: 1 if port == 0 else None]:
             try:
@@ -28,19 +28,19 @@ def bind_all(host: str, port: int) -> list[socket.socket]:
                 # disabled here.
                 if error.errno not in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
                     raise
-                absent = error
-        if not bound and absent is not None:
-            raise absent
+                unavailable = error
+        if not bound and unavailable is not None:
+            raise unavailable
         opened.pop_all()
     return bound
 
 
 def outward_addresses(host: str) -> list[str]:
     """Return the non-loopback IP addresses that a host resolves to."""
-    found = socket.getaddrinfo(
+    resolved = socket.getaddrinfo(
         host.encode() if host.isascii() else host, 0, type=socket.SOCK_STREAM
     )
-    addresses = {str(address[0]) for *_, address in found}
+    addresses = {str(address[0]) for *_, address in resolved}
     return sorted(address for address in addresses if not is_loopback(address))
 
 

@@ -15,11 +15,11 @@ from zlayer_native.system.files.limited_input import PEM_BYTES_MAX, check_size, 
 from zlayer_native.system.log import get_logger
 
 #: Seconds between checks of the files for changes. A check is two `stat` calls.
-_LOOK_SECS = 5.0
+_CHECK_SECS = 5.0
 
 _log = get_logger("zlayer.server")
 
-_Seen = tuple[tuple[int, int, int], ...]
+_FileVersions = tuple[tuple[int, int, int], ...]
 
 
 class TlsFiles:
@@ -27,18 +27,18 @@ class TlsFiles:
 
     def __init__(self, cert_file: Path, key_file: Path) -> None:
         self._files = cert_file, key_file
-        self._seen = self._look()
+        self._versions = self._stat_files()
         self._context = tls_context(*self._files)
         #: Expiry of the certificate.
         self.not_after = _not_after(cert_file)
-        self._looked = time.monotonic()
+        self._checked_at = time.monotonic()
 
     def context(self) -> ssl.SSLContext:
         """Return the context for a new handshake; read the files again if they have changed."""
         now = time.monotonic()
-        if now - self._looked > _LOOK_SECS:
-            self._looked = now
-            if self._look() != self._seen:
+        if now - self._checked_at > _CHECK_SECS:
+            self._checked_at = now
+            if self._stat_files() != self._versions:
                 self.reload(*self._files)
         return self._context
 
@@ -48,7 +48,7 @@ class TlsFiles:
         They are watched from then on.
         """
         self._files = cert_file, key_file
-        seen = self._look()
+        versions = self._stat_files()
         try:
             context = tls_context(*self._files)
             self.not_after = _not_after(self._files[0])
@@ -57,9 +57,9 @@ class TlsFiles:
             _log.error("the https certificate could not be reloaded", why=str(error))
         else:
             _log.info("the https certificate was read", cert_file=str(cert_file))
-        self._seen = seen
+        self._versions = versions
 
-    def _look(self) -> _Seen:
+    def _stat_files(self) -> _FileVersions:
         try:
             stats = [file.stat() for file in self._files]
         except OSError:  # For example, between two renames.
@@ -100,11 +100,11 @@ def tls_context(cert_file: Path, key_file: Path) -> ssl.SSLContext:
         check_size(key_file, PEM_BYTES_MAX)
         context.load_cert_chain(cert_file, key_file, refuse_passphrase)
     except (OSError, ssl.SSLError) as error:
-        raise ConfigError(_why_unusable(cert_file, key_file, error)) from error
+        raise ConfigError(_describe_failure(cert_file, key_file, error)) from error
     return context
 
 
-def _why_unusable(cert_file: Path, key_file: Path, error: Exception) -> str:
+def _describe_failure(cert_file: Path, key_file: Path, error: Exception) -> str:
     """Name the file that is at fault, which OpenSSL does not."""
     cert, key = f"http.cert_file {cert_file}", f"http.key_file {key_file}"
     for what, file in ((cert, cert_file), (key, key_file)):
@@ -112,10 +112,10 @@ def _why_unusable(cert_file: Path, key_file: Path, error: Exception) -> str:
             content = read_limited(file.absolute(), PEM_BYTES_MAX)
             if file == cert_file:
                 parse_pem(content, what)
-        except OSError as unread:
-            return f"{what}: {unread.strerror}"
-        except IdentityError as unreadable:
-            return str(unreadable)
+        except OSError as os_error:
+            return f"{what}: {os_error.strerror}"
+        except IdentityError as parse_error:
+            return str(parse_error)
     if getattr(error, "reason", None) == "KEY_VALUES_MISMATCH":
         return f"{key} is not the key of {cert}"
     return f"{key} holds no readable private key: {error}"

@@ -34,12 +34,14 @@ class GatedSocket(WebSocketsSansIOProtocol):
         if self.initial_response is not None and self.close_sent:
             self.handshake_complete = True
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Update the phase, and close the connection if the caller's machine is unreachable."""
         phase = Phase.CLOSING if self.transport.is_closing() else Phase.BUSY
         self._connection.enter(phase, self.loop.time())
         with contextlib.suppress(OSError, AttributeError):  # The socket is closed.
-            own = self.transport.get_extra_info("socket")
-            _, _, retransmits, probes = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
+            tcp_socket = self.transport.get_extra_info("socket")
+            _, _, retransmits, probes = tcp_socket.getsockopt(
+                socket.IPPROTO_TCP, socket.TCP_INFO, 4
+            )
             if retransmits >= _RETRANSMITS_MAX or probes >= _PROBES_MAX:
                 self._gate.close(self._connection, "unread")
