@@ -202,7 +202,7 @@ def _set_aside(target: Target) -> Iterator[Step]:
 
 
 def _proxy_steps(target: Target) -> Iterator[Step]:
-    """The file may hold a password, so it is private, and no difference is shown."""
+    """Yield the step for the proxy file. It may hold a password, so no diff is shown."""
     file = ManagedFile.read(proxy_file(target.daemon.role))
     text = target.proxy_text
     if text is None or text == (file.text or ""):
