@@ -1,1 +1,4 @@
-"""What all wings share: the service and job files, views, and their readers. Runs on any system."""
+"""Code shared by servers, workers and clients: service and job files, views, and readers.
+
+It runs on any operating system.
+"""

@@ -65,7 +65,7 @@ def _table() -> list[int]:
 
 
 def _crc32c(data: bytes, crc: int) -> int:
-    # The libraries for this are compiled, and lack wheels for some of the client's platforms.
+    # The CRC libraries are compiled, and lack wheels for some of the client's platforms.
     table, crc = _table(), crc ^ 0xFFFF_FFFF
     for byte in data:
         crc = table[(crc ^ byte) & 0xFF] ^ (crc >> 8)

@@ -1,4 +1,4 @@
-"""How long each kind of certificate is valid, and what a server sees of the others'."""
+"""The lifetime of each kind of certificate, and the certificates that servers present."""
 
 from __future__ import annotations
 
@@ -11,20 +11,21 @@ SERVER_LIFE = timedelta(days=30)
 WORKER_LIFE = timedelta(hours=24)
 REPLICA_LIFE = timedelta(hours=1)
 
-#: `ca`; of a server: `server` for workers and servers, `join` for enrolment, `http` of its API.
+#: The CA, or a server's certificate: `server` for workers and peers, `join` for enrolment, `http`
+#: for its API.
 Kind: TypeAlias = Literal["ca", "server", "join", "http"]
 
 
 @dataclass(frozen=True, kw_only=True)
 class ShownCertificate:
-    """Until when a certificate of the CA or a server is valid, or why that is not known.
+    """The expiry of a CA's or a server's certificate, or why it is unknown.
 
     Attributes:
         kind: what it is for.
-        server_id: whose it is; None for a CA.
+        server_id: id of the server that presents it; None for a CA.
         name: name of the server, or the CA's fingerprint.
-        not_after: end of its validity; None where it was not seen.
-        error: why it was not seen.
+        not_after: its expiry; None if it could not be fetched.
+        error: why it could not be fetched.
         is_issued: whether the cluster's CA has issued it; for the kind `http`.
     """
 

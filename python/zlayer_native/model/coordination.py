@@ -1,4 +1,4 @@
-"""Locks and values as a program asks for them, in a server's process or from elsewhere."""
+"""The interface to locks and values, implemented by a server's process and by remote clients."""
 
 from __future__ import annotations
 
@@ -11,31 +11,31 @@ from typing import Protocol
 from zlayer_native.model.generated.coordination import LockRequest
 from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 
-#: Numbers for watches.
+#: Source of unique watch ids.
 watch_numbers = itertools.count(1)
 
 
 @dataclass(frozen=True)
 class LockLease:
-    """A lock that is held. `ended` is done when it is no longer: why it was lost, or None."""
+    """A held lock. `ended` completes with the reason if the lock is lost, or None on release."""
 
     fence: int
     ended: asyncio.Future[str | None]
 
 
 class Values(Protocol):
-    """What values need of the cluster.
+    """The cluster operations that the key-value store needs.
 
     Each call raises `NoLeader` if no server leads, `CoreStopped` once the core has ended, and the
-    subclass of `Refused` that the cluster's refusal has.
+    matching subclass of `Refused` if the cluster refuses it.
     """
 
     @property
     def state(self) -> str:
-        """`open`, `closed`, or the process that it belongs to; for people."""
+        """`open`, `closed`, or the process that owns the handle; for display."""
 
     async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
-        """Return a value, or None; `stale`: at once, perhaps without the latest writes."""
+        """Return a value, or None. A `stale` read is local, and may miss the latest writes."""
 
     async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
         """Return a page of the values whose keys begin with `prefix`, after the key `after`."""
@@ -44,20 +44,20 @@ class Values(Protocol):
         """Write a value; return its revision."""
 
     async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
-        """Write several values, each by itself; return their revisions."""
+        """Write several values independently; return their revisions."""
 
     async def delete_value(self, key: str, if_revision: int | None) -> int:
         """Delete a key; return the revision that it had, 0 if there was no such key."""
 
     async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
-        """Write several keys if all conditions hold, or none; return their revision."""
+        """Write several keys atomically if all conditions hold; return their revision."""
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
-        """Wait for the next part of a watch; it begins with all values where `seen` is 0.
+        """Wait for the next changes of a watch. If `seen` is 0, start with all values.
 
         Args:
-            watch: number of this watch, of `watch_numbers`.
-            prefix: how the keys begin.
+            watch: id of this watch, from `watch_numbers`.
+            prefix: prefix of the watched keys.
             seen: revision of the last part without `more`.
         """
 
@@ -66,14 +66,14 @@ class Values(Protocol):
 
 
 class Coordination(Values, Protocol):
-    """What locks and elections need too; the same errors apply."""
+    """The additional operations that locks and elections need; the same errors apply."""
 
     async def acquire_lock(self, wanted: LockRequest) -> LockLease:
         """Acquire a lock, which Rust renews from then on.
 
         Raises:
-            LockHeld: another holder had it all the time.
+            LockHeld: another holder had the lock for the whole wait.
         """
 
     async def release(self, name: str, fence: int) -> None:
-        """Release a lock. It is not renewed any more, whatever is raised."""
+        """Release a lock. Its renewal stops even if this raises."""

@@ -1,18 +1,18 @@
-"""Limits that Python, the command line, HTTP and gRPC share. Twin of the core's `state::limits`."""
+"""Limits that Python, the command line, HTTP and gRPC share; mirrors the core's `state::limits`."""
 
 from zlayer_native.model.generated.constants import LIMITS
 
-#: Most bytes of a key, or of a lock's name.
+#: Maximum bytes of a key, or of a lock's name.
 KEY_BYTES_MAX = LIMITS["key_bytes_max"]
 
-#: Most bytes of a value.
+#: Maximum bytes of a value.
 VALUE_BYTES_MAX = LIMITS["value_bytes_max"]
 
-#: Most bytes of a request that writes values.
+#: Maximum bytes of a request that writes values.
 REQUEST_BYTES_MAX = LIMITS["request_bytes_max"]
 
-#: Most bytes of a request that carries a transaction.
+#: Maximum bytes of a request that carries a transaction.
 TRANSACTION_BYTES_MAX = LIMITS["transaction_bytes_max"]
 
-#: Most bytes of an answer of a server.
+#: Maximum bytes of a server's response.
 ANSWER_BYTES_MAX = LIMITS["answer_bytes_max"]

@@ -1,7 +1,8 @@
-"""Whether this installation has the core. Those for macOS and Windows have the client alone.
+"""Whether this installation has the core. On macOS and Windows it has only the client.
 
 The client works without the core. Where it is installed, the client uses it for two checks that
-otherwise need a server: of selectors, and of the contents of a backup. This is the only way to it.
+otherwise need a server: of selectors, and of the contents of a backup. The client reaches the core
+only through this module.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from zlayer_native.errors import NotSupported
 
 @functools.cache
 def has_core() -> bool:
-    """Whether the extension is installed. This does not load it: help has to stay quick."""
+    """Whether the extension is installed. It is not loaded, to keep `--help` fast."""
     if sys.platform != "linux":
         return False
     try:
@@ -37,7 +38,7 @@ def require(what: str) -> None:
 
 
 def needs_linux(what: str) -> str:
-    """Return the sentence for a command or a name that only works with the core."""
+    """Return the error message for a command or a name that needs the core."""
     return (
         f"`{what}` needs Linux, with the compiled core: this installation has only the client,"
         " which works with a cluster that runs elsewhere"

@@ -23,7 +23,7 @@ def difference(
 
 
 def _in_order_of(model: Any, value: Any) -> Any:
-    """Let the keys that two maps share have the same order, at any depth: theirs means nothing."""
+    """Order the shared keys of `value` like those of `model`, at any depth, for a stable diff."""
     if not (isinstance(model, Mapping) and isinstance(value, Mapping)):
         return value
     shared = (key for key in model if key in value)

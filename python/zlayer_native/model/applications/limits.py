@@ -1,4 +1,4 @@
-"""The limit of a release that is checked before the core sees it."""
+"""The size limit of a release, which is checked before the core sees it."""
 
-#: Services and jobs of one release; the core has the same number.
+#: Maximum services and jobs in one release; the same limit as in the core.
 PARTS_MAX = 100

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 
 class Cycle(ValueError):
-    """Needs that lead back to where they begin. `names` has that one at both ends."""
+    """A cycle of needs. `names` starts and ends with the same name."""
 
     def __init__(self, names: Sequence[str]) -> None:
         super().__init__(f"a cycle: {' needs '.join(names)}; remove one of these")
@@ -14,10 +14,10 @@ class Cycle(ValueError):
 
 
 def in_order(needs: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return the names, each after its needs, and otherwise as given, which `graphlib` can't do.
+    """Sort the names topologically, otherwise keeping their order, which `graphlib` can't do.
 
     Raises:
-        Cycle: there is no such order.
+        Cycle: the needs form a cycle.
     """
     done: dict[str, None] = {}
     for first, wanted in needs.items():

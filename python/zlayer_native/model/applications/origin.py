@@ -1,4 +1,4 @@
-"""What stands for a file of declarations, so that a later `apply` can tell what has left it."""
+"""Identifies a file of declarations, so that a later `apply` can tell what was removed from it."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _NAME_MAX = 150
 
 
 def folder_id(folder: Path) -> str:
-    """Return a short hash of a folder's place: in its git work tree, or else on this machine.
+    """Return a short hash of a folder's location in its git work tree, or else on this machine.
 
-    So the clones of a repository agree, if their top folders have the same name.
+    Clones of a repository get the same hash if their top folders have the same name.
     """
     folder = folder.resolve()
     top = next(
@@ -27,5 +27,5 @@ def folder_id(folder: Path) -> str:
 
 
 def source_of(file: Path) -> str:
-    """Return `FOLDER/FILE`, which the cluster keeps with what the file declares."""
+    """Return `FOLDER/FILE`, which the cluster stores with the file's declarations."""
     return f"{folder_id(file.parent)}/{text.plain(file.name)[:_NAME_MAX]}"

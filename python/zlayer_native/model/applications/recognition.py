@@ -1,4 +1,4 @@
-"""Tells the declarations in an application's folder from its other YAML and JSON files.
+"""Distinguishes the declarations in an application's folder from other YAML and JSON files.
 
 A declaration with a typo or a syntax error must not be skipped, and a file of data must not stop
 `apply`. So a file is judged by the keys at its top level, even if it can't be parsed.
@@ -11,7 +11,8 @@ import difflib
 import re
 from pathlib import Path
 
-#: Beside `name`, one of these tells a declaration from `package.json` or a file of variables.
+#: Together with `name`, any of these keys distinguishes a declaration from `package.json` or a file
+#: of variables.
 _TELLING_KEYS = {
     "exec",
     "python",
@@ -26,7 +27,7 @@ _TELLING_KEYS = {
     "entrypoint",
     "health",
 }
-#: One wrong letter of four.
+#: Similarity at which a key counts as mistyped: one wrong letter in four.
 _TYPO_LIKENESS = 0.75
 #: Bytes at the start of a file that are searched for keys.
 _SEARCHED_BYTES = 1 << 16
@@ -38,7 +39,7 @@ _NO_CONTENT = re.compile(r"^[ \t]*(?:#|//|%|---).*", re.MULTILINE)
 
 
 def is_declaration(keys: set[str]) -> bool:
-    """Judge by the keys, also by mistyped ones: a typo must not get a file skipped."""
+    """Whether these keys are a declaration's. Typos count, so that they don't hide a file."""
 
     def has(key: str) -> bool:
         return key in keys or bool(difflib.get_close_matches(key, keys, 1, _TYPO_LIKENESS))
@@ -49,9 +50,9 @@ def is_declaration(keys: set[str]) -> bool:
 
 
 def may_declare(file: str) -> bool:
-    """Judge a file that is no block of keys, or can't be parsed or read."""
+    """Guess whether a file is a declaration, if it is no mapping or can't be parsed or read."""
     with contextlib.suppress(OSError), Path(file).open("rb") as opened:
-        # What is left of UTF-16 and of odd spaces is ASCII.
+        # Reduce UTF-16 and unusual spaces to ASCII.
         start = opened.read(_SEARCHED_BYTES).replace(b"\0", b"").decode("ascii", "ignore")
         return _has_telling_keys(_NO_CONTENT.sub("", start).strip("\r\n"))
     return True
@@ -61,7 +62,7 @@ def _has_telling_keys(text: str) -> bool:
     if "exec" in re.findall(_KEY, text):
         return True
     first = text.lstrip()[:1]
-    if first in ("[", "-"):  # Records, which may well have a name and an image.
+    if first in ("[", "-"):  # A list of data records, which may well have a name and an image.
         return False
     if first == "{":
         return is_declaration(_outer_keys(text))

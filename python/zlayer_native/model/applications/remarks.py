@@ -1,4 +1,4 @@
-"""Words for what a change of an application does beside changing its parts."""
+"""Messages about the side effects of applying an application."""
 
 from __future__ import annotations
 

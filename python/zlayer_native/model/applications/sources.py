@@ -26,16 +26,17 @@ class Sources:
 
     Args:
         paths: files, folders, or `-` for standard input.
-        given: values of variables; they win over `var_files`, of which a later one wins.
+        given: values of variables. They override `var_files`, where a later file overrides an
+            earlier one.
         var_files: YAML or JSON files with values of variables.
 
     Attributes:
-        documents: those that can be read, in the order of the files.
-        problems: of the others, and of the variables.
-        warnings: for the user.
+        documents: the documents that could be read, in file order.
+        problems: problems with the other documents, and with the variables.
+        warnings: warnings for the user.
         skipped: the files in folders that declare no service or job.
         files: real paths of the files that were used. They are left out of artifacts, since editing
-            one would otherwise restart all that share the folder.
+            one would otherwise restart every service that shares the folder.
 
     Raises:
         ConfigError: a file can't be read, or a path declares nothing.
@@ -110,8 +111,8 @@ class Sources:
 
 
 def _declarations(file: str) -> list[Document | ConfigProblem]:
-    """Read a file of a folder; return nothing if it is about something else."""
-    if re.search(r"[-.]lock\.\w+$", file):  # Of a package manager, and large.
+    """Read a file in a folder; return nothing if it is not a declaration."""
+    if re.search(r"[-.]lock\.\w+$", file):  # A package manager's lock file, which is large.
         return []
     if documents.is_special(file):
         return []

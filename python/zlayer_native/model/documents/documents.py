@@ -1,4 +1,4 @@
-"""The documents of service files and job files, as plain data with the place of each key."""
+"""The documents of service and job files, as plain data with the location of each key."""
 
 from __future__ import annotations
 
@@ -30,24 +30,24 @@ from zlayer_native.model.reporting.problems import (
 )
 from zlayer_native.model.reporting.redaction import shown_path
 
-#: Stands for standard input.
+#: The path that means standard input.
 STDIN = "-"
-#: Documents in a file, and service files in a folder. Chosen: ten times a large installation.
+#: Maximum documents in a file, and service files in a folder: ten times a large installation.
 DOCUMENTS_MAX = 10_000
 _EXTENSIONS = (".yaml", ".yml", ".json")
-#: Begins a key that only holds anchors, as in Compose.
+#: Prefix of keys that only hold anchors, as in Compose.
 _EXTENSION_KEY = "x-"
-#: Begins a document, wherever it stands: even in a quoted text, YAML allows no such line.
+#: Starts a document wherever it appears; YAML forbids such a line even in a quoted string.
 _MARK = re.compile(r"^(?:%YAML[ \t][^\n]*\n)?---(?=\s|$)", re.MULTILINE)
 
 
 class Document(NamedTuple):
-    """A block of keys, from the file `path`."""
+    """A top-level mapping from the file `path`."""
 
     data: dict[str, Any]
     places: dict[KeyPath, Origin]
     path: str
-    #: Keys whose values could not be read, which is reported already.
+    #: Keys whose values could not be read, which has been reported already.
     unread: set[KeyPath]
     #: Filled by `expand`.
     env_files: list[Path]
@@ -62,7 +62,7 @@ class Document(NamedTuple):
         return [f"{self.places[()]}: {told}"]
 
     def expand(self, variables: FileVars) -> list[ConfigProblem]:
-        """Replace `vars` and `env_file` by what they stand for; return the problems."""
+        """Substitute `vars` and merge `env_file` into the data; return the problems."""
         try:
             if not (problems := variables.fill(self.data)):
                 folder = Path(self.path).parent
@@ -74,13 +74,14 @@ class Document(NamedTuple):
 
 
 def name_of(path: str) -> str:
-    """Return what messages call a path."""
+    """Return the name of a path for messages."""
     return "standard input" if path == STDIN else shown_path(os.fspath(path))
 
 
 def files_of(path: str) -> list[str]:
     """Return the service files of a folder, without hidden ones; or the path itself."""
-    if path == STDIN or not os.path.isdir(path):  # noqa: PTH112 - it raises for no path.
+    # unlike `Path.is_dir`, it never raises
+    if path == STDIN or not os.path.isdir(path):  # noqa: PTH112
         return [path]
     try:
         files = sorted(
@@ -99,11 +100,11 @@ def files_of(path: str) -> list[str]:
 
 
 def is_special(file: str) -> bool:
-    """Whether an entry of a folder is no file. Reading a pipe could wait for ever."""
+    """Whether a folder entry is not a regular file. Reading a pipe could block forever."""
     try:
         return not stat.S_ISREG(Path(file).stat().st_mode)
     except OSError:
-        return False  # Reading it says why.
+        return False  # Reading it reports the error.
 
 
 def read(path: str) -> Iterator[Document | ConfigProblem]:
@@ -129,7 +130,7 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
                 data = {key: one for key, one in data.items() if not key.startswith(_EXTENSION_KEY)}
                 unread = {problem.path for problem in builder.problems if problem.unread}
                 yield Document(data, builder.origins, path, unread, [], {})
-            elif not is_null(data):  # Which is nothing, or comments alone.
+            elif not is_null(data):  # Null is an empty document, or only comments.
                 told = f"got {shown(data)}"
                 yield ConfigProblem((), told, "a block of keys", origin=builder.origins[()])
 
@@ -142,7 +143,7 @@ def _yaml_reader() -> Callable[[str, Builder], None]:
 
 
 def _documents(text: str, name: str) -> Iterator[tuple[str, int]]:
-    """Yield each document of a YAML file, and how many lines stand above it.
+    """Yield each document of a YAML file, with the number of lines before it.
 
     Raises:
         ConfigError: there are too many.

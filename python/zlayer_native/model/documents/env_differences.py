@@ -1,4 +1,4 @@
-"""What an `env_file` has that Docker Compose would read in another way.
+"""Warnings about `env_file` lines that Docker Compose would read differently.
 
 A warning names the line and its variable. It has no part of the value, which may be a password,
 except the name of a variable that an earlier line has set.
@@ -10,9 +10,9 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-#: Warnings for one service or job.
+#: Maximum warnings for one service or job.
 _WARNINGS_MAX = 10
-#: From left to right, so that the second half of `$$` begins nothing.
+#: Matches from left to right, so that the second `$` of `$$` starts no reference.
 _DOLLAR = re.compile(
     r"\$(?:\$(?:\{(?P<escaped>\w+)(?P<end>\}|:-))?|(?P<bare>[A-Za-z_]\w*))", re.ASCII
 )
@@ -23,7 +23,7 @@ _ESCAPE = re.compile(r"\\(?:0[0-7]{3}|.)", re.DOTALL)
 class EnvLine(NamedTuple):
     """A variable of an `env_file`."""
 
-    #: Such as `web.env:3`.
+    #: Location, such as `web.env:3`.
     place: str
     #: What follows its `=`, with any quotes and comment.
     written: str
@@ -34,13 +34,13 @@ class EnvLine(NamedTuple):
 
 
 def env_line(place: str, written: str, value: str, found: Collection[str]) -> EnvLine:
-    """Describe a line; `found` are the variables before it."""
+    """Describe a line; `found` are the variables that earlier lines set."""
     names = (one["bare"] or one["escaped"] for one in _DOLLAR.finditer(value))
     return EnvLine(place, written, value, frozenset(name for name in names if name in found))
 
 
 def env_warnings(lines: Mapping[str, EnvLine], given: Collection[str]) -> list[str]:
-    """Return the warnings for these variables. `given` are those that the cluster puts in."""
+    """Return the warnings for these variables. `given` are those that the cluster sets."""
     found = [
         f"env_file: {line.place}: {name} has {what}"
         for name, line in lines.items()

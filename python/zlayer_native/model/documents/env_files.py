@@ -1,4 +1,4 @@
-"""The key `env_file`, which is read where the service file is, and becomes part of `env`."""
+"""The key `env_file`, which is read on the caller's machine and merged into `env`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from zlayer_native.model.reporting.problems import is_null, shown
 from zlayer_native.model.reporting.redaction import shown_path
 from zlayer_native.model.workload.variables import fill
 
-#: Bytes of all variables; the core's limit.
+#: Maximum bytes of all variables; the same limit as in the core.
 _BYTES_MAX = 32 << 10
 _FILES_MAX = 16
 #: `${NAME:-default}`, or its escape. The default may have plain references.
@@ -22,7 +22,9 @@ _DEFAULT = re.compile(r"(\$?)\$\{(\w+):-((?:[^{}]|\$\{\w+\})*)\}", re.ASCII)
 
 
 def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine]) -> list[Path]:
-    """Replace a document's `env_file`. A later file wins, and `env` and `env_from_secret` over all.
+    """Merge a document's `env_file` into its `env`.
+
+    A later file overrides an earlier one, and `env` and `env_from_secret` override all files.
 
     `lines` gets the line of each variable that comes from a file.
 

@@ -22,7 +22,7 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,63}")
 REFERENCE = re.compile(r"(?P<escape>\$?)\$\{var\.(?P<name>[^{}]{0,100})\}")
 VALUE_EXPECTED = "text, a number, true or false"
 
-#: Unknown names that get a suggestion: each is compared with all known ones.
+#: Number of unknown names that get a suggestion; each is compared with all known names.
 _SUGGESTIONS_MAX = 10
 
 
@@ -34,7 +34,7 @@ def text_of(value: object) -> str | None:
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:
-    """Return the end of a sentence about an unknown name."""
+    """Return `, did you mean NAME?` for an unknown name, or "" if nothing is close."""
     return f", did you mean {near}?" if (near := nearest(name, known)) else ""
 
 
@@ -59,7 +59,7 @@ class FileVars:
         self._given = given or {}
         self.declared: set[str] = set()
         self.used: set[str] = set()
-        #: Characters that all values may still add.
+        #: Remaining budget of characters that substitutions may add.
         self._left = 16 * SOURCE_BYTES_MAX
 
     def fill(self, data: dict[str, Any]) -> list[ConfigProblem]:
@@ -115,6 +115,7 @@ class FileVars:
                 return values[name]
             return ""
 
-        # Its key decides whether it is a number, even in quotes: YAML needs those inside brackets.
+        # Leave it untyped, so that its key decides whether it is a number even if it was quoted;
+        # YAML requires quotes inside brackets.
         text = UntypedText(REFERENCE.sub(replaced, value))
         return str(text) if is_null(text) else text

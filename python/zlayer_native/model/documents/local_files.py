@@ -35,10 +35,10 @@ class Resolved(NamedTuple, Generic[W]):
 def anchored(
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
-    """Make the artifact's path absolute and read `files` and `each`, or report the first fault.
+    """Make the artifact's path absolute and read `files` and `each`, or return the first problem.
 
     Args:
-        service: as it was read.
+        service: the service as it was read.
         folder: the folder of its file.
         places: the line of each key.
     """

@@ -1,4 +1,4 @@
-"""A job as people declare it."""
+"""A job as users declare it."""
 
 from __future__ import annotations
 
@@ -183,7 +183,7 @@ class Job(Workload):
     @model_validator(mode="before")
     @classmethod
     def _is_no_service(cls, data: Any) -> Any:
-        """Report a service as that alone, without an error for each of its keys."""
+        """Reject a service with a single error, instead of one for each of its keys."""
         if isinstance(data, dict) and data.get("kind") in ("service", "per_node"):
             error = field_error("this is a service", "job; use `zlayerd service apply` for it")
             raise field_errors([(("kind",), error)])

@@ -1,4 +1,4 @@
-"""The tasks to which `only` limits a run: from what people write to what the core takes."""
+"""Converts `only`, which limits a run to some tasks, from the user's form to the core's."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.jobs import task_ranges
 
 FAILED = "failed"
-#: Characters of the text form. Chosen: it fits into a URL.
+#: Maximum characters of the text form, so that it fits into a URL.
 CHARACTERS_MAX = 4000
 EXPECTED = "failed, or indexes and ranges such as 166,180-186"
 PATTERN = f"^({FAILED}|{task_ranges.PATTERN})$"
@@ -20,7 +20,7 @@ def only_text(only: str | Iterable[int]) -> str:
     """Return the text form of `failed`, of a text such as `166,180-186`, or of some indexes.
 
     Raises:
-        InvalidRequest: it is none of these.
+        InvalidRequest: the value has none of these forms.
     """
     if (text := task_ranges.text_of(only)) is None:
         raise InvalidRequest(f"only: expected {FAILED!r}, or a list of indexes", code="invalid")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-#: Entries of one answer at most, as in the core.
+#: Maximum entries in one response, as in the core.
 PAGE_MAX = 1_000
-#: How the command of a job of `zlayerd sbatch` begins. Its name in Slurm's sense follows.
+#: Prefix of the command of a job from `zlayerd sbatch`. The job's Slurm name follows it.
 SBATCH_LAUNCHER = ("python3", "-ISXutf8", "${REPLICA_FILES}/sbatch")
 
 
@@ -18,7 +18,7 @@ def shown_command(command: str) -> str:
 
 
 def amounts(of_core: Mapping[str, Any], *, keeps_zero: bool = False) -> dict[str, float]:
-    """Return devices by kind, cores as `cpu` and bytes as `memory`, as far as there are any."""
+    """Return devices by kind, cores as `cpu` and bytes as `memory`; zeros only if `keeps_zero`."""
     thousandths = {**of_core["devices"], "cpu": of_core["cpu_millicores"]}
     found = {name: count and count / 1000 for name, count in thousandths.items()}
     found["memory"] = of_core["memory_bytes"]
@@ -35,7 +35,7 @@ def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, 
 
 
 def joined(pages: Sequence[Any]) -> dict[str, Any]:
-    """Return pages as one answer. An entry that has moved between them is listed once."""
+    """Merge pages into one response. An entry that moved between pages is listed once."""
     entries = (one for page in pages for one in page["items"])
     items = {(entry["project"], entry["name"], entry["run"]): entry for entry in entries}
     return {**pages[-1], "items": [*items.values()]}

@@ -1,4 +1,4 @@
-"""What the state of a run means: for people, and as an exit code."""
+"""Describes the state of a run, as text and as an exit code."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Any
 
 from zlayer_native.model.jobs import task_ranges
 
-#: Longest wait of one request for a change of a job, milliseconds. The core has the same limit.
+#: Maximum milliseconds that one request waits for a job to change, as in the core.
 WAIT_MS_MAX = 10_000
-#: Lanes whose output is read at once. Chosen: as many as the replicas of a service.
+#: Maximum lanes whose output is read concurrently, the same as for a service's replicas.
 LANES_MAX = 100
-#: Seconds between two reads of a busy job's progress. Chosen: people read no faster.
+#: Seconds between reads of a busy job's progress; faster updates could not be read.
 _PROGRESS_SECS = 0.1
 
 #: Exit codes of `timeout`, of a shell for SIGKILL, and of a shell for a missing program.
 _EXIT_CODES = {"timed_out": 124, "out_of_memory": 137, "not_started": 127}
-#: Ranges of tasks that a message names.
+#: Maximum ranges of tasks that a message names.
 _RANGES_MAX = 8
 
 
@@ -26,7 +26,7 @@ def has_ended(run: Mapping[str, Any] | None) -> bool:
 
 
 def pause(run: Mapping[str, Any] | None) -> float:
-    """Return the seconds to let pass before the next read: every task of an array is a change."""
+    """Return the seconds to wait before the next read, since each task of an array is a change."""
     is_busy = run is not None and not has_ended(run) and run["count"] > 1
     return _PROGRESS_SECS if is_busy else 0
 
@@ -59,7 +59,7 @@ def failure_text(failure: Mapping[str, Any]) -> str:
 
 
 def avoided_texts(job: Mapping[str, Any]) -> list[str]:
-    """Say which nodes a job's run avoids, and why."""
+    """Describe which nodes a job's run avoids, and why."""
     verb = "was" if has_ended(job["run"]) else "is"
     return [
         f"node {one['node_name'] or one['node_id']} {verb} avoided: {one['text']}"

@@ -2,7 +2,7 @@
 
 A key that `Job` adds to `Workload` is the field of the spec's `job` with the same name, or with
 `_ms` after it if it is a duration. The core leaves newer fields out while they have their default,
-so that an earlier release can read the rest; so does the file's form.
+so that an earlier release can read the rest; the file's form does the same.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from zlayer_native.model.workload.workload import Workload
 
 
 def _fields() -> Iterator[tuple[str, str]]:
-    """Yield each key with its field. The back-off is where a service has its restarts."""
+    """Yield each job key with its spec field, except `backoff`, which the spec has as `restart`."""
     for key in Job.model_fields.keys() - Workload.model_fields.keys() - {"backoff"}:
         yield key, f"{key}_ms" if f"{key}_ms" in JobSpec.__annotations__ else key
 

@@ -1,4 +1,4 @@
-"""Some tasks of a run: as people write them, `3,5-7`, and as the core's ranges."""
+"""Sets of a run's tasks, as text such as `3,5-7` and as the core's ranges."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from zlayer_native.errors import InvalidRequest
 
-#: Characters of the text form. Chosen: the 10,000 ranges that the core takes mostly fit.
+#: Maximum characters of the text form. The core's limit of 10,000 ranges usually fits.
 CHARACTERS_MAX = 60_000
 EXPECTED = "indexes and ranges such as 3,5-7"
 PATTERN = r"[0-9]{1,9}(-[0-9]{1,9})?(,[0-9]{1,9}(-[0-9]{1,9})?)*"
@@ -36,7 +36,7 @@ def parsed(text: str) -> list[list[int]]:
 
 
 def text_of(tasks: object) -> str | None:
-    """Return a text or some indexes as text, unchecked; None for anything else."""
+    """Return a string or a collection of indexes as text, unchecked; None for anything else."""
     if isinstance(tasks, str):
         return tasks.replace(", ", ",")
     given = [*tasks] if isinstance(tasks, Iterable) else [None]
@@ -49,7 +49,7 @@ def checked(tasks: str | Iterable[int]) -> str:
     """Return the text form of the argument `tasks`.
 
     Raises:
-        InvalidRequest: it names no tasks.
+        InvalidRequest: the argument is not a valid set of tasks.
     """
     if (text := text_of(tasks)) is None or not re.fullmatch(PATTERN, text):
         raise InvalidRequest(f"tasks: expected {EXPECTED}, got {tasks!r:.80}", code="invalid")

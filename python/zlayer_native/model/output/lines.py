@@ -1,4 +1,4 @@
-"""Whole lines out of the pieces in which the output of replicas is read."""
+"""Assembles complete lines from the chunks in which replicas' output is read."""
 
 from __future__ import annotations
 
@@ -6,27 +6,27 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import NotRequired, TypedDict
 
-#: Stream of a line that says what is missing of a replica's output, and why.
+#: The stream of a line that reports missing output, and the reason.
 MISSING = "missing"
 
-#: Begins the guard's line about the end of a process; the rest of it is JSON.
+#: Prefix of the guard's line about a process's exit; the rest of the line is JSON.
 ENDED = "ended: "
 
-#: Begins the line of a worker of 0.2.0 about files that a task has left, and that it deletes.
+#: Prefix of a 0.2.0 worker's line about files that a task left, and that the worker deletes.
 LEFT_FILES = "left files that are not kept: "
 
-#: Begins a worker's line about outputs that can't be stored yet; and that of a worker of 0.2.0.
+#: Prefix of a worker's line about outputs that can't be stored yet, and its form in 0.2.0.
 OUTPUTS_WAIT = "the outputs wait, and are not stored yet: "
 OUTPUTS_WAIT_BEFORE = "the outputs wait for room on the node's disk, and a cancel loses them: "
 
-#: Seconds after which a follower shows a line that has no end yet.
+#: Seconds after which a follower shows an unterminated line.
 WAIT_SECS = 1.0
 
-#: The buffers of programs are multiples of this many bytes.
+#: Programs' output buffers are multiples of this many bytes.
 _BUFFER_BYTES = 1024
 
-#: Characters of a line that has no end yet; a longer one comes in several. Chosen: more than people
-#: read, and no load for whoever follows a program that never ends its line.
+#: Maximum characters of an unterminated line; a longer one is split. This bounds the memory for
+#: following a program that never writes a newline.
 _BEGUN_MAX = 64 * 1024
 
 
@@ -95,23 +95,24 @@ class Output(TypedDict):
 
 
 class OutputLines:
-    """Joins pieces to lines, for each replica and stream; says once why one's output is missing."""
+    """Joins pieces into lines per replica and stream, and reports missing output once."""
 
     def __init__(self) -> None:
-        #: Beginnings of lines that have not ended, by replica and stream.
+        #: Unterminated lines, by replica and stream.
         self._begun: dict[int | str, dict[str, Piece]] = {}
         self._told: set[tuple[str, str, str]] = set()
-        #: Since when such a line has had text that was not yielded; and when the last part came.
+        #: Since when each such line has had text that was not yielded; then, when the last part
+        #: arrived.
         self._since: dict[tuple[int | str, str], float] = {}
         self._now = 0.0
 
     @property
     def is_waiting(self) -> bool:
-        """Whether `take_waiting` may have something after a later part."""
+        """Whether an unterminated line is pending, which `take_waiting` may yield later."""
         return bool(self._since)
 
     def take(self, items: Iterable[Piece], errors: Iterable[Missing]) -> Iterator[Piece]:
-        """Yield the lines that end with a part of the output, and what is missing of it."""
+        """Yield the lines that these pieces complete, and notes about missing output."""
         for block in self.take_blocks(items, errors):
             yield from lines_of(block)
 
@@ -132,7 +133,7 @@ class OutputLines:
             replica = piece.get("fence", piece["replica"])
             stream, text = piece["stream"], piece["text"]
             if stream == MISSING or (stream == "guard" and text.startswith(ENDED)):
-                # A line does not go on after a gap, or after the end of its process.
+                # A line does not continue after a gap, or after its process has exited.
                 yield from self.end_replica(replica)
             begun = self._begun.setdefault(replica, {})
             yield from _join(begun, _without_bytes(piece))
@@ -151,23 +152,23 @@ class OutputLines:
                     yield piece
 
     def end_replica(self, replica: int | str) -> Iterator[Piece]:
-        """Yield what has no end of line of one replica, which is named by its fence."""
+        """Yield the unterminated lines of one replica, identified by its fence."""
         yield from self._begun.pop(replica, {}).values()
 
     def end(self) -> Iterator[Piece]:
-        """Yield what has no end of line."""
+        """Yield all unterminated lines."""
         rest = [piece for begun in self._begun.values() for piece in begun.values()]
         self._begun.clear()
         yield from sorted(rest, key=lambda piece: piece["at_ms"])
 
 
 def is_progress_bar(line: Piece) -> bool:
-    """Whether a line is drawn again and again, after carriage returns."""
+    """Whether a line is redrawn with carriage returns."""
     return "\r" in line["text"]
 
 
 def _fills_buffer(text: str) -> bool:
-    """Whether a full buffer has cut a line, give or take a character that was cut too."""
+    """Whether a full buffer seems to have split a line, allowing for a split character."""
     size = len(text.encode(errors="replace")) + 3
     return size >= _BUFFER_BYTES and size % _BUFFER_BYTES <= 6
 
@@ -188,7 +189,7 @@ def lines_of(block: Piece) -> Iterator[Piece]:
 def _join(begun_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
     text, begun = piece["text"], begun_by_stream.pop(piece["stream"], None)
     if begun is not None and begun.get("task") != piece.get("task"):
-        yield begun  # The next task of a lane does not continue the line of the one before.
+        yield begun  # A lane's next task does not continue the previous task's line.
         begun = None
     if begun is not None and "\n" in text:
         first, _, text = text.partition("\n")
@@ -205,7 +206,7 @@ def _join(begun_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
 
 
 def _longer(begun: Piece | None, piece: Piece) -> Piece:
-    """Return a piece with what came before it; a line is of the time at which it began."""
+    """Append a piece to an unterminated line, which keeps its original timestamp."""
     if begun is None or not begun["text"]:
         return piece
     return {**begun, "text": begun["text"] + piece["text"]}

@@ -1,4 +1,4 @@
-"""Why a worker does not have a log, in plain words."""
+"""Explains why a worker does not have a log."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 #: The default of `logs.keep_stopped`. For a job it means: as long as the run is listed.
 KEEP_DEFAULT_MS = 86_400_000
 
-#: A worker's answer for a lane that it knows to have had a log.
+#: A worker's error for a lane whose log it has deleted.
 DELETED = "the log was deleted"
 
 OF_REPLICA = (
@@ -17,7 +17,7 @@ OF_REPLICA = (
 
 
 def code_of(answer: Mapping[str, Any]) -> str:
-    """Return the kind of a worker's error: `unknown`, `deleted`, or nothing for any other."""
+    """Return the kind of a worker's error: `unknown`, `deleted`, or "" for any other."""
     return answer.get("error_code") or _of_released_text(answer["error"])
 
 
@@ -29,8 +29,9 @@ def _of_released_text(error: str) -> str:
 
 
 def of_lane(age_ms: float, keep_ms: int) -> str:
-    """Say why the log of a lane is gone, from the age of its run and its `logs.keep_stopped`."""
-    from zlayer_native.model.scalars.units import duration_text  # A worker does without it.
+    """Explain why a lane's log is gone, given its run's age and its `logs.keep_stopped`."""
+    # Imported late: workers don't need it.
+    from zlayer_native.model.scalars.units import duration_text
 
     if age_ms < keep_ms:
         return "the node deleted its log to free space, or had no room to write it"

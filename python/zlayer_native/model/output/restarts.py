@@ -11,9 +11,10 @@ from zlayer_native.model.output.lines import ENDED, MISSING, Piece
 _READY = "ready for tasks"
 #: The guard's line about a program that could not be started, and so has written nothing.
 _NOT_STARTED = ENDED + '{"reason":"spawn"'
-#: Tasks of a lane whose success may be unrecorded, so that they can run again on another node.
+#: Maximum tasks of a lane whose success may not be recorded yet, and which may run again on another
+#: node.
 _UNRECORDED_MAX = 257
-#: Restarts that are reported one by one.
+#: Maximum restarts that are reported individually.
 _NOTES_MAX = 10
 _AGAIN = "the task was started again"
 
@@ -24,20 +25,20 @@ def is_restart_note(block: Piece) -> bool:
 
 
 class Restarts:
-    """Adds a line of the stream `guard` wherever a task's output begins anew."""
+    """Adds a line to the stream `guard` wherever a task's output starts over."""
 
     def __init__(self) -> None:
-        #: The latest tasks of each lane, by its fence; and the same the other way round.
+        #: The latest tasks of each lane by its fence, and the reverse mapping.
         self._tasks: dict[int, deque[int]] = {}
         self._fences: dict[int, set[int]] = {}
-        #: The last piece of the tasks whose attempt did not succeed.
+        #: The last piece of each task whose attempt did not succeed.
         self._unfinished: dict[int, Piece] = {}
         #: Tasks that may have been running when their guard died.
         self._cut_off: set[int] = set()
         self._notes = 0
 
     def mark(self, pieces: Iterable[Piece]) -> Iterator[Piece]:
-        """Yield the pieces of a part, with a line before the first of each further attempt."""
+        """Yield the pieces, inserting a note before the first piece of each repeated attempt."""
         for piece in pieces:
             task, fence, is_guards = piece.get("task"), piece.get("fence", 0), _is_note(piece)
             has_ended = is_guards and piece["text"].startswith(ENDED)
@@ -60,7 +61,7 @@ class Restarts:
         self._unfinished.clear()
 
     def _note_lane(self, task: int, fence: int) -> bool:
-        """Remember that a lane has run a task; return whether another one had before."""
+        """Record that a lane ran a task; return whether another lane ran it before."""
         fences = self._fences.setdefault(task, set())
         if fence in fences:
             return False

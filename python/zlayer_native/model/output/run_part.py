@@ -32,7 +32,7 @@ class Position(TypedDict, total=False):
     after_revision: int
     wait_ms: int
     brief: bool
-    #: These three count on a stream alone.
+    #: These three only apply to a stream.
     tail: int
     raw: bool
     hold: bool

@@ -1,4 +1,4 @@
-"""A reader's way through the parts of a run's output."""
+"""Reads a run's output, part by part."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from zlayer_native.model.output.lines import WAIT_SECS, Piece
 from zlayer_native.model.output.restarts import Restarts
 from zlayer_native.model.output.service_reader import OutputReader
 
-if TYPE_CHECKING:  # It loads the core, which the command line does without.
+if TYPE_CHECKING:  # Importing it loads the core, which the command line does not need.
     from zlayer_native.model.output.run_part import Position, RunOutput
 
 
 class RunOutputReader:
-    """Says which part to ask for next, and turns parts into blocks of whole lines.
+    """Tracks which part to request next, and turns parts into blocks of complete lines.
 
     With `follow` it reads until the run has ended; otherwise what has been written so far, one
     batch of lanes after another.
@@ -43,7 +43,7 @@ class RunOutputReader:
         self._reader, self._restarts = OutputReader(tail), Restarts()
 
     def take(self, part: RunOutput) -> list[Piece]:
-        """Return the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
+        """Return the blocks of lines that a part completes; see `OutputLines.take_blocks`."""
         items = [*self._restarts.mark(part["items"])]
         if part["run"] is not None and part["run"]["state"] == "succeeded" and self._is_last(part):
             items += self._restarts.at_success()
@@ -52,7 +52,7 @@ class RunOutputReader:
         self.has_gap |= any(lane["gap"] for lane in part["replicas"])
         self.position.update({"cursors": part["cursors"], "after_revision": part["revision"]})
         if part["run"] is not None:
-            self.position["run"] = part["run"]["run"]  # A newer run must not take its place.
+            self.position["run"] = part["run"]["run"]  # Stay with this run if a newer one starts.
         if self._reader.tail is None and "batch" not in self.position:
             self.position.pop("tail", None)
         if self._is_last(part):
@@ -68,7 +68,7 @@ class RunOutputReader:
         return blocks
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
-        """Return the wanted lines that have had no end for a while; none unless it follows."""
+        """Return the wanted lines that have been unterminated for a while; only when following."""
         if "batch" in self.position:
             return []
         lines = self._reader.take_waiting(is_wanted)

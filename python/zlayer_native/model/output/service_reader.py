@@ -1,4 +1,4 @@
-"""A reader's way through the parts of a service's output."""
+"""Reads a service's output, part by part."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from operator import itemgetter
 
 from zlayer_native.model.output.lines import MISSING, Output, OutputLines, Piece, Progress
 
-#: Most lines of a `tail`.
+#: Maximum lines of a `tail`.
 TAIL_MAX = 100_000
 
 
 class OutputReader:
-    """Turns parts into blocks of whole lines, and knows when it has all that was written so far.
+    """Turns parts into blocks of complete lines, and detects when it has caught up.
 
     Attributes:
         cursors: where the next part begins.
         is_at_end: each replica has been read up to where its log first ended, or can't be read.
-        tail: of what was written so far, only so many last lines of each replica are wanted; None
-            for all, and once they have been yielded.
+        tail: number of last lines to yield of each replica's existing output; None for all, and
+            after those lines have been yielded.
     """
 
     def __init__(self, tail: int | None = None) -> None:
@@ -31,7 +31,7 @@ class OutputReader:
         self._last: dict[object, deque[Piece]] = defaultdict(lambda: deque(maxlen=tail))
         self.is_at_end = False
         self._lines = OutputLines()
-        #: Where each log ended when it was first read, by fence: a busy one has no other end.
+        #: Where each log ended when it was first read, by fence. A busy log keeps growing.
         self._ends: dict[int, int] = {}
         self._replicas: list[Progress] = []
         self._has_gap = False
@@ -39,16 +39,16 @@ class OutputReader:
 
     @property
     def is_complete(self) -> bool:
-        """Whether nothing that was asked for is missing."""
+        """Whether none of the requested output is missing."""
         return not (self._has_gap or self._has_failed)
 
     @property
     def is_waiting(self) -> bool:
-        """Whether `take_waiting` may have something after a later part."""
+        """Whether an unterminated line is pending, which `take_waiting` may yield later."""
         return self._lines.is_waiting
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
-        """Return the wanted lines that have had no end for a while, unless more can be read."""
+        """Return the wanted lines that are still unterminated, unless more can be read."""
         if self._last or any(
             replica["position"] < (replica["end"] or 0) for replica in self._replicas
         ):
@@ -56,7 +56,7 @@ class OutputReader:
         return [*self._lines.take_waiting(is_wanted)]
 
     def take(self, part: Output) -> Iterator[Piece]:
-        """Yield the blocks of lines that end with a part; see `OutputLines.take_blocks`."""
+        """Yield the blocks of lines that a part completes; see `OutputLines.take_blocks`."""
         if (tail := self.tail) is None:
             yield from self._take(part)
             return
@@ -94,7 +94,7 @@ class OutputReader:
                 yield from self._lines.end_replica(replica["fence"])
 
     def end(self) -> Iterator[Piece]:
-        """Yield what has no end of line."""
+        """Yield any remaining tail, and the unterminated lines."""
         yield from self._end_tail()
         yield from self._lines.end()
 

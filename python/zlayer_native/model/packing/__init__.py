@@ -1,1 +1,1 @@
-"""From a folder to an artifact: which files go in, and the bytes that they make."""
+"""Packs a folder as an artifact: which files are included, and the resulting bytes."""

@@ -1,7 +1,7 @@
 """The files of a folder on Windows, as a checkout on Linux would have them.
 
 Windows has no executable bit, and git there writes links as plain files, and line feeds as CRLF.
-git's index knows better. Paths here have `/` as their separator.
+git's index has the original modes and line ends. Paths here have `/` as their separator.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from zlayer_native.model.packing.repository import git_lines, is_true
 
 
 class Tracked(NamedTuple):
-    """What git knows of a file."""
+    """A file's attributes in git's index."""
 
     is_executable: bool
     is_link: bool
-    #: It has line feeds in git, and has CRLF here only because of this system.
+    #: The file has line feeds in git, and the checkout converted them to CRLF.
     was_converted: bool
 
 
 class Checkout:
-    """Asks the repositories of the files in the folder `root`, each of them once."""
+    """Looks up files below `root` in their repositories' indexes, reading each index once."""
 
     def __init__(self, root: str, warn: Callable[[str], None]) -> None:
         self._root, self._warn = root.rstrip("/"), warn
         self._index_of = functools.cache(self._find_index)
 
     def tracked(self, path: str) -> Tracked | None:
-        """Return what git knows of a file; None if it does not track it."""
+        """Return a file's attributes in git, or None if it is not tracked."""
         index = self._index_of(path.rpartition("/")[0])
         return index.get(path) or index.get(path.lower())
 

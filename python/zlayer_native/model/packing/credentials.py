@@ -13,14 +13,14 @@ _NAME = re.compile(
     re.IGNORECASE,
 )
 _SAMPLE = (".example", ".sample", ".template", ".dist", ".defaults")
-#: With data after it, also in a JSON string. Source code often has the line alone.
+#: Requires key data after the header, also in a JSON string. Source code often has only the header.
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\[rn])+(?:[\w+/]{40}|Proc-Type)")
 _PUBLIC = re.compile(rb"-----BEGIN (?:CERTIFICATE|(?:\w+ )?PUBLIC KEY|DH PARAMETERS)")
 _NPM_LOGIN = re.compile(rb"_(?:authToken|auth|password) *= *[^$\s]")
 
 
 def looks_like_credential(path: str, start: bytes) -> bool:
-    """Judge a file by its name and its first bytes."""
+    """Guess from a file's name and first bytes whether it holds a credential."""
     name = path.rpartition("/")[2]
     if _PRIVATE_KEY.search(start, 0, _SEARCHED_BYTES):
         return True

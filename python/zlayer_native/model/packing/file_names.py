@@ -1,6 +1,6 @@
-"""The names that an artifact may have. Packing needs them without the models of the file."""
+"""Valid artifact names. Packing needs these without importing the service file's models."""
 
-#: This limit is the core's, too.
+#: The same limit as in the core.
 _NAME_BYTES_MAX = 255
 
 

@@ -1,4 +1,4 @@
-"""The patterns of an ignore file, with git's meaning; the tests compare the two.
+"""The patterns of an ignore file, with git's semantics; the tests compare the two.
 
 Libraries for this differ from git, and take exponential time for some patterns, as older versions
 of git do. Here a wildcard is never tried again once the text after it has matched.
@@ -16,7 +16,8 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError
 
-#: Bytes of an ignore file, a hundred times a large one; and of a pattern, as of the longest path.
+#: Maximum bytes of an ignore file (a hundred times a large one), and of a pattern (the longest
+#: path).
 _BYTES_MAX, _LINE_BYTES_MAX = 1 << 20, 4096
 #: In brackets: a class, or a character that may begin a range.
 _MEMBER = r"\[:([^\]]*):\]|(\\.|[^\\])(?:-(\\.|[^\]\\]))?"
@@ -34,8 +35,8 @@ class Patterns:
     """The lines of one ignore file. Paths are absolute, and a folder's ends with a slash.
 
     Args:
-        folder: that the patterns are relative to.
-        content: of the file.
+        folder: the folder that the patterns are relative to.
+        content: contents of the ignore file.
         ignores_case: as git's `core.ignoreCase`.
     """
 
@@ -54,7 +55,7 @@ class Patterns:
         return None if found is None else self._lines[(found.lastindex or 0) - 1][0] != "!"
 
     def has_line_against(self, path: str) -> bool:
-        """Whether any line leaves a path out, even if a later one undoes that."""
+        """Whether any line excludes a path, even if a later one includes it again."""
         return self._excluding.fullmatch(self._subject(path)) is not None
 
     def names_below(self, folder: str) -> bool:
@@ -77,7 +78,7 @@ class Patterns:
         return re.compile(("|".join(expressions) or _NEVER).encode("latin-1"), self._flags)
 
     def _subject(self, path: str) -> bytes:
-        """Return the kind, the name and then the path: most patterns are about the name alone."""
+        """Return the string to match: kind, name, then path. Most patterns only test the name."""
         relative = path[len(self._folder) :].removesuffix("/")
         return os.fsencode(
             f"{'d' if path[-1] == '/' else 'f'}{relative.rpartition('/')[2]}/{relative}/"
@@ -109,7 +110,7 @@ def _parse(line: str) -> tuple[list[str], bool]:
     path = bare.removesuffix("/")
     parts: list[list[str]] = [[]] if "/" in path else [["**"], []]
     for token in (found[0] for found in _TOKEN.finditer(path.removeprefix("/"))):
-        if token in ("[", "\\"):  # Not finished.
+        if token in ("[", "\\"):  # An unterminated class or escape.
             return [_NEVER], False
         if token in ("/", "\\/"):
             parts.append([])
@@ -125,7 +126,7 @@ def _parse(line: str) -> tuple[list[str], bool]:
 
 
 def _joined(steps: Sequence[str | None], wildcard: str) -> str:
-    """Join expressions; None is the wildcard. All but the last one take as little as they can."""
+    """Join expressions, where None is the wildcard. All wildcards but the last are lazy."""
     first, *others = "".join("\n" if step is None else step for step in steps).split("\n")
     middle = "".join(f"(?>{wildcard}?{one})" for one in others[:-1])
     return first + middle + (wildcard + others[-1] if others else "")
@@ -147,10 +148,10 @@ def _character(token: str) -> str | None:
 
 
 def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bool]:
-    """Return the lines as their writer meant them, and whether git reads them in the same way.
+    """Return the file's lines as intended, and whether git reads them in the same way.
 
     Raises:
-        ConfigError: it is too long, or its encoding can't be told.
+        ConfigError: the file is too long, or its encoding can't be detected.
     """
     if not os.path.isfile(file):  # noqa: PTH113 - also False in a folder that can't be entered
         return b"", True

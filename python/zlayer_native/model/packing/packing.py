@@ -31,7 +31,7 @@ from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
 #: Name of every packed folder, so that renaming the folder doesn't make a new version.
 FOLDER_NAME = "folder.tar"
-#: Files and folders in a folder. Chosen: five times what a worker unpacks by default.
+#: Maximum files and folders in a packed folder: five times what a worker unpacks by default.
 ENTRIES_MAX = 1_000_000
 #: The default of `services.max_unpacked_files`.
 _ENTRIES_OF_WORKERS = 200_000
@@ -40,11 +40,11 @@ _CHUNK_BYTES = 1 << 20
 _MTIME = 315_619_200
 _WAY_OUT = "list it in .zlayerignore"
 _END = bytes(2 * tarfile.BLOCKSIZE)
-#: Paths that a message names.
+#: Maximum paths that a message names.
 _NAMED_MAX = 5
-#: Whether files have the executable bit here; if not, git is asked.
+#: Whether this system has the executable bit; if not, it is read from git.
 _HAS_MODES = sys.platform != "win32"
-#: No file has this hash. An offer of it asks the servers about a size alone.
+#: No file has this hash. Offering it asks the servers only whether a size is acceptable.
 NO_SHA256 = "0" * 64
 
 
@@ -61,7 +61,7 @@ class Entry(NamedTuple):
 
 
 class _Suspects(NamedTuple):
-    """Names of files that the user is warned of."""
+    """Names of files to warn the user about."""
 
     credentials: list[str]
     scripts_with_crlf: list[str]
@@ -94,14 +94,14 @@ def _some(names: Sequence[str]) -> str:
 
 @dataclass(frozen=True)
 class Contents:
-    """What an artifact will contain, and its size; no file has been read for that."""
+    """An artifact's entries and size, determined without reading any file."""
 
     source: Path
     entries: Sequence[Entry]
     size: int
 
     def largest(self, show: Callable[[int], str]) -> str:
-        """Name the files and folders that take the most room; `show` formats their bytes."""
+        """Name the largest files and folders; `show` formats their sizes."""
         sizes: collections.Counter[str] = collections.Counter()
         for entry in self.entries:
             sizes[_top_of(entry.name)] += entry.size
@@ -110,7 +110,7 @@ class Contents:
             names = [
                 entry.name for entry in self.entries if entry.size and _top_of(entry.name) == top
             ]
-            # As deep as it can be said: data/raw/ for a folder data/ that has nothing else.
+            # Name the deepest common path: data/raw/ if data/ contains nothing else.
             shared = posixpath.commonpath(names) if names else top.removesuffix("/")
             if not named or size * 100 >= self.size:
                 named.append(f"{shared}{'/' * (len(names) > 1)} ({show(size)})")
@@ -135,7 +135,7 @@ def pack(
 
     Args:
         source: the file or folder.
-        admit: is called before any file is read, and raises if the artifact is too large.
+        admit: called before any file is read; raises if the artifact is too large.
         without: real paths of files that are left out of a folder.
 
     Raises:
@@ -159,7 +159,7 @@ def pack(
             entries = [Entry(name, tarfile.REGTYPE, 0o755, size)]
             chunks = functools.partial(_content, str(source), entries[0])
         else:
-            source.stat()  # A missing path gets the system's reason.
+            source.stat()  # Raises the system's error for a missing path.
             raise ConfigError(f"{source} is not a folder, or a regular file with a printable name")
     if admit is not None:
         admit(Contents(source, entries, size))
@@ -210,7 +210,7 @@ def _top_of(name: str) -> str:
 
 
 def _as_on_linux(root: Path, name: str, checkout: Checkout) -> Entry:
-    """Return the entry of what is a plain file on Windows."""
+    """Return the entry that a plain file on Windows would have on Linux."""
     path = root / name
     found = path.stat()  # The size in a folder's listing may be out of date there.
     if (tracked := checkout.tracked(as_in_git(path))) is None:

@@ -1,4 +1,4 @@
-"""Asks git which files a repository has."""
+"""Lists a repository's files with git."""
 
 from __future__ import annotations
 
@@ -20,13 +20,14 @@ _NO_FETCH = {"GIT_ALLOW_PROTOCOL": "", "GIT_NO_LAZY_FETCH": "1"}
 
 
 class Repository(NamedTuple):
-    """What git knows. Paths are absolute, and a folder's ends with a slash.
+    """A repository's files and ignore settings. Paths are absolute, and a folder's ends in a slash.
 
     Attributes:
         tracked: files in the index, and their folders; in lower case with `ignores_case`.
-        untracked: files that git would add, and their folders; None if git has not said.
-        submodules: their folders.
-        ignore_files: that apply besides `.gitignore`; a later one overrides an earlier one.
+        untracked: files that git would add, and their folders; None if git failed to list them.
+        submodules: the submodules' folders.
+        ignore_files: files that apply in addition to `.gitignore`; a later one overrides an earlier
+            one.
         ignores_case: `core.ignoreCase`.
     """
 
@@ -42,7 +43,7 @@ class Repository(NamedTuple):
 
 
 def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Repository:
-    """List the folder `part` of the work tree `top`. If git can't, warn and go on without it."""
+    """List the folder `part` of the work tree `top`. If git fails, warn and continue without it."""
     settings: dict[str, str] = {}
     tracked: list[str] = []
     submodules, untracked = set(), None
@@ -97,7 +98,7 @@ def commit_of(folder: Path) -> str:
 
 
 def is_true(setting: str) -> bool:
-    """Whether git takes the value of a setting for true."""
+    """Whether git reads a setting's value as true."""
     return setting.lower() in ("", "true", "yes", "on", "1")
 
 
@@ -128,7 +129,7 @@ def git_lines(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str
 
 
 def composed(text: str) -> str:
-    """Return names as git has them. macOS may list an accent apart from its letter."""
+    """Normalize names as git does. macOS may list an accent separately from its letter."""
     return unicodedata.normalize("NFC", text) if sys.platform == "darwin" else text
 
 

@@ -16,7 +16,7 @@ from zlayer_native.model.packing.repository import Repository, as_in_git, read_r
 
 #: The metadata of version control.
 _METADATA = frozenset({".git", ".hg", ".svn", ".bzr", ".jj", ".pijul", "_darcs", ".fslckout"})
-#: Files that show what their folder is: an environment of venv, uv or virtualenv, or of conda.
+#: Files that mark their folder as an environment of venv, uv, virtualenv or conda.
 _MARKERS = ("pyvenv.cfg", "conda-meta/history")
 #: Folders that are left out unless a line of `.zlayerignore` names them.
 _LOCAL = ("/.venv/", "/__pycache__/")
@@ -24,14 +24,14 @@ _LOCAL = ("/.venv/", "/__pycache__/")
 
 @dataclass(frozen=True)
 class _Rules:
-    """What decides about the entries of one folder. Later patterns override earlier ones."""
+    """The ignore rules for one folder's entries. Later patterns override earlier ones."""
 
     repository: Repository = field(default_factory=Repository)
     of_git: tuple[Patterns, ...] = ()
     own: tuple[Patterns, ...] = ()
     #: git ignores this folder.
     is_ignored: bool = False
-    #: A `!` line adds all that is in this folder.
+    #: A `!` line includes everything in this folder.
     is_added: bool = False
 
     def git_ignores(self, path: str) -> bool:
@@ -39,7 +39,7 @@ class _Rules:
         if self.is_ignored:
             return True
         untracked = self.repository.untracked
-        # git's list does not tell an empty folder from an ignored one.
+        # git's list does not distinguish an empty folder from an ignored one.
         if untracked is not None and (path in untracked or not path.endswith("/")):
             return path not in untracked
         return bool(_verdict(self.of_git, path))
@@ -115,7 +115,7 @@ def _above(folder: Path, warn: Callable[[str], None]) -> _Rules:
         verdict = _verdict(rules.own, line[at - 1])
         rules = rules.below(line[at - 1], is_named=verdict is False)
         is_out |= bool(verdict)
-    # Whoever names a folder that is left out whole, such as ./dist, wants what is in it.
+    # A user who names an excluded folder, such as ./dist, wants its contents.
     if is_out or (rules.is_ignored and not rules.is_added):
         rules = replace(rules, own=())
     return replace(rules.by_patterns(), of_git=(), is_ignored=False) if rules.is_ignored else rules
@@ -124,7 +124,7 @@ def _above(folder: Path, warn: Callable[[str], None]) -> _Rules:
 def _entering(
     rules: _Rules, folder: str, root: str, names: set[str], warn: Callable[[str], None]
 ) -> _Rules:
-    """Add what a folder itself says. `names` are those of its entries."""
+    """Add the rules from a folder's own ignore files. `names` are its entries."""
     if ".zlayerignore" in names:
         content, _ = read_ignore_file(Path(folder, ".zlayerignore"), warn)
         rules = replace(rules, own=(*rules.own, Patterns(folder, content)))
@@ -139,7 +139,7 @@ def _entering(
         return rules
     if is_top:
         repository = read_repository(folder, max(folder, root, key=len), warn)
-        # If git doesn't take it for a repository, the patterns of the outer one still apply.
+        # If git doesn't consider it a repository, the outer repository's patterns still apply.
         is_real = repository.untracked is not None or _looks_real(Path(folder, ".git"))
         rules = _Rules(repository, () if is_real else rules.of_git, rules.own)
         files = [*repository.ignore_files, *files]

@@ -1,4 +1,4 @@
-"""Builder of plain data from a reader's events, within limits; records origins and equal keys."""
+"""Builds plain data from a reader's events, within limits; records origins and duplicate keys."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any
 from zlayer_native.model.reporting.origins import Origin, Path, UntypedText
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, SyntaxProblem
 
-#: Bytes of a file or a variable. The threat list (T37) asks for this at most.
+#: Maximum bytes of a file or a variable.
 SOURCE_BYTES_MAX = 1024 * 1024
-#: Blocks and lists within each other. The threat list (T37) asks for this at most.
+#: Maximum nesting of blocks and lists.
 DEPTH_MAX = 32
-#: Values in one source. Chosen: a thousand static peers with a dozen labels each fit.
+#: Maximum values in one source. A thousand static peers with a dozen labels each fit.
 VALUES_MAX = 20_000
-#: Characters of a number. Longer ones take quadratic time to read, and no key needs them.
+#: Maximum characters of a number. Longer ones take quadratic time to parse, and no key needs them.
 NUMBER_CHARACTERS_MAX = 400
 
 #: Key of every map of labels.
@@ -30,7 +30,7 @@ class _Frame:
     path: Path
     detached: bool
     key: str | None = None
-    line: int = 0  # Of the key.
+    line: int = 0  # Line of the key.
 
 
 class Builder:
@@ -53,7 +53,7 @@ class Builder:
 
     @property
     def wants_key(self) -> bool:
-        """Whether a block is open whose next event is a key."""
+        """Whether the next event must be a key of the open block."""
         frame = self._frames[-1] if self._frames else None
         return frame is not None and isinstance(frame.container, dict) and frame.key is None
 
@@ -68,7 +68,7 @@ class Builder:
             self.add_problem("given twice" + where, line, expected="each key once")
 
     def scalar(self, value: object, line: int, *, written: str = "") -> None:
-        """Add a value that holds no others.
+        """Add a scalar value.
 
         Args:
             value: the value.
@@ -102,10 +102,10 @@ class Builder:
             text: what is wrong.
             line: line of the problem.
             expected: what would be right.
-            unread: the value is not the one that the author meant.
+            unread: the value could not be read as written.
 
         Raises:
-            SyntaxProblem: more problems than a report tells.
+            SyntaxProblem: there are more problems than a report shows.
         """
         if len(self.problems) >= PROBLEMS_MAX:
             raise SyntaxProblem("too many problems to report", line=line)
@@ -136,7 +136,7 @@ class Builder:
         return path, detached
 
     def _is_label(self) -> bool:
-        """Whether the next value is a label's."""
+        """Whether the next value is the value of a label."""
         return self._next_path()[-2:-1] == (_LABELS,)
 
     def _next_path(self) -> Path:

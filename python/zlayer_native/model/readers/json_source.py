@@ -1,4 +1,4 @@
-"""JSON reader that records lines and refuses equal keys; the standard library's does neither."""
+"""JSON reader that records lines and rejects duplicate keys, unlike the standard library's."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from zlayer_native.model.reporting.problems import SyntaxProblem
 
 _SPACE = re.compile(r"[ \t\r\n]*")
 _NUMBER = re.compile(r"(-?(?:0|[1-9][0-9]*))((?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?)")
-_WORD = re.compile(r"[A-Za-z]{1,9}\b")  # Longer ones are not repeated: they may be secrets.
+# Longer words are not quoted in errors: they may be secrets.
+_WORD = re.compile(r"[A-Za-z]{1,9}\b")
 _HALF = re.compile("[\ud800-\udfff]")
 #: The standard library's reader of strings, in C; typeshed does not know it.
 _scanstring: Any = _json.scanstring  # type: ignore[attr-defined]
@@ -24,7 +25,7 @@ def read_json(text: str, builder: Builder) -> None:
     """Read one JSON value into the builder.
 
     Raises:
-        SyntaxProblem: the text can't be read on.
+        SyntaxProblem: the text has a syntax error.
     """
     _Reader(text, builder).read()
 
@@ -43,13 +44,13 @@ class _Reader:
             raise self._wrong("unexpected text after the document", "one value")
 
     def _next(self) -> str:
-        """Skip space; the character that comes then, "" at the end."""
+        """Skip whitespace, and return the next character; "" at the end."""
         space = _SPACE.match(self._text, self._at)
         self._at = space.end() if space else self._at
         return self._text[self._at : self._at + 1]
 
     def _value(self) -> None:
-        # As deep as the builder lets it go.
+        # The builder limits the depth of this recursion.
         first = self._next()
         if first == "{":
             self._container({}, "}", self._member)

@@ -28,9 +28,9 @@ _EXTENSIONS: dict[str, Format] = {
     ".toml": "toml",
     ".json": "json",
 }
-#: Seconds that the writer of a pipe has. Chosen: it may have to ask another machine first.
+#: Seconds to wait for the writer of a pipe, which may have to query another machine first.
 STREAM_SECS = 10.0
-#: Stands for standard input.
+#: The path that means standard input.
 _STDIN = "-"
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x0c\x0e-\x1f\x7f-\x9f\ufeff\ufffe\uffff]")
 _JSON_STARTS = re.compile(r"\s*\{\s*[\"}]")
@@ -57,7 +57,7 @@ def read_file(path: pathlib.Path | str) -> Source:
 
     The file may be a pipe, such as `/dev/fd/63`; `-` is standard input.
 
-    Raises nothing: what is wrong is in the source's problems.
+    Never raises: errors are in the source's `problems`.
     """
     path = os.fspath(path)
     name = "standard input" if path == _STDIN else shown_path(path)
@@ -83,7 +83,8 @@ def read_file(path: pathlib.Path | str) -> Source:
 
 def _content(path: str) -> bytes:
     try:
-        # O_NONBLOCK: opening a pipe must not wait for its writer; the reading does, for a while.
+        # O_NONBLOCK, so that opening a pipe does not wait for its writer. Only the read waits, with
+        # a timeout.
         flags = os.O_RDONLY | CLOEXEC | NONBLOCK | NOCTTY | BINARY
         descriptor = os.dup(sys.stdin.fileno()) if path == _STDIN else os.open(path, flags)
     except (OSError, ValueError, AttributeError) as error:
@@ -107,7 +108,7 @@ def _content(path: str) -> bytes:
 
 
 def _read(descriptor: int, *, is_stream: bool) -> bytes:
-    """Read to the end: at most one byte more than is allowed, and a stream for a limited time."""
+    """Read to the end, but at most one byte over the limit, and a stream only until a timeout."""
     deadline = time.monotonic() + STREAM_SECS
     content = bytearray()
     while len(content) <= SOURCE_BYTES_MAX:
@@ -160,7 +161,7 @@ def _format(path: str, text: str) -> Format:
 
 
 def _reader(format_: Format) -> Callable[[str, Builder], None]:
-    # Imported on demand: YAML alone takes a third of the time of the rest.
+    # Imported on demand: importing YAML alone adds a third to the import time.
     if format_ == "json":
         from zlayer_native.model.readers.json_source import read_json
 

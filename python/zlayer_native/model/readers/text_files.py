@@ -1,4 +1,4 @@
-"""Text files as people save them: with a byte order mark, and with any line ending."""
+"""Reads text files with or without a byte order mark, and with any line ending."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def read_text(path: Path, bytes_max: int) -> str:
 
 
 def read_pieces(path: Path, bytes_max: int) -> Generator[str, None, None]:
-    """Yield the same text in pieces, so that the caller can refuse it early; raises likewise."""
+    """Yield the same text in chunks, so that the caller can reject it early; raises likewise."""
     return _decoded(path, _contents(path, bytes_max))
 
 
@@ -45,7 +45,7 @@ def _decoded(path: Path, contents: Iterable[bytes]) -> Generator[str, None, None
 
 
 def _contents(path: Path, bytes_max: int) -> Iterator[bytes]:
-    """Yield a file's bytes in pieces; the last one is empty."""
+    """Yield a file's bytes in chunks; the last one is empty."""
     try:
         with path.open("rb") as file:
             size, read = os.fstat(file.fileno()).st_size, 0  # A pipe has no size.

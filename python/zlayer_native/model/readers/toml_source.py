@@ -1,4 +1,4 @@
-"""TOML reader: `tomllib` knows no lines and no limits, so a scan of the text adds both."""
+"""TOML reader. `tomllib` reports no lines and has no limits, so a separate scan adds both."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.reporting.problems import SyntaxProblem
 from zlayer_native.model.reporting.redaction import HIDDEN, looks_secret
 
-#: Parts of a dotted key. `tomllib` takes the square of them, and the longest of ours has three.
+#: Maximum parts of a dotted key. `tomllib` is quadratic in them, and our longest key has three.
 _PARTS_MAX = 4
 
-#: Possessive (`++`): a megabyte of text leaves no trail of positions to go back to. Before
+#: Possessive repeats (`++`) keep a megabyte of text from piling up backtracking positions. Before
 #: Python 3.11.5, such a repeat keeps what a failed lookahead has read, unless its body is atomic.
 _TOKEN = re.compile(
     r"""
@@ -40,7 +40,7 @@ def read_toml(text: str, builder: Builder) -> None:
     """Read the document into the builder.
 
     Raises:
-        SyntaxProblem: the text can't be read on.
+        SyntaxProblem: the text has a syntax error.
     """
     text = text.replace("\r\n", "\n")
     scan = _Scan(text)
@@ -75,11 +75,11 @@ def _build(value: object, path: Path, scan: _Scan, builder: Builder, line: int) 
 
 
 class _End(Exception):
-    """Raised where the text ends or is no TOML; `tomllib` reports that better."""
+    """Raised where the text ends or is not TOML; `tomllib` reports the latter better."""
 
 
 class _Scan:
-    """A scan for the line of each key and list item of valid TOML; other text ends it."""
+    """Finds the line of each key and list item in valid TOML, and stops at invalid text."""
 
     def __init__(self, text: str) -> None:
         self.lines: dict[Path, int] = {}
@@ -201,7 +201,7 @@ class _Scan:
             raise SyntaxProblem(f"more than {VALUES_MAX} values", line=self.line)
 
     def _items_until(self, end: str) -> Iterator[None]:
-        """Stop at each item of a list or an inline table; the caller reads it."""
+        """Yield at each item of a list or an inline table; the caller reads the item."""
         self._next()
         while True:
             self._skip_newlines()

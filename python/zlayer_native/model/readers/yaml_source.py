@@ -1,7 +1,7 @@
 """YAML reader: anchors, aliases and merge keys within a limit; no tags, no duplicate keys.
 
 PyYAML's parser gives events, and those are built into plain data here: its loader would expand
-aliases without a limit, keep the last of two equal keys, recurse, and read `no` as a boolean.
+aliases without a limit, keep the last of two duplicate keys, recurse, and read `no` as a boolean.
 """
 
 from __future__ import annotations
@@ -18,23 +18,23 @@ from zlayer_native.model.reporting.problems import SyntaxProblem, shown
 _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _MERGE = "<<"
 
-#: Characters that the aliases of one file may expand to. Chosen: 1,000 services that each repeat
-#: 4 kB, and no more than is read in about a second.
+#: Maximum characters that the aliases of one file may expand to: enough for 1,000 services that
+#: each repeat 4 kB, and read in about a second.
 EXPANSION_MAX = 4 * 1024 * 1024
-#: What each copied value counts beside its text.
+#: Cost of each copied value in addition to its text.
 _VALUE_COST = 40
 
 
 @dataclass(slots=True)
 class Expansion:
-    """How much aliases may still expand to. The documents of one file share it."""
+    """The remaining budget for expanding aliases, shared by the documents of one file."""
 
     left: int = EXPANSION_MAX
 
 
 @dataclass(slots=True)
 class _Open:
-    """A block or list that has begun."""
+    """A block or list that is still open."""
 
     container: dict[str, Any] | list[Any]
     anchor: str | None
@@ -46,7 +46,7 @@ def read_yaml(text: str, builder: Builder, expansion: Expansion | None = None) -
     """Read one document into the builder. A plain scalar becomes `UntypedText`.
 
     Raises:
-        SyntaxProblem: the text can't be read on.
+        SyntaxProblem: the text has a syntax error.
     """
     reader = _Reader(builder, expansion or Expansion())
     try:
@@ -54,7 +54,7 @@ def read_yaml(text: str, builder: Builder, expansion: Expansion | None = None) -
             reader.take(event)
     except yaml.MarkedYAMLError as error:
         raise _explained(error, text) from None
-    except yaml.YAMLError as error:  # From its reader: a character that YAML does not have.
+    except yaml.YAMLError as error:  # From PyYAML's reader: a character that YAML forbids.
         raise SyntaxProblem(" ".join(str(error).split())) from None
 
 

@@ -34,7 +34,7 @@ _SHAPES = {
 def as_config_error(
     error: ValidationError, root: type[BaseModel], data: Mapping[str, Any]
 ) -> ConfigError:
-    """Return the error of a model that was made from Python values: with keys, without places."""
+    """Return the error for a model built from Python values, which has keys but no origins."""
     layer = Layer()
     return report(problems_of(error, root, data, layer), layer, what=root.__name__)
 
@@ -48,10 +48,10 @@ def problems_of(
         error: error that the validation of `data` raised.
         root: model that was validated.
         data: data that was validated.
-        layer: gives the places of the values.
+        layer: supplies the origins of the values.
     """
     details = error.errors(include_url=False, include_input=False)
-    # Sorted before they are explained: a hostile file has thousands, and a near miss costs time.
+    # Sort before explaining: a hostile file has thousands of errors, and suggestions are slow.
     details.sort(key=lambda detail: place_of(ConfigProblem(detail["loc"], ""), layer).sort_key())
     return [_problem(detail, root, data) for detail in details[: PROBLEMS_MAX + 1]]
 
@@ -78,7 +78,7 @@ def _problem(detail: ErrorDetails, root: type[BaseModel], data: Mapping[str, Any
 
 
 def _owner(block: type[BaseModel]) -> str:
-    """Name a block as messages do."""
+    """Return a block's name for messages."""
     if registry.is_mode(block):
         return registry.mode_phrase(block)
     title, _ = registry.blocks().get(block, ("a peer", ""))

@@ -56,7 +56,7 @@ def validated(
 
 
 def _errors_of(error: ValidationError) -> Iterator[FieldError]:
-    """Yield the errors inside, in the form that `field_errors` takes.
+    """Yield the individual errors, in the form that `field_errors` accepts.
 
     At most one more than a report shows: a hostile list may hold tens of thousands.
     """

@@ -17,9 +17,9 @@ _KEY_CHARACTERS_SHOWN = 64
 
 
 class UntypedText(str):
-    """Text without a type of its own: a plain YAML scalar, an environment variable, a flag.
+    """Text without a type: a plain YAML scalar, an environment variable or a flag.
 
-    The schema types it: for an integer `no` is wrong, for a label it is the text `no`.
+    The schema decides its type: `no` is invalid as an integer, and is the text `no` as a label.
     """
 
     __slots__ = ()
@@ -43,7 +43,7 @@ class Origin:
         return self.name
 
     def sort_key(self) -> tuple[int, int, str]:
-        """Return the key of an order: files by line, then the environment, flags, and the rest."""
+        """Return a sort key: files by line, then the environment, flags, and the rest."""
         rank = ("file", "env", "flag", "implied", "default").index(self.kind)
         return rank, self.line, self.name
 
@@ -75,7 +75,7 @@ class Layer:
         return merged
 
     def origin_of(self, path: Path) -> Origin:
-        """Return the origin of `path` or of the nearest block around it; else the default's."""
+        """Return the origin of `path`, or of the nearest enclosing block, or else `DEFAULT`."""
         for length in range(len(path), -1, -1):
             origin = self.origins.get(path[:length])
             if origin is not None:
@@ -135,7 +135,7 @@ def look_up(data: object, path: Path) -> object:
 
 
 def dotted(path: Path) -> str:
-    """Return the path as people write it: `cluster.peers[0].id`, `cluster.labels."a.b"`."""
+    """Format a path for users: `cluster.peers[0].id`, `cluster.labels."a.b"`."""
     text = ""
     for key in path:
         if isinstance(key, int):

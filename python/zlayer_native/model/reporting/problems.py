@@ -1,4 +1,4 @@
-"""Problems of a configuration, collected and placed by their origin in one report."""
+"""Problems of a configuration, collected into one report and sorted by origin."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.reporting.origins import DEFAULT, Layer, Origin, Path, UntypedText, dotted
 from zlayer_native.model.reporting.redaction import HIDDEN, looks_secret
 
-#: Problems in one report. Chosen: more than a person reads.
+#: Maximum problems in one report.
 PROBLEMS_MAX = 100
-_WORD_CHARACTERS_MAX = 64  # Longer words are not compared: that costs their square.
+_WORD_CHARACTERS_MAX = 64  # Longer words get no suggestion, as comparing is quadratic.
 _SHOWN_CHARACTERS_MAX = 40
 #: Non-breaking spaces, which come with text that is copied from a web page or a document.
 ODD_SPACE = re.compile(r"[\u00a0\u2007\u202f]")
@@ -27,9 +27,9 @@ class ConfigProblem:
         path: keys and list positions from the top.
         text: what is wrong.
         expected: what would be right.
-        sibling: the other key of a contradiction; it gives the place when `path` was not written.
-        origin: overrides the place, for problems found while a source was read.
-        unread: the value could not be read, so problems of its absence mean nothing.
+        sibling: the other key of a contradiction; it supplies the origin if `path` was not written.
+        origin: overrides the origin, for problems found while reading a source.
+        unread: the value could not be read, so errors about its absence are suppressed.
     """
 
     path: Path
@@ -42,7 +42,7 @@ class ConfigProblem:
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """Advice on a setting that works now and causes trouble later. Never an error."""
+    """A warning about a valid setting that is likely to cause trouble later."""
 
     key: str
     text: str
@@ -53,7 +53,7 @@ class Advice:
 
 
 class SyntaxProblem(Exception):
-    """Raised where a source can't be read on. Caught inside this package."""
+    """Raised for an error that stops the parsing of a source. Caught inside this package."""
 
     def __init__(self, text: str, *, line: int = 0, expected: str = "") -> None:
         super().__init__(text)
@@ -62,7 +62,7 @@ class SyntaxProblem(Exception):
         self.expected = expected
 
     def remedy(self, source: str) -> str:
-        """Return what was expected, or name a non-breaking space: it can't be seen in the line."""
+        """Return what was expected, or point out a non-breaking space, which is invisible."""
         above, here = ["", "", *source.split("\n", self.line)[: self.line]][-2:]
         if ODD_SPACE.search(here):
             return "a plain space instead of the non-breaking one"
@@ -77,7 +77,7 @@ def report(problems: Iterable[ConfigProblem], layer: Layer, *, what: str) -> Con
 
     Args:
         problems: the problems, at least one.
-        layer: gives the places of the values.
+        layer: supplies the origins of the values.
         what: title of the report, such as a file's path.
     """
     placed = sorted({_placed(problem, layer) for problem in problems})
@@ -107,7 +107,7 @@ def _placed(problem: ConfigProblem, layer: Layer) -> tuple[tuple[int, int, str, 
 
 def _line(origin: Origin, key: str, text: str, expected: str) -> str:
     place = "" if origin.kind == DEFAULT.kind else str(origin)
-    if place.endswith(f" {key}"):  # A flag that is known by its key only.
+    if place.endswith(f" {key}"):  # The flag's name already includes the key.
         key = ""
     told = f"{text} (expected {expected})" if expected else text
     return ": ".join(part for part in (place, key, told) if part)
@@ -135,7 +135,7 @@ def unknown_key(
 
 
 def nearest(word: str, known: Iterable[str]) -> str | None:
-    """Return the known word that was probably meant, whatever its case and its hyphens."""
+    """Return the known word that was probably meant, ignoring case and separators."""
     if len(word) > _WORD_CHARACTERS_MAX:
         return None
     by_letters = {_letters(name): name for name in known}
@@ -177,7 +177,7 @@ def shown(value: object) -> str:
 
 
 def is_null(value: object) -> bool:
-    """Whether the value is a null: a typed one, or plain text that YAML reads so."""
+    """Whether the value is null, or untyped text that YAML reads as null."""
     return value is None or (
         isinstance(value, UntypedText) and value in ("", "~", "null", "Null", "NULL")
     )

@@ -1,6 +1,6 @@
 """Redaction of text that may be a secret which was pasted into the wrong place.
 
-No key of the configuration holds a secret, so whatever looks like one is there by mistake.
+No key of the configuration holds a secret, so anything that looks like one is there by mistake.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import re
 
 #: Starts of bootstrap tokens and API tokens, with enough characters to be one.
 _TOKEN = re.compile(r"(?:zlt1|zlat_)[A-Za-z0-9_-]{16,}")
-#: Longer than names, host labels and SHA-256 digests: base64 of something.
+#: A run that is longer than any name, host label or SHA-256 digest is probably base64.
 _RUN = re.compile(r"[A-Za-z0-9_=-]{80,}")
 _PEM = re.compile(r"PRIVATE KEY")
 _PEM_BLOCK = re.compile(
@@ -17,10 +17,10 @@ _PEM_BLOCK = re.compile(
 )
 #: A password in an address, as `postgres://user:password@host`.
 _PASSWORD = re.compile(r"(?<=://)[^/@\s:]*:[^/@\s]+(?=@)")
-#: A token carries a CA certificate, so it is never shorter; a part of a path hardly is so long.
+#: A token carries a CA certificate, so it is never shorter; a path component rarely is this long.
 _LINE = re.compile(r"[A-Za-z0-9_=-]{200,}")
 
-#: More than a message ever quotes, so that a secret further on can't be in it.
+#: More than a message ever quotes, so a secret further on can't leak.
 _CHARACTERS_READ = 512
 
 HIDDEN = "text that looks like a secret (not repeated)"
@@ -40,7 +40,7 @@ def holds_secret(path: str) -> bool:
 
 
 def redacted(text: str) -> str:
-    """Return a text of any length without what looks like a secret in it."""
+    """Return a text of any length, with anything that looks like a secret masked."""
     for pattern in (_PEM_BLOCK, _PASSWORD, _TOKEN):
         text = pattern.sub(HIDDEN, text)
     return text

@@ -1,4 +1,4 @@
-"""Registry of the modes and of the blocks of keys: what error messages and the loader look up.
+"""Registry of the modes and the blocks of keys, for the loader and for error messages.
 
 The classes register themselves by decorator. So the parts that need to know all of them (the choice
 of a class by `mode`, suggestions for unknown keys) import none of them.
@@ -51,7 +51,7 @@ def mode(name: str, role: str = "") -> Callable[[_Model], _Model]:
 
 
 def union(cls: _Model) -> _Model:
-    """Register a base of several modes: a block of it is read by one of their classes."""
+    """Register a base class of several modes, whose blocks are read by one of its subclasses."""
     _unions.add(cls)
     return cls
 
@@ -82,7 +82,7 @@ def blocks() -> dict[type[BaseModel], tuple[str, str]]:
 
 
 def ignored_keys(cls: type[BaseModel]) -> frozenset[str]:
-    """Return the keys that only the other roles of the class's mode have: it ignores them."""
+    """Return the keys that a class ignores, because only other roles of its mode have them."""
     own = [name for (name, _), value in _modes.items() if value is cls]
     keys = {key for (name, _), value in _modes.items() if name in own for key in value.model_fields}
     return frozenset(keys - cls.model_fields.keys())
@@ -95,7 +95,7 @@ def ignored_keys_of(data: object) -> frozenset[str]:
 
 
 def owners(key: str, *, of_mode: type[BaseModel] | None = None) -> str:
-    """Name the modes that have the key, as messages do.
+    """Name the modes that have the key, for messages.
 
     Args:
         key: a key of some mode.
@@ -151,20 +151,20 @@ def _word(
 
 
 def mode_phrase(cls: type[BaseModel]) -> str:
-    """Name a mode's class as messages do, such as `mode worker-tier, role server`."""
+    """Name a mode's class for messages, such as `mode worker-tier, role server`."""
     keys = [key for key, value in modes().items() if issubclass(value, cls)]
     name, role = keys[0]
     return f"mode {name}, role {role}" if role and len(keys) == 1 else f"mode {name}"
 
 
 def mode_title(cluster: BaseModel) -> str:
-    """Name a block's mode as people read it, such as `worker-tier (server)`."""
+    """Name a block's mode for display, such as `worker-tier (server)`."""
     name, role = next(key for key, value in modes().items() if isinstance(cluster, value))
     return f"{name} ({role})" if role else name
 
 
 def model_at(root: type[BaseModel], path: Path, data: object) -> type[BaseModel] | None:
-    """Return the model whose keys stand at `path` of `data`; None where there is none."""
+    """Return the model of the block at `path` in `data`, or None if there is none."""
     model: type[BaseModel] | None = root
     for key in (None, *path):
         if key is not None and isinstance(data, Mapping):

@@ -1,1 +1,1 @@
-"""Single values as people write them: names, addresses, durations, sizes and the like."""
+"""Scalar values as users write them: names, addresses, durations, sizes and the like."""

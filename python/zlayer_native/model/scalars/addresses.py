@@ -9,9 +9,9 @@ import re
 _LABEL = re.compile(r"[a-z0-9_](?:[-a-z0-9_]{0,61}[a-z0-9_])?")
 _PORT = re.compile(r"[0-9]{1,5}")
 _HOST_CHARACTERS_MAX = 253  # RFC 1035
-_TEXT_CHARACTERS_MAX = 300  # A host, a port, brackets and a scheme fit. Chosen.
+_TEXT_CHARACTERS_MAX = 300  # Enough for a host, a port, brackets and a scheme.
 
-#: Expectations as messages give them.
+#: Descriptions of the expected formats, for messages.
 EXPECTED_DIAL = "host:port, such as 10.0.0.1:3670 or [fd00::1]:3670"
 EXPECTED_BIND = "host:port to listen on, such as 127.0.0.1:3669 or [::]:3669"
 EXPECTED_SERVER = "host:port or https://host:port"
@@ -86,7 +86,7 @@ def parse_ip(text: str) -> str:
 
 
 def parse_ip_bind(text: str) -> str:
-    """Parse an address to listen on that others are told of: an IP address, and a fixed port.
+    """Parse a listen address that is advertised to others: an IP address and a fixed port.
 
     Raises:
         ValueError: not such an address; the message says why.
@@ -106,7 +106,7 @@ def split(address: str) -> tuple[str, int]:
 
 
 def is_wildcard(host: str) -> bool:
-    """Whether the host stands for every interface."""
+    """Whether the host means every interface."""
     address = _ip(host)
     return address is not None and address.is_unspecified
 
@@ -118,7 +118,7 @@ def is_loopback(host: str) -> bool:
 
 
 def covers(listening: str, address: str) -> bool:
-    """Whether a socket on `listening` takes the connections to `address`; no name is resolved."""
+    """Whether a socket on `listening` receives connections to `address`; no name is resolved."""
     (own, own_port), (host, port) = split(listening), split(address)
     is_same = own == host or {own, host} == {"localhost", "127.0.0.1"}
     return own_port == port and (is_same or (is_wildcard(own) and (":" in own or ":" not in host)))

@@ -9,7 +9,7 @@ _SECONDS = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
 _TEXT = re.compile(r"(?:([0-9]{1,9})d)?(?:([0-9]{1,9})h)?(?:([0-9]{1,9})m)?(?:([0-9]{1,9})s)?")
 _DIGITS = re.compile(r"0|[1-9][0-9]{0,11}")
 
-#: The expectation as messages give it.
+#: Description of the expected format, for messages.
 EXPECTED = "whole seconds, or text such as 10s, 5m, 1h"
 
 

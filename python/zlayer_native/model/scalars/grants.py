@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-#: Most grants of one identity.
+#: Maximum grants of one identity.
 GRANTS_MAX = 32
-#: The forms of a grant, for people.
+#: The forms of a grant, for messages and help.
 GRANT_FORMS = (
     "kv:r:PREFIX, kv:rw:PREFIX, lock:PREFIX, elect:PREFIX, nodes:read, services:read or events:read"
 )

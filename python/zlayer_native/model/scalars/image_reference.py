@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-#: Seconds that the look-up of a tag may take.
+#: Timeout of a tag look-up, in seconds.
 IMAGE_LOOKUP_SECS = 30
 
 _LABEL = r"[a-zA-Z0-9][a-zA-Z0-9-]*"
@@ -24,7 +24,7 @@ def for_podman(reference: str, digest: str | None = None) -> str:
     Podman would complete a short name by each node's own settings.
 
     Raises:
-        ValueError: it is no reference.
+        ValueError: the text is not an image reference.
     """
     found = len(reference) <= _CHARACTERS_MAX and re.fullmatch(_REFERENCE, reference, re.ASCII)
     if not found:

@@ -1,7 +1,7 @@
-"""Names of nodes, and labels: the one rule of what they may be in Python.
+"""The rules for node names and labels.
 
 The core has the same rule (`zlayer-core/src/state/rules.rs`); `tests/contract/golden/labels.json`
-holds both to it.
+keeps the two in agreement.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-#: Names, but for those with "..", which are none.
+#: Matches names, which additionally must not contain "..".
 NAME_PATTERN = r"[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _NAME = re.compile(NAME_PATTERN)
 _VALUE = re.compile(r"[-A-Za-z0-9_.]{0,63}")
 _DNS_LABEL = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 _PREFIX_BYTES_MAX = 253  # A DNS name, RFC 1035.
 
-#: Expectations as messages give them.
+#: Descriptions of the expected formats, for messages.
 NAME_EXPECTED = "1-63 of A-Z a-z 0-9 - _ . that start and end with a letter or digit, without '..'"
 KEY_EXPECTED = (
     "1-63 of A-Z a-z 0-9 - _ . that start and end with a letter or digit, after an optional DNS"
@@ -27,7 +27,7 @@ VALUE_EXPECTED = "0-63 of A-Z a-z 0-9 - _ ."
 RESERVED_PREFIX = "zlayer.io/"
 #: The label that the cluster gives to a node with GPUs.
 GPU_MODEL = "zlayer.io/gpu-model"
-#: Labels of one node. The same limit holds in the control state.
+#: Maximum labels of one node, as in the control state.
 LABELS_MAX = 32
 
 
@@ -37,7 +37,7 @@ def is_name(text: str) -> bool:
 
 
 def is_label_key(text: str) -> bool:
-    """Whether the text may be a label's key that people set: those of `zlayer.io/` are not."""
+    """Whether users may set a label with this key; keys under `zlayer.io/` are reserved."""
     if is_reserved(text):
         return False
     prefix, slash, name = text.rpartition("/")

@@ -1,4 +1,4 @@
-"""Names of projects, and qualified names. Twin of the core's `qualified_name.rs`."""
+"""Names of projects, and qualified names. Mirrors the core's `qualified_name.rs`."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import re
 
 from zlayer_native.model.scalars.labels import is_name
 
-#: The project of everything that names none.
+#: The project that is used when none is named.
 DEFAULT = "default"
-#: Between the project and the name; no name contains it.
+#: Separates the project from the name; no name contains it.
 SEPARATOR = ".."
-#: Names the project for `zlayerd` and `connect`. Replicas outside `default` have it.
+#: Selects the project for `zlayerd` and `connect`. It is set for replicas outside `default`.
 PROJECT_VARIABLE = "ZLAYERD_PROJECT"
-#: In the answer to a read: the number of projects beside one, if the token may see any.
+#: Response header with the number of other projects, if the token may see any.
 OTHER_PROJECTS_HEADER = "zlayer-other-projects"
 
 PROJECT_PATTERN = r"[a-z0-9](?:[-a-z0-9]{0,30}[a-z0-9])?"
@@ -46,7 +46,7 @@ def sibling(qualified: str, name: str) -> str:
 
 
 def shown(qualified: str, reader: str = DEFAULT) -> str:
-    """Return a name as people in a project read it: `web` in its own, else `vision/web`."""
+    """Return a name as shown to a project: `web` in its own project, otherwise `vision/web`."""
     project, name = project_of(qualified), local_name(qualified)
     return name if project == reader else f"{project}/{name}"
 
@@ -58,6 +58,6 @@ def typed(text: str) -> tuple[str | None, str]:
 
 
 def is_qualified(text: str) -> bool:
-    """Return whether a text is a qualified name, in its only spelling."""
+    """Return whether a text is a qualified name in canonical form."""
     project, name = project_of(text), local_name(text)
     return is_project_name(project) and is_name(name) and qualify(project, name) == text

@@ -16,7 +16,7 @@ class AmbiguousSize(ValueError):
     """A size such as `512m`, which is mebibytes to Docker and thousandths of a byte to Kubernetes.
 
     Attributes:
-        meant: the spellings that it may stand for.
+        meant: the unambiguous spellings to suggest.
     """
 
     def __init__(self, count: str, prefix: str) -> None:

@@ -49,7 +49,7 @@ def thousandths(value: object) -> int:
     """Return a number with at most three decimals in thousandths.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the value is not such a number.
     """
     is_number = isinstance(value, str | int | float) and not isinstance(value, bool)
     match = _DECIMAL.fullmatch(str(value)) if is_number else None
@@ -62,19 +62,19 @@ def millicores(value: object) -> int:
     """Return cores in thousandths: a number such as `0.5`, or text such as `500m`.
 
     Raises:
-        ValueError: it is neither.
+        ValueError: the value has neither form.
     """
     match = _MILLICORES.fullmatch(value) if isinstance(value, str) else None
     return int(match[1]) if match else thousandths(value)
 
 
 def number(count: int) -> int | float:
-    """Return thousandths as a number, which is whole where it can be."""
+    """Convert thousandths to a number, which is an integer if possible."""
     return count // 1000 if count % 1000 == 0 else count / 1000
 
 
 def signal_number(name: str) -> int:
-    """Return the number of a signal, such as `SIGTERM` or `TERM`; a number stands for itself.
+    """Return the number of a signal, given as `SIGTERM`, `TERM` or digits.
 
     Raises:
         ValueError: there is no such signal.
@@ -96,7 +96,7 @@ def mode(value: object) -> int:
     """Return a mode that is written in octal digits, such as `027`.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the value is not such a mode.
     """
     match = _OCTAL.fullmatch(value) if isinstance(value, str) else None
     if match is None or int(match[1], 8) > 0o777:

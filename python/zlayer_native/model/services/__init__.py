@@ -1,6 +1,6 @@
-"""Services, apart from where they run: the service file, the core's spec, rollouts, output.
+"""The model of services: the service file, the core's spec, rollouts and output.
 
-Public names load what they need when they are first used.
+Public names are imported on first use.
 """
 
 from typing import TYPE_CHECKING

@@ -13,7 +13,7 @@ from zlayer_native.model.workload import spellings
 from zlayer_native.model.workload.variables import named_in, port_variable, variable_warnings
 from zlayer_native.model.workload.workload import Workload
 
-#: No program runs in less memory; such a number was meant as mebibytes.
+#: No program runs in less memory; a smaller number was probably meant as mebibytes.
 _MEMORY_BYTES_MIN = 1024 * 1024
 #: The end of a variable's name that suggests a secret. `TOKEN_TTL` and `PASSWORD_FILE` don't.
 _SECRET_NAME = re.compile(
@@ -21,7 +21,7 @@ _SECRET_NAME = re.compile(
     r"|_PASS|_PWD)$",
     re.IGNORECASE,
 )
-#: A URL with a password that is written out.
+#: A URL with a literal password.
 _SECRET_URL = re.compile(r"://[^/:@\s]*:(?!\$\{)[^/@\s]+@")
 #: Prefixes of variables that bundlers read only while they build.
 _BUNDLED = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
@@ -126,7 +126,7 @@ def _build_variables(service: Workload) -> Iterator[str]:
 
 
 def _programs(service: Workload) -> Iterator[str]:
-    """Warn of a whole command line in the place of the program's name."""
+    """Warn if a whole command line is given as the program's name."""
     for path, words in service._commands():
         if path == ("args",):
             continue

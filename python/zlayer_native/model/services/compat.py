@@ -1,4 +1,4 @@
-"""When a rollout is done, for leaders of releases before 0.2.0, which do not say."""
+"""Computes when a rollout is done, for leaders before 0.2.0, which do not report it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A service as people declare it."""
+"""A service as users declare it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from zlayer_native.model.workload.workload import Errors, Workload
 if TYPE_CHECKING:
     from zlayer_native.model.workload.keywords import ServiceKeywords
 
-#: Keys that say how a worker runs and watches processes.
+#: Keys that only apply to replicas that a worker runs as processes.
 _OF_PROCESSES = (
     ("artifact",),
     ("requirements",),
@@ -105,7 +105,7 @@ class Service(Workload):
     @model_validator(mode="before")
     @classmethod
     def _is_no_job(cls, data: Any) -> Any:
-        """Report a job as that alone, without an error for each of its keys."""
+        """Reject a job with a single error, instead of one for each of its keys."""
         if isinstance(data, dict) and data.get("kind") == "job":
             expected = "service or per_node; use `zlayerd job apply` for it"
             raise field_errors([(("kind",), field_error("this is a job", expected))])
@@ -177,7 +177,7 @@ class Service(Workload):
             yield ("name",), field_error(reason, "another name")
 
     def _process_keys(self) -> Errors:
-        """Yield an error for each key that only a service of processes can have."""
+        """Yield an error for each key that an attached service can't have."""
         unset = Service.model_construct(name=self.name)
         for path in _OF_PROCESSES:
             found, default = (functools.reduce(getattr, path, one) for one in (self, unset))
