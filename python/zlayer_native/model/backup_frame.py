@@ -40,12 +40,14 @@ def read_header(path: Path) -> BackupHeader:
 def _header(file: BinaryIO) -> BackupHeader:
     if file.read(len(MAGIC)) != MAGIC:
         raise ValueError("it is not a backup of a control state")
-    left, crc = os.fstat(file.fileno()).st_size - _CRC_BYTES, 0
+    left = os.fstat(file.fileno()).st_size - _CRC_BYTES
+    crc = 0
     if left < _START.size:
         raise ValueError("it is cut short")
     file.seek(0)
     while piece := file.read(min(left, _PIECE_BYTES)):
-        left, crc = left - len(piece), _crc32c(piece, crc)
+        left -= len(piece)
+        crc = _crc32c(piece, crc)
     if file.read() != crc.to_bytes(_CRC_BYTES, "little"):
         raise ValueError("it is damaged or cut short: its checksum does not match")
     file.seek(0)
@@ -66,7 +68,8 @@ def _table() -> list[int]:
 
 def _crc32c(data: bytes, crc: int) -> int:
     # The CRC libraries are compiled, and lack wheels for some of the client's platforms.
-    table, crc = _table(), crc ^ 0xFFFF_FFFF
+    table = _table()
+    crc ^= 0xFFFF_FFFF
     for byte in data:
         crc = table[(crc ^ byte) & 0xFF] ^ (crc >> 8)
     return crc ^ 0xFFFF_FFFF

@@ -51,7 +51,8 @@ class Sources:
         self.skipped: list[str] = []
         self._what = ", ".join(map(documents.name_of, paths))
         values, origins = self._values(given, var_files)
-        variables, taken = FileVars(values), {*map(os.path.realpath, var_files)}
+        variables = FileVars(values)
+        taken = {*map(os.path.realpath, var_files)}
         read: list[Document] = []
         for path in paths:
             if not (found := [*self._read(path, taken)]):
@@ -81,7 +82,8 @@ class Sources:
             return
         self.warnings += one.vars_warnings()
         self.problems += (problems := one.expand(variables))
-        self.documents += [] if problems else [one]
+        if not problems:
+            self.documents.append(one)
 
     def _values(
         self, given: Mapping[str, object], files: Sequence[str]
@@ -106,7 +108,8 @@ class Sources:
                 yield from documents.read(file)
             elif os.path.realpath(file) not in var_files:
                 found = _declarations(file)
-                self.skipped += [] if found else [documents.name_of(file)]
+                if not found:
+                    self.skipped.append(documents.name_of(file))
                 yield from found
 
 

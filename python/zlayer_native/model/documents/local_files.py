@@ -68,7 +68,8 @@ def _with_contents(
     for name, source in service.files.items():
         if "from" not in source:
             continue
-        path, key = (folder / source["from"]).absolute(), ("files", name)
+        path = (folder / source["from"]).absolute()
+        key = ("files", name)
         try:
             with path.open("rb") as file:
                 files[name] = source_of(file.read(CONTENT_BYTES_MAX + 1))

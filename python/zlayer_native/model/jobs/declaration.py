@@ -240,5 +240,12 @@ class Job(Workload):
             yield ("keep_results_for",), field_error(reason, "keep_for in its place")
 
     def _own_variables(self) -> tuple[str, ...]:
-        given = ("TASK_INPUT",) * bool(self.each) + ("TASK_NEEDS",) * bool(self.needs)
-        return (*super()._own_variables(), *given, *_TASK_VARIABLES, *_GANG_VARIABLES * self.gang)
+        names = [*super()._own_variables()]
+        if self.each:
+            names.append("TASK_INPUT")
+        if self.needs:
+            names.append("TASK_NEEDS")
+        names += _TASK_VARIABLES
+        if self.gang:
+            names += _GANG_VARIABLES
+        return tuple(names)

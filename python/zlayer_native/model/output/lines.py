@@ -122,7 +122,8 @@ class OutputLines:
         failing = dict.fromkeys(
             (error["replica"], error["node_name"], error["text"]) for error in errors
         )
-        told, self._told = self._told, set(failing)
+        told = self._told
+        self._told = set(failing)
         for what in failing:
             if what not in told:
                 replica_name, node_name, text = what
@@ -187,7 +188,8 @@ def lines_of(block: Piece) -> Iterator[Piece]:
 
 
 def _join(begun_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
-    text, begun = piece["text"], begun_by_stream.pop(piece["stream"], None)
+    text = piece["text"]
+    begun = begun_by_stream.pop(piece["stream"], None)
     if begun is not None and begun.get("task") != piece.get("task"):
         yield begun  # A lane's next task does not continue the previous task's line.
         begun = None

@@ -40,7 +40,9 @@ class Restarts:
     def mark(self, pieces: Iterable[Piece]) -> Iterator[Piece]:
         """Yield the pieces, inserting a note before the first piece of each repeated attempt."""
         for piece in pieces:
-            task, fence, is_guards = piece.get("task"), piece.get("fence", 0), _is_note(piece)
+            task = piece.get("task")
+            fence = piece.get("fence", 0)
+            is_guards = _is_note(piece)
             has_ended = is_guards and piece["text"].startswith(ENDED)
             has_ended = has_ended and not piece["text"].startswith(_NOT_STARTED)
             if task is not None and (has_ended or not is_guards):

@@ -39,8 +39,11 @@ class RunOutputReader:
         given = {"run": run, "task": task, "since_ms": since_ms, "tail": tail}
         self.position = cast("Position", {key: n for key, n in given.items() if n is not None})
         self.position.update({"wait_ms": WAIT_MS_MAX} if follow else {"batch": 0})
-        self.is_done, self.has_gap, self.is_complete = False, False, True
-        self._reader, self._restarts = OutputReader(tail), Restarts()
+        self.is_done = False
+        self.has_gap = False
+        self.is_complete = True
+        self._reader = OutputReader(tail)
+        self._restarts = Restarts()
 
     def take(self, part: RunOutput) -> list[Piece]:
         """Return the blocks of lines that a part completes; see `OutputLines.take_blocks`."""

@@ -70,14 +70,16 @@ class OutputReader:
             yield from self._end_tail()
 
     def _end_tail(self) -> Iterator[Piece]:
-        last, self._last, self.tail = self._last, {}, None
+        last, self._last = self._last, {}
+        self.tail = None
         return heapq.merge(*last.values(), key=itemgetter("at_ms"))
 
     def _take(self, part: Output) -> Iterator[Piece]:
         self.cursors = part["cursors"]
         yield from self._lines.take_blocks(part["items"], part["errors"])
         if "replicas" not in part:  # A server of release 274068e.
-            self.is_at_end, self._has_failed = not part["items"], bool(part["errors"])
+            self.is_at_end = not part["items"]
+            self._has_failed = bool(part["errors"])
             return
         replicas = self._replicas = part["replicas"]
         self._ends = {

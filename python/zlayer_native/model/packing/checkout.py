@@ -73,6 +73,6 @@ def with_line_feeds(chunks: Iterable[bytes]) -> Iterator[bytes]:
     held = b""
     for chunk in chunks:
         text = (held + chunk).replace(b"\r\n", b"\n")
-        held = b"\r" * text.endswith(b"\r")
+        held = b"\r" if text.endswith(b"\r") else b""
         yield text.removesuffix(held)
     yield held

@@ -99,7 +99,8 @@ def _folders_towards(line: str) -> str:
     """Return the regular expression of the folders that a line's path leads through."""
     folders = _parse(line)[0][:-1]
     fixed = [*itertools.takewhile(lambda part: part != _ANY_FOLDERS, folders)]
-    return "".join(rf"(?:{part}/|\Z)" for part in fixed) + ".*" * (0 < len(fixed) < len(folders))
+    rest = ".*" if 0 < len(fixed) < len(folders) else ""
+    return "".join(rf"(?:{part}/|\Z)" for part in fixed) + rest
 
 
 def _parse(line: str) -> tuple[list[str], bool]:
@@ -122,7 +123,9 @@ def _parse(line: str) -> tuple[list[str], bool]:
         else _joined([*map(_character, part)], "[^/]*")
         for part in parts
     ]
-    return found + ["[^/]*"] * (found[-1] == _ANY_FOLDERS), path != bare
+    if found[-1] == _ANY_FOLDERS:
+        found.append("[^/]*")
+    return found, path != bare
 
 
 def _joined(steps: Sequence[str | None], wildcard: str) -> str:
@@ -138,13 +141,14 @@ def _character(token: str) -> str | None:
         return None
     if token[0] != "[":
         return "[^/]" if token == "?" else re.escape(token[-1])  # noqa: S105 - not a password
-    is_negated, members = token[1] in "!^", ""
+    is_negated = token[1] in "!^"
+    members = ""
     for name, first, last in re.findall(_MEMBER, token[1 + is_negated : -1]):
         if not first and name not in _CLASSES:
             return _NEVER
         ends = (first[-1:], max(first[-1:], last[-1:]))  # A backward range is its first character.
         members += "-".join(map(re.escape, ends)) if first else _CLASSES[name]
-    return f"(?!/)[{'^' * is_negated}{members}]"
+    return f"(?!/)[{'^' if is_negated else ''}{members}]"
 
 
 def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bool]:

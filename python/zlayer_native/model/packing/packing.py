@@ -88,7 +88,7 @@ class _Suspects(NamedTuple):
 
 
 def _some(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMED_MAX} more" * (len(names) > _NAMED_MAX)
+    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join(names[:_NAMED_MAX]) + more
 
 
@@ -113,7 +113,8 @@ class Contents:
             # Name the deepest common path: data/raw/ if data/ contains nothing else.
             shared = posixpath.commonpath(names) if names else top.removesuffix("/")
             if not named or size * 100 >= self.size:
-                named.append(f"{shared}{'/' * (len(names) > 1)} ({show(size)})")
+                slash = "/" if len(names) > 1 else ""
+                named.append(f"{shared}{slash} ({show(size)})")
         return f"largest in {self.source}: {', '.join(named)}"
 
 
@@ -145,7 +146,8 @@ def pack(
     with _readable(source):
         if source.is_dir():
             root = source.resolve()
-            name, entries = FOLDER_NAME, _entries(root, warnings.setdefault)
+            name = FOLDER_NAME
+            entries = _entries(root, warnings.setdefault)
             kept = (
                 entry
                 for entry in entries
@@ -177,7 +179,8 @@ def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
     start = len(as_in_git(root).rstrip("/")) + 1
     checkout = None if _HAS_MODES else Checkout(as_in_git(root), warn)
     for one in select(root, warn):
-        name, found = as_in_git(one.path)[start:], one.stat(follow_symlinks=False)
+        name = as_in_git(one.path)[start:]
+        found = one.stat(follow_symlinks=False)
         if stat.S_ISDIR(found.st_mode):
             entries[name] = Entry(name, tarfile.DIRTYPE, 0o755)
         elif stat.S_ISLNK(found.st_mode):
@@ -219,7 +222,8 @@ def _as_on_linux(root: Path, name: str, checkout: Checkout) -> Entry:
     if tracked.is_link:
         text = path.read_bytes().decode(errors="surrogateescape")
         return Entry(name, tarfile.SYMTYPE, 0o777, target=_target(root, name, text))
-    mode, size = 0o755 if tracked.is_executable else 0o644, found.st_size
+    mode = 0o755 if tracked.is_executable else 0o644
+    size = found.st_size
     if tracked.was_converted:
         size = sum(map(len, with_line_feeds(_chunks(str(path)))))
     return Entry(name, tarfile.REGTYPE, mode, size, has_crlf=tracked.was_converted)

@@ -46,7 +46,8 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
     """List the folder `part` of the work tree `top`. If git fails, warn and continue without it."""
     settings: dict[str, str] = {}
     tracked: list[str] = []
-    submodules, untracked = set(), None
+    submodules = set()
+    untracked = None
     only = ("--", part[len(top) :] or ".")
     try:
         settings = dict(
@@ -55,7 +56,7 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
         for line in git_lines(top, "ls-files", "-z", "-t", "--stage", *only):
             facts, _, name = line.partition("\t")
             is_submodule = facts[2:].startswith("160000")
-            tracked.append(name + "/" * is_submodule)
+            tracked.append(f"{name}/" if is_submodule else name)
             if is_submodule:
                 submodules.add(f"{top}{name}/")
             if facts[0] == "S" and not os.path.lexists(top + name):
@@ -93,7 +94,8 @@ def commit_of(folder: Path) -> str:
             lines = git_lines(top, *off, "--no-optional-locks", "status", *how)
             commit = next(line.split()[-1] for line in lines if line.startswith("# branch.oid "))
             is_dirty = not all(line.startswith("# ") for line in lines)
-            return "" if commit == "(initial)" else commit + "-dirty" * is_dirty
+            if commit != "(initial)":
+                return f"{commit}-dirty" if is_dirty else commit
     return ""
 
 

@@ -72,11 +72,12 @@ def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[st
         rules = _entering(rules, here, root, {entry.name for entry in entries}, warn)
         for entry in entries:
             is_folder = entry.is_dir(follow_symlinks=False)
-            path = as_in_git(entry.path) + "/" * is_folder
+            path = as_in_git(entry.path) + ("/" if is_folder else "")
             is_out = _verdict(rules.own, path)
             if is_out or (is_out is None and path.endswith(_LOCAL)):
                 continue
-            is_named, is_tracked = is_out is False, rules.repository.tracks(path)
+            is_named = is_out is False
+            is_tracked = rules.repository.tracks(path)
             is_kept = is_named or is_tracked or rules.is_added or not rules.git_ignores(path)
             if not is_kept and not (is_folder and any(p.names_below(path) for p in rules.own)):
                 continue
@@ -108,9 +109,12 @@ def _above(folder: Path, warn: Callable[[str], None]) -> _Rules:
     """Return the rules from the folders above, up to the top of the repository."""
     line = [*map(_as_folder, (folder, *folder.parents))]
     depth = next((depth for depth, one in enumerate(line) if os.path.lexists(f"{one}.git")), 0)
-    rules, is_out = _Rules(), False
+    rules = _Rules()
+    is_out = False
     for at in range(depth, 0, -1):
-        names = {".gitignore", ".zlayerignore", *[".git"] * (at == depth)}
+        names = {".gitignore", ".zlayerignore"}
+        if at == depth:
+            names.add(".git")
         rules = _entering(rules, line[at], line[0], names, warn)
         verdict = _verdict(rules.own, line[at - 1])
         rules = rules.below(line[at - 1], is_named=verdict is False)
@@ -133,7 +137,7 @@ def _entering(
         if not any(Path(folder).iterdir()):
             warn(f"the submodule {folder} is empty; run `git submodule update --init --recursive`")
         rules = rules.by_patterns()
-    files = [Path(folder, ".gitignore")] * (".gitignore" in names)
+    files = [Path(folder, ".gitignore")] if ".gitignore" in names else []
     is_top = ".git" in names and (is_submodule or not rules.repository.tracks(folder))
     if rules.is_added or (rules.is_ignored and not is_submodule):
         return rules

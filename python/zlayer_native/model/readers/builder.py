@@ -109,7 +109,8 @@ class Builder:
         """
         if len(self.problems) >= PROBLEMS_MAX:
             raise SyntaxProblem("too many problems to report", line=line)
-        path, origin = self._next_path(), self._origin_at(line)
+        path = self._next_path()
+        origin = self._origin_at(line)
         self.problems.append(ConfigProblem(path, text, expected, origin=origin, unread=unread))
 
     def _put(self, value: object, line: int) -> tuple[Path, bool]:

@@ -26,7 +26,8 @@ def read_pieces(path: Path, bytes_max: int) -> Generator[str, None, None]:
 
 
 def _decoded(path: Path, contents: Iterable[bytes]) -> Generator[str, None, None]:
-    decoder, line = None, 1
+    decoder = None
+    line = 1
     for content in contents:
         if decoder is None:
             is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
@@ -48,7 +49,8 @@ def _contents(path: Path, bytes_max: int) -> Iterator[bytes]:
     """Yield a file's bytes in chunks; the last one is empty."""
     try:
         with path.open("rb") as file:
-            size, read = os.fstat(file.fileno()).st_size, 0  # A pipe has no size.
+            size = os.fstat(file.fileno()).st_size  # A pipe has no size.
+            read = 0
             while max(size, read) <= bytes_max:
                 read += len(content := file.read(_PIECE_BYTES))
                 yield content

@@ -119,7 +119,8 @@ def is_loopback(host: str) -> bool:
 
 def covers(listening: str, address: str) -> bool:
     """Whether a socket on `listening` receives connections to `address`; no name is resolved."""
-    (own, own_port), (host, port) = split(listening), split(address)
+    own, own_port = split(listening)
+    host, port = split(address)
     is_same = own == host or {own, host} == {"localhost", "127.0.0.1"}
     return own_port == port and (is_same or (is_wildcard(own) and (":" in own or ":" not in host)))
 

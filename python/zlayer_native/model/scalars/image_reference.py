@@ -29,5 +29,6 @@ def for_podman(reference: str, digest: str | None = None) -> str:
     found = len(reference) <= _CHARACTERS_MAX and re.fullmatch(_REFERENCE, reference, re.ASCII)
     if not found:
         raise ValueError("not the reference of an image")
-    name, digest = f"{found['registry'] or 'docker.io'}/{found['path']}", found["digest"] or digest
+    name = f"{found['registry'] or 'docker.io'}/{found['path']}"
+    digest = found["digest"] or digest
     return f"{name}@{digest}" if digest else f"{name}:{found['tag'] or 'latest'}"
