@@ -19,7 +19,7 @@ from zlayer_native.model.generated.admin import BackupHeader
 
 MAGIC = b"ZLBACK\r"
 _START = struct.Struct("<7sBI")
-_HEADER_BYTES_MAX, _CRC_BYTES, _PIECE_BYTES = 64 << 10, 4, 1 << 20
+_HEADER_BYTES_MAX, _CRC_BYTES, _CHUNK_BYTES = 64 << 10, 4, 1 << 20
 
 
 def read_header(path: Path) -> BackupHeader:
@@ -40,14 +40,14 @@ def read_header(path: Path) -> BackupHeader:
 def _header(file: BinaryIO) -> BackupHeader:
     if file.read(len(MAGIC)) != MAGIC:
         raise ValueError("it is not a backup of a control state")
-    left = os.fstat(file.fileno()).st_size - _CRC_BYTES
+    remaining = os.fstat(file.fileno()).st_size - _CRC_BYTES
     crc = 0
-    if left < _START.size:
+    if remaining < _START.size:
         raise ValueError("it is cut short")
     file.seek(0)
-    while piece := file.read(min(left, _PIECE_BYTES)):
-        left -= len(piece)
-        crc = _crc32c(piece, crc)
+    while chunk := file.read(min(remaining, _CHUNK_BYTES)):
+        remaining -= len(chunk)
+        crc = _crc32c(chunk, crc)
     if file.read() != crc.to_bytes(_CRC_BYTES, "little"):
         raise ValueError("it is damaged or cut short: its checksum does not match")
     file.seek(0)

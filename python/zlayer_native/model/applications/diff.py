@@ -14,10 +14,10 @@ def difference(
     import yaml
 
     # The cluster fills this key in.
-    old = {key: one for key, one in old.items() if key != "image_digests" or key in new}
+    old = {key: value for key, value in old.items() if key != "image_digests" or key in new}
     before, after = (
-        yaml.safe_dump(one, sort_keys=False).splitlines() if one else []
-        for one in (_in_order_of(new, old), new)
+        yaml.safe_dump(declaration, sort_keys=False).splitlines() if declaration else []
+        for declaration in (_in_order_of(new, old), new)
     )
     return [*difflib.unified_diff(before, after, *labels, lineterm="")]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 #: Together with `name`, any of these keys distinguishes a declaration from `package.json` or a file
 #: of variables.
-_TELLING_KEYS = {
+_DECLARATION_KEYS = {
     "exec",
     "python",
     "attached",
@@ -46,7 +46,7 @@ def is_declaration(keys: set[str]) -> bool:
 
     if "exec" in keys:
         return True
-    return has("name") and (not keys.isdisjoint(_TELLING_KEYS) or has("exec") or has("image"))
+    return has("name") and (not keys.isdisjoint(_DECLARATION_KEYS) or has("exec") or has("image"))
 
 
 def may_declare(file: str) -> bool:
@@ -54,11 +54,11 @@ def may_declare(file: str) -> bool:
     with contextlib.suppress(OSError), Path(file).open("rb") as opened:
         # Reduce UTF-16 and unusual spaces to ASCII.
         start = opened.read(_SEARCHED_BYTES).replace(b"\0", b"").decode("ascii", "ignore")
-        return _has_telling_keys(_NO_CONTENT.sub("", start).strip("\r\n"))
+        return _has_declaration_keys(_NO_CONTENT.sub("", start).strip("\r\n"))
     return True
 
 
-def _has_telling_keys(text: str) -> bool:
+def _has_declaration_keys(text: str) -> bool:
     if "exec" in re.findall(_KEY, text):
         return True
     first = text.lstrip()[:1]

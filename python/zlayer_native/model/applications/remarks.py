@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Any
 
 
-def remarks(answer: Mapping[str, Any], *, dry_run: bool = False) -> list[str]:
+def remarks(response: Mapping[str, Any], *, dry_run: bool = False) -> list[str]:
     """Return the cluster's notes, and a line for each member that is not in the release."""
     when = "would be removed after it" if dry_run else "is removed once that has succeeded"
     stays = "stays until one is applied with --prune"
     return [
-        *answer["notes"],
-        *(f"{name} is not in the release, and {when}" for name in answer["prune"]),
-        *(f"{name} is not in the release, and {stays}" for name in answer["left_over"]),
+        *response["notes"],
+        *(f"{name} is not in the release, and {when}" for name in response["prune"]),
+        *(f"{name} is not in the release, and {stays}" for name in response["left_over"]),
     ]

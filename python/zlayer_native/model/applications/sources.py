@@ -52,65 +52,67 @@ class Sources:
         self._what = ", ".join(map(documents.name_of, paths))
         values, origins = self._values(given, var_files)
         variables = FileVars(values)
-        taken = {*map(os.path.realpath, var_files)}
+        var_paths = {*map(os.path.realpath, var_files)}
         read: list[Document] = []
         for path in paths:
-            if not (found := [*self._read(path, taken)]):
-                told = f"{documents.name_of(path)}: contains no service or job"
-                if any("compose" in Path(one).name for one in self.skipped):
-                    told += "; Compose files are not read: use `zlayerd import --network FILE`"
-                raise ConfigError(told)
-            for one in found:
-                self._add(one, variables)
-            read += (one for one in found if isinstance(one, Document))
-        own = (str(file) for one in read for file in (one.path, *one.env_files))
-        self.files = frozenset(taken.union(map(os.path.realpath, own)))
+            if not (items := [*self._read(path, var_paths)]):
+                message = f"{documents.name_of(path)}: contains no service or job"
+                if any("compose" in Path(item).name for item in self.skipped):
+                    message += "; Compose files are not read: use `zlayerd import --network FILE`"
+                raise ConfigError(message)
+            for item in items:
+                self._add(item, variables)
+            read += (item for item in items if isinstance(item, Document))
+        document_files = (str(file) for item in read for file in (item.path, *item.env_files))
+        self.files = frozenset(var_paths.union(map(os.path.realpath, document_files)))
         unused = [] if self.problems else [name for name in values if name not in variables.used]
         for name, suggested in suggestions(unused, variables.declared).items():
-            told = f"no document declares this variable{suggested}"
+            message = f"no document declares this variable{suggested}"
             if name in variables.declared:
-                told = f"no document uses ${{var.{name}}}"
-            self.problems.append(ConfigProblem((name,), told, origin=origins[name]))
+                message = f"no document uses ${{var.{name}}}"
+            self.problems.append(ConfigProblem((name,), message, origin=origins[name]))
 
     def error(self, problems: Sequence[ConfigProblem]) -> ConfigError:
         """Return the report of problems that have their origins."""
         return report(problems, Layer(), what=self._what)
 
-    def _add(self, one: Document | ConfigProblem, variables: FileVars) -> None:
-        if isinstance(one, ConfigProblem):
-            self.problems.append(one)
+    def _add(self, item: Document | ConfigProblem, variables: FileVars) -> None:
+        if isinstance(item, ConfigProblem):
+            self.problems.append(item)
             return
-        self.warnings += one.vars_warnings()
-        self.problems += (problems := one.expand(variables))
+        self.warnings += item.vars_warnings()
+        self.problems += (problems := item.expand(variables))
         if not problems:
-            self.documents.append(one)
+            self.documents.append(item)
 
     def _values(
         self, given: Mapping[str, object], files: Sequence[str]
     ) -> tuple[dict[str, str], dict[str, Origin]]:
-        found: dict[str, tuple[object, Origin]] = {}
-        for one in (one for file in files for one in documents.read(file)):
-            if isinstance(one, ConfigProblem):
-                self.problems.append(one)
+        settings: dict[str, tuple[object, Origin]] = {}
+        for item in (item for file in files for item in documents.read(file)):
+            if isinstance(item, ConfigProblem):
+                self.problems.append(item)
             else:
-                found |= {name: (value, one.places[(name,)]) for name, value in one.data.items()}
-        found |= {name: (value, Origin("flag", "--var")) for name, value in given.items()}
-        for name, (value, origin) in found.items():
+                settings |= {
+                    name: (value, item.places[(name,)]) for name, value in item.data.items()
+                }
+        settings |= {name: (value, Origin("flag", "--var")) for name, value in given.items()}
+        for name, (value, origin) in settings.items():
             if (text := text_of(value)) is None or re.search("[\ud800-\udfff]", text):
-                told = f"got {shown(value)}"
-                self.problems.append(ConfigProblem((name,), told, VALUE_EXPECTED, origin=origin))
-        values = {name: text_of(value) or "" for name, (value, _) in found.items()}
-        return values, {name: origin for name, (_, origin) in found.items()}
+                message = f"got {shown(value)}"
+                self.problems.append(ConfigProblem((name,), message, VALUE_EXPECTED, origin=origin))
+        values = {name: text_of(value) or "" for name, (value, _) in settings.items()}
+        return values, {name: origin for name, (_, origin) in settings.items()}
 
     def _read(self, path: str, var_files: set[str]) -> Iterator[Document | ConfigProblem]:
         for file in documents.files_of(path):
             if file == path:
                 yield from documents.read(file)
             elif os.path.realpath(file) not in var_files:
-                found = _declarations(file)
-                if not found:
+                items = _declarations(file)
+                if not items:
                     self.skipped.append(documents.name_of(file))
-                yield from found
+                yield from items
 
 
 def _declarations(file: str) -> list[Document | ConfigProblem]:
@@ -120,15 +122,15 @@ def _declarations(file: str) -> list[Document | ConfigProblem]:
     if documents.is_special(file):
         return []
     try:
-        found = [*documents.read(file)]
+        items = [*documents.read(file)]
     except ConfigError:
         if may_declare(file):
             raise
         return []
-    for one in found:
-        if isinstance(one, ConfigProblem):
+    for item in items:
+        if isinstance(item, ConfigProblem):
             if may_declare(file):
-                return found
-        elif is_declaration({*map(str, one.data)}):
-            return found
+                return items
+        elif is_declaration({*map(str, item.data)}):
+            return items
     return []

@@ -56,10 +56,10 @@ class Document(NamedTuple):
 
     def vars_warnings(self) -> list[str]:
         """Warn of a `${var.NAME}` that will not be replaced. Call it before `expand`."""
-        if "vars" in self.data or not (left := REFERENCE.search(repr(self.data))):
+        if "vars" in self.data or not (reference := REFERENCE.search(repr(self.data))):
             return []
-        told = f"{left[0]} is passed on as written, because this document has no `vars`"
-        return [f"{self.places[()]}: {told}"]
+        message = f"{reference[0]} is passed on as written, because this document has no `vars`"
+        return [f"{self.places[()]}: {message}"]
 
     def expand(self, variables: FileVars) -> list[ConfigProblem]:
         """Substitute `vars` and merge `env_file` into the data; return the problems."""
@@ -116,23 +116,27 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
     name = name_of(path)
     text = _text(path, name)
     parse = read_json if path.lower().endswith(".json") else _yaml_reader()
-    for document, above in _documents(text, name):
-        builder = Builder(lambda line, above=above: Origin("file", name, line + above))  # type: ignore[misc]
+    for document, lines_before in _documents(text, name):
+        builder = Builder(
+            lambda line, lines_before=lines_before: Origin("file", name, line + lines_before)
+        )  # type: ignore[misc]
         try:
             parse(document, builder)
         except SyntaxProblem as problem:
-            origin = Origin("file", name, problem.line + above if problem.line else 0)
+            origin = Origin("file", name, problem.line + lines_before if problem.line else 0)
             yield from builder.problems
             yield ConfigProblem((), problem.text, problem.remedy(document), origin=origin)
         else:
             yield from builder.problems
             if isinstance(data := builder.value, dict):
-                data = {key: one for key, one in data.items() if not key.startswith(_EXTENSION_KEY)}
+                data = {
+                    key: value for key, value in data.items() if not key.startswith(_EXTENSION_KEY)
+                }
                 unread = {problem.path for problem in builder.problems if problem.unread}
                 yield Document(data, builder.origins, path, unread, [], {})
             elif not is_null(data):  # Null is an empty document, or only comments.
-                told = f"got {shown(data)}"
-                yield ConfigProblem((), told, "a block of keys", origin=builder.origins[()])
+                message = f"got {shown(data)}"
+                yield ConfigProblem((), message, "a block of keys", origin=builder.origins[()])
 
 
 def _yaml_reader() -> Callable[[str, Builder], None]:
@@ -151,11 +155,11 @@ def _documents(text: str, name: str) -> Iterator[tuple[str, int]]:
     marks = [match.start() for match in itertools.islice(_MARK.finditer(text), DOCUMENTS_MAX + 1)]
     if len(marks) > DOCUMENTS_MAX:
         raise ConfigError(f"{name}: too many documents (expected at most {DOCUMENTS_MAX})")
-    above = 0
+    lines_before = 0
     for start, end in itertools.pairwise([0, *marks, len(text)]):
         document = text[start:end]
-        yield document, above
-        above += document.count("\n")
+        yield document, lines_before
+        lines_before += document.count("\n")
 
 
 def _text(path: str, name: str) -> str:

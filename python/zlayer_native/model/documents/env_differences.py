@@ -33,22 +33,22 @@ class EnvLine(NamedTuple):
     earlier: frozenset[str]
 
 
-def env_line(place: str, written: str, value: str, found: Collection[str]) -> EnvLine:
-    """Describe a line; `found` are the variables that earlier lines set."""
-    names = (one["bare"] or one["escaped"] for one in _DOLLAR.finditer(value))
-    return EnvLine(place, written, value, frozenset(name for name in names if name in found))
+def env_line(place: str, written: str, value: str, defined: Collection[str]) -> EnvLine:
+    """Describe a line; `defined` are the variables that earlier lines set."""
+    names = (match["bare"] or match["escaped"] for match in _DOLLAR.finditer(value))
+    return EnvLine(place, written, value, frozenset(name for name in names if name in defined))
 
 
 def env_warnings(lines: Mapping[str, EnvLine], given: Collection[str]) -> list[str]:
     """Return the warnings for these variables. `given` are those that the cluster sets."""
-    found = [
+    warnings = [
         f"env_file: {line.place}: {name} has {what}"
         for name, line in lines.items()
         for what in dict.fromkeys(_differences(line, {*given, name}))
     ]
-    if (more := len(found) - _WARNINGS_MAX) > 0:
-        found[_WARNINGS_MAX:] = [f"env_file: and {more} more that Compose would read otherwise"]
-    return found
+    if (more := len(warnings) - _WARNINGS_MAX) > 0:
+        warnings[_WARNINGS_MAX:] = [f"env_file: and {more} more that Compose would read otherwise"]
+    return warnings
 
 
 def _differences(line: EnvLine, given: Collection[str]) -> Iterator[str]:
@@ -72,12 +72,14 @@ def _differences(line: EnvLine, given: Collection[str]) -> Iterator[str]:
             yield "\\' or an octal escape, which Compose reads otherwise: write the character"
     elif re.match(r"[^#]*\t#", line.written):
         yield "a # after a tab, which begins a comment here, but not in Compose: quote the value"
-    for one in _DOLLAR.finditer(text):
-        if one["bare"]:
-            name = one["bare"] if one["bare"] in line.earlier else "NAME"
+    for match in _DOLLAR.finditer(text):
+        if match["bare"]:
+            name = match["bare"] if match["bare"] in line.earlier else "NAME"
             yield (
                 f"a ${name} without braces, which stays as written, but which Compose would"
                 f" replace: write ${{{name}}}, or use single quotes to keep it"
             )
-        elif one["end"] != ":-" and not (one["escaped"] in given or one["escaped"] in line.earlier):
+        elif match["end"] != ":-" and not (
+            match["escaped"] in given or match["escaped"] in line.earlier
+        ):
             yield "$$, which stays $$ here, and is one $ in Compose: write $, in single quotes"

@@ -41,51 +41,51 @@ def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine
         isinstance(name, str) and name.isprintable() for name in names
     ):
         raise ValueError(f"got {shown(given)} (expected a path, or a list of up to {_FILES_MAX})")
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for name in names:
-        _read(folder / name, found, lines)
+        _read(folder / name, variables, lines)
     env, secret = (
         {} if is_null(data.get(key)) else data[key] for key in ("env", "env_from_secret")
     )
     if isinstance(env, dict) and isinstance(secret, dict):  # Else the model reports them.
-        data["env"] = {name: value for name, value in found.items() if name not in secret} | env
+        data["env"] = {name: value for name, value in variables.items() if name not in secret} | env
         for name in (*env, *secret):
             lines.pop(name, None)
     return [folder / name for name in names]
 
 
-def _read(path: Path, found: dict[str, str], lines: dict[str, EnvLine]) -> None:
+def _read(path: Path, variables: dict[str, str], lines: dict[str, EnvLine]) -> None:
     # Not `dotenv_values`: it skips bad lines, and fills in the caller's own variables.
     from dotenv.parser import parse_stream
 
-    size = sum(len(name) + len(value) for name, value in found.items())
-    for name, value, (written, first), is_bad in parse_stream(
+    size = sum(len(name) + len(value) for name, value in variables.items())
+    for name, value, (written, first), is_invalid in parse_stream(
         io.StringIO(read_text(path, SOURCE_BYTES_MAX))
     ):
         line = first + written.count("\n") - written.lstrip().count("\n")
-        if is_bad or (name is not None and value is None):
+        if is_invalid or (name is not None and value is None):
             raise ValueError(f"{path}:{line} is not NAME=VALUE, or has an unmatched quote")
         if name is None or value is None:
             continue
         right = written.partition("=")[2].lstrip()
-        lines[name] = env_line(f"{shown_path(str(path))}:{line}", right, value, found)
+        lines[name] = env_line(f"{shown_path(str(path))}:{line}", right, value, variables)
         if len(value) <= _BYTES_MAX and not right.startswith("'"):
-            value = fill(_with_defaults(value, found), found)
-        size += len(value) + (-len(found[name]) if name in found else len(name))
-        found[name] = value
+            value = fill(_with_defaults(value, variables), variables)
+        size += len(value) + (-len(variables[name]) if name in variables else len(name))
+        variables[name] = value
         if size > _BYTES_MAX:
             raise ValueError(
                 f"{path}:{line}: the variables exceed {_BYTES_MAX >> 10} KiB: use `files`"
             )
 
 
-def _with_defaults(value: str, found: dict[str, str]) -> str:
+def _with_defaults(value: str, variables: dict[str, str]) -> str:
     """Replace each `${NAME:-default}` by `${NAME}`, or by the default if that is unset or empty."""
 
-    def chosen(match: re.Match[str]) -> str:
+    def substitute(match: re.Match[str]) -> str:
         escape, name, default = match.groups()
         if escape:
             return match[0][1:]
-        return f"${{{name}}}" if found.get(name) else default
+        return f"${{{name}}}" if variables.get(name) else default
 
-    return _DEFAULT.sub(chosen, value)
+    return _DEFAULT.sub(substitute, value)

@@ -35,13 +35,13 @@ def text_of(value: object) -> str | None:
 
 def suggestion(name: str, known: Iterable[str]) -> str:
     """Return `, did you mean NAME?` for an unknown name, or "" if nothing is close."""
-    return f", did you mean {near}?" if (near := nearest(name, known)) else ""
+    return f", did you mean {closest}?" if (closest := nearest(name, known)) else ""
 
 
 def suggestions(names: Iterable[str], known: Collection[str]) -> dict[str, str]:
     """Return `suggestion` for the first few names, and an empty text for the others."""
-    ends = dict.fromkeys(names, "")
-    return ends | {name: suggestion(name, known) for name in [*ends][:_SUGGESTIONS_MAX]}
+    hints = dict.fromkeys(names, "")
+    return hints | {name: suggestion(name, known) for name in [*hints][:_SUGGESTIONS_MAX]}
 
 
 class FileVars:
@@ -60,7 +60,7 @@ class FileVars:
         self.declared: set[str] = set()
         self.used: set[str] = set()
         #: Remaining budget of characters that substitutions may add.
-        self._left = 16 * SOURCE_BYTES_MAX
+        self._budget = 16 * SOURCE_BYTES_MAX
 
     def fill(self, data: dict[str, Any]) -> list[ConfigProblem]:
         """Take `vars` out of a document, and replace its references; return the problems."""
@@ -74,42 +74,47 @@ class FileVars:
             value = self._given.get(name, None if is_null(default) else text_of(default))
             values[name] = value or ""
             if not _NAME.fullmatch(name):
-                told = "not a valid name", "up to 64 letters, digits, '_' and '-'"
+                message_and_expected = "not a valid name", "up to 64 letters, digits, '_' and '-'"
             elif value is not None:
                 continue
             elif is_null(default):
-                told = "has no value", f"a default, or `zlayerd apply -f FILE --var {name}=VALUE`"
+                message_and_expected = (
+                    "has no value",
+                    f"a default, or `zlayerd apply -f FILE --var {name}=VALUE`",
+                )
             else:
-                told = f"got {shown(default)}", VALUE_EXPECTED
-            problems.append(ConfigProblem(("vars", name), *told))
-        data |= self._filled(data, (), values, problems)
+                message_and_expected = f"got {shown(default)}", VALUE_EXPECTED
+            problems.append(ConfigProblem(("vars", name), *message_and_expected))
+        data |= self._substituted(data, (), values, problems)
         return problems
 
-    def _filled(
+    def _substituted(
         self, value: Any, path: Path, values: Mapping[str, str], problems: list[ConfigProblem]
     ) -> Any:
         if isinstance(value, dict):
             for key in filter(REFERENCE.search, value):
                 problems.append(ConfigProblem((*path, key), "a key can't have variables"))  # noqa: PERF401
             return {
-                key: self._filled(one, (*path, key), values, problems) for key, one in value.items()
+                key: self._substituted(item, (*path, key), values, problems)
+                for key, item in value.items()
             }
         if isinstance(value, list):
             return [
-                self._filled(one, (*path, at), values, problems) for at, one in enumerate(value)
+                self._substituted(item, (*path, index), values, problems)
+                for index, item in enumerate(value)
             ]
         if not isinstance(value, str) or not REFERENCE.search(value):
             return value
 
-        def replaced(found: re.Match[str]) -> str:
-            if found["escape"] or len(problems) > PROBLEMS_MAX:
-                return found[0][1:]
-            self.used.add(name := found["name"])
-            self._left -= len(values.get(name, ""))
+        def substitute(match: re.Match[str]) -> str:
+            if match["escape"] or len(problems) > PROBLEMS_MAX:
+                return match[0][1:]
+            self.used.add(name := match["name"])
+            self._budget -= len(values.get(name, ""))
             if name not in values:
-                told = f"unknown variable {shown(name)}{suggestion(name, values)}"
-                problems.append(ConfigProblem(path, told, "a name in this document's vars"))
-            elif self._left < 0:
+                message = f"unknown variable {shown(name)}{suggestion(name, values)}"
+                problems.append(ConfigProblem(path, message, "a name in this document's vars"))
+            elif self._budget < 0:
                 problems.append(ConfigProblem(path, "the variables expand to more than 16 MiB"))
             else:
                 return values[name]
@@ -117,5 +122,5 @@ class FileVars:
 
         # Leave it untyped, so that its key decides whether it is a number even if it was quoted;
         # YAML requires quotes inside brackets.
-        text = UntypedText(REFERENCE.sub(replaced, value))
+        text = UntypedText(REFERENCE.sub(substitute, value))
         return str(text) if is_null(text) else text

@@ -47,9 +47,9 @@ def anchored(
         try:
             path.stat()
         except OSError as error:
-            told = f"{path}: {error.strerror}"
+            message = f"{path}: {error.strerror}"
             expected = f"a folder or file, relative to the {service.noun} file"
-            return ConfigProblem(("artifact",), told, expected, origin=places.get(("artifact",)))
+            return ConfigProblem(("artifact",), message, expected, origin=places.get(("artifact",)))
         artifact = service.artifact.model_copy(update={"path": str(path)})
         service = service.model_copy(update={"artifact": artifact})
     if isinstance(each := getattr(service, "each", None), str):
@@ -75,12 +75,12 @@ def _with_contents(
                 files[name] = source_of(file.read(CONTENT_BYTES_MAX + 1))
             files[name] |= {"at": source["at"]} if "at" in source else {}
         except OSError as error:
-            told = f"{path}: {error.strerror}"
+            message = f"{path}: {error.strerror}"
             expected = f"a file, relative to the {service.noun} file"
-            return ConfigProblem(key, told, expected, origin=places.get(key))
+            return ConfigProblem(key, message, expected, origin=places.get(key))
         if content_bytes(files) > CONTENT_BYTES_MAX:
-            told = f"with {path} the files are too large"
-            return ConfigProblem(key, told, TOO_LARGE, origin=places.get(key))
+            message = f"with {path} the files are too large"
+            return ConfigProblem(key, message, TOO_LARGE, origin=places.get(key))
     return service if files == service.files else service.model_copy(update={"files": files})
 
 

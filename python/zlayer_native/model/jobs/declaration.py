@@ -39,7 +39,7 @@ _GANG_VARIABLES = (
 )
 
 
-def _inputs(value: object) -> object:
+def _parse_inputs(value: object) -> object:
     match os.fspath(value) if isinstance(value, os.PathLike) else value:
         case None:
             return None
@@ -48,7 +48,7 @@ def _inputs(value: object) -> object:
         case {"sha256": str(sha256), "size": size, **more} if SHA256.fullmatch(sha256) and not more:
             if re.fullmatch("[0-9]{1,9}", str(size)):
                 return {"sha256": str(sha256), "size": int(size)}
-        case [*items] if all(isinstance(one, str | int | float | os.PathLike) for one in items):
+        case [*items] if all(isinstance(item, str | int | float | os.PathLike) for item in items):
             lines = tuple(map(str, items))
             if not all(line.strip() and not re.search("[\n\0]", line) for line in lines):
                 raise field_error("an input is blank or has several lines", "one line each")
@@ -152,7 +152,7 @@ class Job(Workload):
     kind: Annotated[Literal["job"], choice("job")] = "job"
     count: Annotated[int, whole(*limits_of("count"))] = default("job.count")
     each: Annotated[
-        str | tuple[str, ...] | dict[str, str | int] | None, BeforeValidator(_inputs)
+        str | tuple[str, ...] | dict[str, str | int] | None, BeforeValidator(_parse_inputs)
     ] = None
     parallel: Annotated[int, whole(*limits_of("parallel"))] = default("job.parallel")
     retries: Annotated[int, whole(*limits_of("retries"))] = default("job.retries")
@@ -182,7 +182,7 @@ class Job(Workload):
 
     @model_validator(mode="before")
     @classmethod
-    def _is_no_service(cls, data: Any) -> Any:
+    def _reject_service(cls, data: Any) -> Any:
         """Reject a service with a single error, instead of one for each of its keys."""
         if isinstance(data, dict) and data.get("kind") in ("service", "per_node"):
             error = field_error("this is a service", "job; use `zlayerd service apply` for it")
@@ -191,14 +191,14 @@ class Job(Workload):
 
     @field_validator("place")
     @classmethod
-    def _keeps_gpus_usable(cls, place: Place) -> Place:
+    def _default_affinity(cls, place: Place) -> Place:
         if "affinity" in place.model_fields_set or place.over is not None:
             return place
         # It stays unset, and so is not sent: a server of 0.2.0 does not know `auto`.
         return Place.model_construct({*place.model_fields_set}, **dict(place, affinity="auto"))
 
     @model_validator(mode="after")
-    def _agrees_with_itself(self) -> Self:
+    def _check_consistency(self) -> Self:
         drivers = 'exec: ["program", …] or python: module:function'
         errors = [
             *self._driver_errors(("exec", "python"), drivers),
@@ -212,11 +212,11 @@ class Job(Workload):
 
     def _contradictions(self) -> Errors:
         if self.gang and self.count > _PARALLEL_MAX:
-            told = f"a gang of {self.count} tasks is too large"
-            yield ("count",), field_error(told, f"at most {_PARALLEL_MAX}", sibling="gang")
+            message = f"a gang of {self.count} tasks is too large"
+            yield ("count",), field_error(message, f"at most {_PARALLEL_MAX}", sibling="gang")
         elif self.gang and self.parallel not in (0, self.count):
-            told = f"all {self.count} tasks of a gang run at once, got {self.parallel}"
-            yield ("parallel",), field_error(told, "no such key with gang", sibling="gang")
+            message = f"all {self.count} tasks of a gang run at once, got {self.parallel}"
+            yield ("parallel",), field_error(message, "no such key with gang", sibling="gang")
         if self.gang and self.network:
             reason = "the tasks of a gang reach each other on their nodes' network"
             yield ("network",), field_error(reason, "only one of them", sibling="gang")
@@ -233,8 +233,8 @@ class Job(Workload):
         if self.stop.unready_first != "0s":
             yield ("stop", "unready_first"), field_error("a job has no endpoints", "no such key")
         if self.temporary and self.schedule is not None:
-            told = "a job with a schedule would remove itself between two runs"
-            yield ("temporary",), field_error(told, "only one of them")
+            message = "a job with a schedule would remove itself between two runs"
+            yield ("temporary",), field_error(message, "only one of them")
         if self.keep_results_for is not None and not self.temporary:
             reason = "it is for a job with temporary: true"
             yield ("keep_results_for",), field_error(reason, "keep_for in its place")

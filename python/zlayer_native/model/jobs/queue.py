@@ -17,12 +17,12 @@ def shown_command(command: str) -> str:
     return command if name == command else f"sbatch {name}"
 
 
-def amounts(of_core: Mapping[str, Any], *, keeps_zero: bool = False) -> dict[str, float]:
+def amounts(resources: Mapping[str, Any], *, keeps_zero: bool = False) -> dict[str, float]:
     """Return devices by kind, cores as `cpu` and bytes as `memory`; zeros only if `keeps_zero`."""
-    thousandths = {**of_core["devices"], "cpu": of_core["cpu_millicores"]}
-    found = {name: count and count / 1000 for name, count in thousandths.items()}
-    found["memory"] = of_core["memory_bytes"]
-    return {name: count for name, count in found.items() if count or (keeps_zero and count == 0)}
+    thousandths = {**resources["devices"], "cpu": resources["cpu_millicores"]}
+    by_name = {name: count and count / 1000 for name, count in thousandths.items()}
+    by_name["memory"] = resources["memory_bytes"]
+    return {name: count for name, count in by_name.items() if count or (keeps_zero and count == 0)}
 
 
 def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, int]]:
@@ -36,6 +36,6 @@ def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, 
 
 def joined(pages: Sequence[Any]) -> dict[str, Any]:
     """Merge pages into one response. An entry that moved between pages is listed once."""
-    entries = (one for page in pages for one in page["items"])
+    entries = (entry for page in pages for entry in page["items"])
     items = {(entry["project"], entry["name"], entry["run"]): entry for entry in entries}
     return {**pages[-1], "items": [*items.values()]}

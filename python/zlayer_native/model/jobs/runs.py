@@ -62,8 +62,8 @@ def avoided_texts(job: Mapping[str, Any]) -> list[str]:
     """Describe which nodes a job's run avoids, and why."""
     verb = "was" if has_ended(job["run"]) else "is"
     return [
-        f"node {one['node_name'] or one['node_id']} {verb} avoided: {one['text']}"
-        for one in job.get("avoided", ())
+        f"node {node['node_name'] or node['node_id']} {verb} avoided: {node['text']}"
+        for node in job.get("avoided", ())
     ]
 
 

@@ -28,32 +28,32 @@ def _fields() -> Iterator[tuple[str, str]]:
 def job_to_spec(job: Job) -> Spec:
     """Return the spec of a declared job."""
     declared = job.model_dump(mode="json")
-    own: dict[str, Any] = {}
+    job_fields: dict[str, Any] = {}
     for key, field in _fields():
-        usual = Job.model_fields[key].get_default(call_default_factory=True)
-        if field in default_of("job") or getattr(job, key) != usual:
+        default_value = Job.model_fields[key].get_default(call_default_factory=True)
+        if field in default_of("job") or getattr(job, key) != default_value:
             value = declared[key]
-            own[field] = value if field == key else value and units.milliseconds(value)
-    if schedule := own["schedule"]:
+            job_fields[field] = value if field == key else value and units.milliseconds(value)
+    if schedule := job_fields["schedule"]:
         schedule["catch_up_ms"] = units.milliseconds(schedule.pop("catch_up"))
     for name, tasks in job.needs_tasks.items():
-        own["needs_tasks"][name] = task_ranges.parsed(tasks)
+        job_fields["needs_tasks"][name] = task_ranges.parsed(tasks)
     spec = shared_spec(job, {**declared, "restart": declared["backoff"]})
-    return cast("Spec", {**spec, "job": own})
+    return cast("Spec", {**spec, "job": job_fields})
 
 
 def job_declaration_of(name: str, spec: Spec) -> dict[str, Any]:
     """Return a job in the job file's form, with every default."""
     declared = declaration_of(name, None, spec)
-    own = cast("Mapping[str, Any]", spec)["job"]
+    job_fields = cast("Mapping[str, Any]", spec)["job"]
     for key, field in _fields():
-        if field in own:
-            is_same = field == key or own[field] is None
-            declared[key] = own[field] if is_same else units.duration_text(own[field])
+        if field in job_fields:
+            is_same = field == key or job_fields[field] is None
+            declared[key] = job_fields[field] if is_same else units.duration_text(job_fields[field])
     if schedule := declared["schedule"]:
         declared["schedule"] = schedule = dict(schedule)
         schedule["catch_up"] = units.duration_text(schedule.pop("catch_up_ms"))
-    if needed := own.get("needs_tasks"):
+    if needed := job_fields.get("needs_tasks"):
         declared["needs_tasks"] = {job: task_ranges.written(needed[job]) for job in needed}
     declared["backoff"] = {
         key: declared["restart"][key] for key in ("delay", "factor", "max_delay")

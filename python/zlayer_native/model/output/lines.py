@@ -27,7 +27,7 @@ _BUFFER_BYTES = 1024
 
 #: Maximum characters of an unterminated line; a longer one is split. This bounds the memory for
 #: following a program that never writes a newline.
-_BEGUN_MAX = 64 * 1024
+_PARTIAL_LINE_MAX = 64 * 1024
 
 
 class Missing(TypedDict):
@@ -100,7 +100,7 @@ class OutputLines:
     def __init__(self) -> None:
         #: Unterminated lines, by replica and stream.
         self._begun: dict[int | str, dict[str, Piece]] = {}
-        self._told: set[tuple[str, str, str]] = set()
+        self._reported: set[tuple[str, str, str]] = set()
         #: Since when each such line has had text that was not yielded; then, when the last part
         #: arrived.
         self._since: dict[tuple[int | str, str], float] = {}
@@ -122,11 +122,11 @@ class OutputLines:
         failing = dict.fromkeys(
             (error["replica"], error["node_name"], error["text"]) for error in errors
         )
-        told = self._told
-        self._told = set(failing)
-        for what in failing:
-            if what not in told:
-                replica_name, node_name, text = what
+        reported = self._reported
+        self._reported = set(failing)
+        for failure in failing:
+            if failure not in reported:
+                replica_name, node_name, text = failure
                 yield Piece(
                     replica=replica_name, node_name=node_name, text=text, at_ms=0, stream=MISSING
                 )
@@ -136,9 +136,9 @@ class OutputLines:
             if stream == MISSING or (stream == "guard" and text.startswith(ENDED)):
                 # A line does not continue after a gap, or after its process has exited.
                 yield from self.end_replica(replica)
-            begun = self._begun.setdefault(replica, {})
-            yield from _join(begun, _without_bytes(piece))
-            if stream not in begun or _fills_buffer(text):
+            partial = self._begun.setdefault(replica, {})
+            yield from _join(partial, _without_bytes(piece))
+            if stream not in partial or _fills_buffer(text):
                 self._since.pop((replica, stream), None)
             elif "\n" in text or (replica, stream) not in self._since:
                 self._since[replica, stream] = self._now
@@ -158,7 +158,7 @@ class OutputLines:
 
     def end(self) -> Iterator[Piece]:
         """Yield all unterminated lines."""
-        rest = [piece for begun in self._begun.values() for piece in begun.values()]
+        rest = [piece for partial in self._begun.values() for piece in partial.values()]
         self._begun.clear()
         yield from sorted(rest, key=lambda piece: piece["at_ms"])
 
@@ -187,28 +187,28 @@ def lines_of(block: Piece) -> Iterator[Piece]:
         yield {**block, "text": text}
 
 
-def _join(begun_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
+def _join(partial_by_stream: dict[str, Piece], piece: Piece) -> Iterator[Piece]:
     text = piece["text"]
-    begun = begun_by_stream.pop(piece["stream"], None)
-    if begun is not None and begun.get("task") != piece.get("task"):
-        yield begun  # A lane's next task does not continue the previous task's line.
-        begun = None
-    if begun is not None and "\n" in text:
+    partial = partial_by_stream.pop(piece["stream"], None)
+    if partial is not None and partial.get("task") != piece.get("task"):
+        yield partial  # A lane's next task does not continue the previous task's line.
+        partial = None
+    if partial is not None and "\n" in text:
         first, _, text = text.partition("\n")
-        yield _longer(begun, {**piece, "text": first})
-        begun = None
-    whole, line_end, rest = text.rpartition("\n")
+        yield _appended(partial, {**piece, "text": first})
+        partial = None
+    complete, line_end, rest = text.rpartition("\n")
     if line_end:
-        yield {**piece, "text": whole}
-    last = _longer(begun, {**piece, "text": rest})
-    if len(last["text"]) > _BEGUN_MAX:
+        yield {**piece, "text": complete}
+    last = _appended(partial, {**piece, "text": rest})
+    if len(last["text"]) > _PARTIAL_LINE_MAX:
         yield last
     elif last["text"]:
-        begun_by_stream[piece["stream"]] = last
+        partial_by_stream[piece["stream"]] = last
 
 
-def _longer(begun: Piece | None, piece: Piece) -> Piece:
+def _appended(partial: Piece | None, piece: Piece) -> Piece:
     """Append a piece to an unterminated line, which keeps its original timestamp."""
-    if begun is None or not begun["text"]:
+    if partial is None or not partial["text"]:
         return piece
-    return {**begun, "text": begun["text"] + piece["text"]}
+    return {**partial, "text": partial["text"] + piece["text"]}

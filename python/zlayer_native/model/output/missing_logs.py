@@ -11,24 +11,24 @@ KEEP_DEFAULT_MS = 86_400_000
 #: A worker's error for a lane whose log it has deleted.
 DELETED = "the log was deleted"
 
-OF_REPLICA = (
+REPLICA_REASON = (
     "its log has expired (logs.keep_stopped) or was deleted to free space, or it never started"
 )
 
 
-def code_of(answer: Mapping[str, Any]) -> str:
+def code_of(response: Mapping[str, Any]) -> str:
     """Return the kind of a worker's error: `unknown`, `deleted`, or "" for any other."""
-    return answer.get("error_code") or _of_released_text(answer["error"])
+    return response.get("error_code") or _code_from_old_text(response["error"])
 
 
-def _of_released_text(error: str) -> str:
+def _code_from_old_text(error: str) -> str:
     """Recognise the error of a worker of 0.2.0, or one that a server of 0.2.0 has passed on."""
     if "no log of " in error:
         return "unknown"
     return "deleted" if error == "the log was deleted" else ""
 
 
-def of_lane(age_ms: float, keep_ms: int) -> str:
+def lane_reason(age_ms: float, keep_ms: int) -> str:
     """Explain why a lane's log is gone, given its run's age and its `logs.keep_stopped`."""
     # Imported late: workers don't need it.
     from zlayer_native.model.scalars.units import duration_text

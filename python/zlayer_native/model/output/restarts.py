@@ -16,12 +16,12 @@ _NOT_STARTED = ENDED + '{"reason":"spawn"'
 _UNRECORDED_MAX = 257
 #: Maximum restarts that are reported individually.
 _NOTES_MAX = 10
-_AGAIN = "the task was started again"
+_RESTART_NOTE = "the task was started again"
 
 
 def is_restart_note(block: Piece) -> bool:
     """Whether a block is a line that `Restarts` has added."""
-    return block["stream"] == "guard" and block["text"].startswith(_AGAIN)
+    return block["stream"] == "guard" and block["text"].startswith(_RESTART_NOTE)
 
 
 class Restarts:
@@ -34,7 +34,7 @@ class Restarts:
         #: The last piece of each task whose attempt did not succeed.
         self._unfinished: dict[int, Piece] = {}
         #: Tasks that may have been running when their guard died.
-        self._cut_off: set[int] = set()
+        self._interrupted: set[int] = set()
         self._notes = 0
 
     def mark(self, pieces: Iterable[Piece]) -> Iterator[Piece]:
@@ -42,18 +42,18 @@ class Restarts:
         for piece in pieces:
             task = piece.get("task")
             fence = piece.get("fence", 0)
-            is_guards = _is_note(piece)
-            has_ended = is_guards and piece["text"].startswith(ENDED)
+            is_from_guard = _is_note(piece)
+            has_ended = is_from_guard and piece["text"].startswith(ENDED)
             has_ended = has_ended and not piece["text"].startswith(_NOT_STARTED)
-            if task is not None and (has_ended or not is_guards):
-                has_moved = self._note_lane(task, fence) or task in self._cut_off
-                self._cut_off.discard(task)
+            if task is not None and (has_ended or not is_from_guard):
+                has_moved = self._record_lane(task, fence) or task in self._interrupted
+                self._interrupted.discard(task)
                 if self._unfinished.pop(task, None) or has_moved:
                     yield from self._note(piece, f" on {piece['node_name']}")
                 if has_ended:
                     self._unfinished[task] = piece
-            elif is_guards and piece["text"].startswith(_READY) and fence in self._tasks:
-                self._cut_off.add(self._tasks[fence][-1])
+            elif is_from_guard and piece["text"].startswith(_READY) and fence in self._tasks:
+                self._interrupted.add(self._tasks[fence][-1])
             yield piece
 
     def at_success(self) -> Iterator[Piece]:
@@ -62,7 +62,7 @@ class Restarts:
             yield from self._note(piece, "")
         self._unfinished.clear()
 
-    def _note_lane(self, task: int, fence: int) -> bool:
+    def _record_lane(self, task: int, fence: int) -> bool:
         """Record that a lane ran a task; return whether another lane ran it before."""
         fences = self._fences.setdefault(task, set())
         if fence in fences:
@@ -80,7 +80,7 @@ class Restarts:
         self._notes += 1
         if self._notes <= _NOTES_MAX:
             more = "; further restarts are not reported" if self._notes == _NOTES_MAX else ""
-            text = f"{_AGAIN}{where}, so its output may be repeated{more}\n"
+            text = f"{_RESTART_NOTE}{where}, so its output may be repeated{more}\n"
             yield {**piece, "stream": "guard", "text": text}
 
 

@@ -88,8 +88,8 @@ class OutputReader:
             if (end := self._ends.get(replica["fence"], replica["end"])) is not None
         }
         behind = [replica for replica in replicas if self._is_behind(replica)]
-        self.is_at_end = all(one["failed"] for one in behind)
-        self._has_failed = any(one["failed"] for one in behind)
+        self.is_at_end = all(replica["failed"] for replica in behind)
+        self._has_failed = any(replica["failed"] for replica in behind)
         self._has_gap |= any(replica["gap"] for replica in replicas)
         for replica in replicas:
             if replica["ended"]:

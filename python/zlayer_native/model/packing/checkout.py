@@ -49,22 +49,26 @@ class Checkout:
         return self._index_of(folder.rpartition("/")[0]) if "/" in folder else {}
 
     def _read_index(self, top: str) -> dict[str, Tracked]:
-        settings = dict(one.partition("\n")[::2] for one in git_lines(top, "config", "-z", "-l"))
+        settings = dict(
+            setting.partition("\n")[::2] for setting in git_lines(top, "config", "-z", "-l")
+        )
         autocrlf = settings.get("core.autocrlf", "false")
         index: dict[str, Tracked] = {}
         part = self._root[len(top) :] or "."
         for line in git_lines(top, "ls-files", "-z", "--stage", "--eol", "--", part):
             stage, line_ends, name = line.split("\t", 2)
-            in_index, here, *attributes = line_ends.replace("attr/", "").split()
+            in_index, in_work_tree, *attributes = line_ends.replace("attr/", "").split()
             is_text = bool(attributes) or is_true(autocrlf) or autocrlf == "input"
             converts = is_text and not {"-text", "eol=crlf"}.intersection(attributes)
             index[top + name] = Tracked(
                 is_executable=stage.startswith("100755"),
                 is_link=stage.startswith("120000"),
-                was_converted=converts and in_index == "i/lf" and here in ("w/crlf", "w/mixed"),
+                was_converted=converts
+                and in_index == "i/lf"
+                and in_work_tree in ("w/crlf", "w/mixed"),
             )
         if is_true(settings.get("core.ignorecase", "false")):
-            return {path.lower(): one for path, one in index.items()} | index
+            return {path.lower(): tracked for path, tracked in index.items()} | index
         return index
 
 

@@ -51,8 +51,8 @@ class Patterns:
 
     def verdict(self, path: str) -> bool | None:
         """Return whether the last line that matches leaves a path out; None if no line matches."""
-        found = self._all.fullmatch(self._subject(path))
-        return None if found is None else self._lines[(found.lastindex or 0) - 1][0] != "!"
+        match = self._all.fullmatch(self._subject(path))
+        return None if match is None else self._lines[(match.lastindex or 0) - 1][0] != "!"
 
     def has_line_against(self, path: str) -> bool:
         """Whether any line excludes a path, even if a later one includes it again."""
@@ -110,28 +110,28 @@ def _parse(line: str) -> tuple[list[str], bool]:
         bare += " "
     path = bare.removesuffix("/")
     parts: list[list[str]] = [[]] if "/" in path else [["**"], []]
-    for token in (found[0] for found in _TOKEN.finditer(path.removeprefix("/"))):
+    for token in (match[0] for match in _TOKEN.finditer(path.removeprefix("/"))):
         if token in ("[", "\\"):  # An unterminated class or escape.
             return [_NEVER], False
         if token in ("/", "\\/"):
             parts.append([])
         else:
             parts[-1].append(token)
-    found = [
+    expressions = [
         _ANY_FOLDERS
         if len(part) == 1 and part[0].startswith("**")
         else _joined([*map(_character, part)], "[^/]*")
         for part in parts
     ]
-    if found[-1] == _ANY_FOLDERS:
-        found.append("[^/]*")
-    return found, path != bare
+    if expressions[-1] == _ANY_FOLDERS:
+        expressions.append("[^/]*")
+    return expressions, path != bare
 
 
 def _joined(steps: Sequence[str | None], wildcard: str) -> str:
     """Join expressions, where None is the wildcard. All wildcards but the last are lazy."""
     first, *others = "".join("\n" if step is None else step for step in steps).split("\n")
-    middle = "".join(f"(?>{wildcard}?{one})" for one in others[:-1])
+    middle = "".join(f"(?>{wildcard}?{segment})" for segment in others[:-1])
     return first + middle + (wildcard + others[-1] if others else "")
 
 
@@ -190,7 +190,7 @@ def _from_utf16(file: Path, written: bytes) -> bytes:
         with contextlib.suppress(UnicodeError):
             return written.decode("utf-16").replace("\0", "").encode()
     narrow = re.sub(rb"\0|\xff\xfe|\xfe\xff", b"", written)
-    if odd := re.search(rb"(?m)^(?!#).*[^\t\n\r -~]", narrow):
-        number = narrow.count(b"\n", 0, odd.start()) + 1
+    if non_ascii := re.search(rb"(?m)^(?!#).*[^\t\n\r -~]", narrow):
+        number = narrow.count(b"\n", 0, non_ascii.start()) + 1
         raise ConfigError(f"{file}:{number}: its encoding can't be told; save the file as UTF-8")
     return narrow

@@ -38,7 +38,7 @@ _ENTRIES_OF_WORKERS = 200_000
 _CHUNK_BYTES = 1 << 20
 #: Modification time of every entry: 1980-01-02. Older ones break tools that build zip files.
 _MTIME = 315_619_200
-_WAY_OUT = "list it in .zlayerignore"
+_IGNORE_ADVICE = "list it in .zlayerignore"
 _END = bytes(2 * tarfile.BLOCKSIZE)
 #: Maximum paths that a message names.
 _NAMED_MAX = 5
@@ -76,18 +76,18 @@ class _Suspects(NamedTuple):
     def warnings(self) -> Iterator[str]:
         if self.credentials:
             yield (
-                f"the artifact has what looks like credentials: {_some(self.credentials)};"
+                f"the artifact has what looks like credentials: {_abbreviated(self.credentials)};"
                 " artifacts are stored unencrypted, so list these files in .zlayerignore and use"
                 " `zlayerd secret put NAME`"
             )
         if self.scripts_with_crlf:
             yield (
-                f"scripts with CRLF line ends fail on Linux: {_some(self.scripts_with_crlf)}; save"
-                " them with LF"
+                "scripts with CRLF line ends fail on Linux:"
+                f" {_abbreviated(self.scripts_with_crlf)}; save them with LF"
             )
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviated(names: Sequence[str]) -> str:
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join(names[:_NAMED_MAX]) + more
 
@@ -104,11 +104,13 @@ class Contents:
         """Name the largest files and folders; `show` formats their sizes."""
         sizes: collections.Counter[str] = collections.Counter()
         for entry in self.entries:
-            sizes[_top_of(entry.name)] += entry.size
+            sizes[_top_level_name(entry.name)] += entry.size
         named: list[str] = []
         for top, size in sizes.most_common(_NAMED_MAX):
             names = [
-                entry.name for entry in self.entries if entry.size and _top_of(entry.name) == top
+                entry.name
+                for entry in self.entries
+                if entry.size and _top_level_name(entry.name) == top
             ]
             # Name the deepest common path: data/raw/ if data/ contains nothing else.
             shared = posixpath.commonpath(names) if names else top.removesuffix("/")
@@ -143,7 +145,7 @@ def pack(
         ConfigError: a file can't be read or packed, or changes meanwhile. `chunks` raises it, too.
     """
     warnings: dict[str, None] = {}
-    with _readable(source):
+    with _read_errors(source):
         if source.is_dir():
             root = source.resolve()
             name = FOLDER_NAME
@@ -178,22 +180,22 @@ def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
     entries: dict[str, Entry] = {}
     start = len(as_in_git(root).rstrip("/")) + 1
     checkout = None if _HAS_MODES else Checkout(as_in_git(root), warn)
-    for one in select(root, warn):
-        name = as_in_git(one.path)[start:]
-        found = one.stat(follow_symlinks=False)
-        if stat.S_ISDIR(found.st_mode):
+    for selected in select(root, warn):
+        name = as_in_git(selected.path)[start:]
+        status = selected.stat(follow_symlinks=False)
+        if stat.S_ISDIR(status.st_mode):
             entries[name] = Entry(name, tarfile.DIRTYPE, 0o755)
-        elif stat.S_ISLNK(found.st_mode):
+        elif stat.S_ISLNK(status.st_mode):
             entries[name] = Entry(name, tarfile.SYMTYPE, 0o777, target=_target(root, name))
-        elif stat.S_ISREG(found.st_mode) and checkout is not None:
+        elif stat.S_ISREG(status.st_mode) and checkout is not None:
             entries[name] = _as_on_linux(root, name, checkout)
-        elif stat.S_ISREG(found.st_mode):
-            mode = 0o755 if found.st_mode & stat.S_IXUSR else 0o644
-            entries[name] = Entry(name, tarfile.REGTYPE, mode, found.st_size)
+        elif stat.S_ISREG(status.st_mode):
+            mode = 0o755 if status.st_mode & stat.S_IXUSR else 0o644
+            entries[name] = Entry(name, tarfile.REGTYPE, mode, status.st_size)
         while (name := name.rpartition("/")[0]) and name not in entries:
             entries[name] = Entry(name, tarfile.DIRTYPE, 0o755)
         if len(entries) > ENTRIES_MAX:
-            ((top, count),) = collections.Counter(map(_top_of, entries)).most_common(1)
+            ((top, count),) = collections.Counter(map(_top_level_name, entries)).most_common(1)
             raise ConfigError(
                 f"{root} has more than {ENTRIES_MAX} files, at least {count} of them in {top};"
                 " list some in .zlayerignore"
@@ -208,22 +210,22 @@ def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
     return [entries[name] for name in sorted(entries, key=os.fsencode)]
 
 
-def _top_of(name: str) -> str:
+def _top_level_name(name: str) -> str:
     return "".join(name.partition("/")[:2])
 
 
 def _as_on_linux(root: Path, name: str, checkout: Checkout) -> Entry:
     """Return the entry that a plain file on Windows would have on Linux."""
     path = root / name
-    found = path.stat()  # The size in a folder's listing may be out of date there.
+    status = path.stat()  # The size in a folder's listing may be out of date there.
     if (tracked := checkout.tracked(as_in_git(path))) is None:
-        mode = stat.S_IMODE(linux_mode(str(path), found.st_mode))
-        return Entry(name, tarfile.REGTYPE, mode, found.st_size)
+        mode = stat.S_IMODE(linux_mode(str(path), status.st_mode))
+        return Entry(name, tarfile.REGTYPE, mode, status.st_size)
     if tracked.is_link:
         text = path.read_bytes().decode(errors="surrogateescape")
         return Entry(name, tarfile.SYMTYPE, 0o777, target=_target(root, name, text))
     mode = 0o755 if tracked.is_executable else 0o644
-    size = found.st_size
+    size = status.st_size
     if tracked.was_converted:
         size = sum(map(len, with_line_feeds(_chunks(str(path)))))
     return Entry(name, tarfile.REGTYPE, mode, size, has_crlf=tracked.was_converted)
@@ -239,7 +241,7 @@ def _target(root: Path, name: str, text: str = "") -> str:
     if not is_inside or not Path(os.path.realpath(link)).is_relative_to(root):
         raise ConfigError(
             f"{link} is a link to {target}, which is absolute or leads outside the folder;"
-            f" replace it with a copy or a relative link, or {_WAY_OUT}"
+            f" replace it with a copy or a relative link, or {_IGNORE_ADVICE}"
         )
     return target
 
@@ -277,31 +279,33 @@ def _archive(
 
 def _content(path: str, entry: Entry, suspects: _Suspects | None = None) -> Iterator[bytes]:
     """Yield the bytes of a file's entry, and let `suspects` review the first of them."""
-    left = entry.size
-    with _readable(path), contextlib.closing(_chunks(path, left)) as chunks:
+    remaining = entry.size
+    with _read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
         for chunk in with_line_feeds(chunks) if entry.has_crlf else chunks:
             if suspects is not None:
                 suspects.review(entry, chunk)
                 suspects = None
-            if (left := left - len(chunk)) < 0:
+            if (remaining := remaining - len(chunk)) < 0:
                 break
             if chunk:
                 yield chunk
-    if left:
-        raise ConfigError(f"{path}: changed while it was being read; try again, or {_WAY_OUT}")
+    if remaining:
+        raise ConfigError(
+            f"{path}: changed while it was being read; try again, or {_IGNORE_ADVICE}"
+        )
 
 
 def _chunks(path: str, size: int = _CHUNK_BYTES) -> Generator[bytes]:
     """Yield a file in chunks; an empty file has one. `size` saves large buffers for small files."""
     with open(path, "rb") as file:  # noqa: PTH123 - a Path takes as long as the read
-        most = min(size + 1, _CHUNK_BYTES)
-        yield file.read(most)
-        while chunk := file.read(most):
+        chunk_size = min(size + 1, _CHUNK_BYTES)
+        yield file.read(chunk_size)
+        while chunk := file.read(chunk_size):
             yield chunk
 
 
 @contextlib.contextmanager
-def _readable(path: Path | str) -> Iterator[None]:
+def _read_errors(path: Path | str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

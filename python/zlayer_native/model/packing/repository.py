@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 #: Seconds for git to read its index or settings, and to apply the ignore files.
-_ANSWER_SECS, _MATCHING_SECS = 60, 5
+_GIT_SECS, _MATCHING_SECS = 60, 5
 #: A repository's own settings can name programs: a monitor, hooks, and those that fetch objects.
 _NO_PROGRAMS = ("--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
 _NO_FETCH = {"GIT_ALLOW_PROTOCOL": "", "GIT_NO_LAZY_FETCH": "1"}
@@ -51,7 +51,7 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
     only = ("--", part[len(top) :] or ".")
     try:
         settings = dict(
-            one.partition("\n")[::2] for one in git_lines(top, "config", "-z", "--list")
+            setting.partition("\n")[::2] for setting in git_lines(top, "config", "-z", "--list")
         )
         for line in git_lines(top, "ls-files", "-z", "-t", "--stage", *only):
             facts, _, name = line.partition("\t")
@@ -66,11 +66,11 @@ def read_repository(top: str, part: str, warn: Callable[[str], None]) -> Reposit
     except subprocess.TimeoutExpired as error:
         warn(_without_git(top, f"no answer within {error.timeout:.0f} s", bool(tracked)))
     except subprocess.CalledProcessError as error:
-        said = (
+        message = (
             " ".join(error.stderr.decode(errors="replace").split())
             or f"exit code {error.returncode}"
         )
-        warn(_without_git(top, said[:400], bool(tracked)))
+        warn(_without_git(top, message[:400], bool(tracked)))
     except OSError as error:
         warn(_without_git(top, f"it can't be run: {error.strerror}", bool(tracked)))
     ignores_case = is_true(settings.get("core.ignorecase", "no"))
@@ -88,10 +88,12 @@ def commit_of(folder: Path) -> str:
         )
         # Comparing files would run the repository's filters.
         keys = git_lines(top, "config", "-z", "--list", "--name-only")
-        off = [word for key in keys if key.startswith("filter.") for word in ("-c", f"{key}=")]
-        if all(word.count("=") <= 1 for word in off):
-            how = ("-z", "--porcelain=v2", "--branch", "--ignore-submodules=dirty")
-            lines = git_lines(top, *off, "--no-optional-locks", "status", *how)
+        disable_filters = [
+            word for key in keys if key.startswith("filter.") for word in ("-c", f"{key}=")
+        ]
+        if all(word.count("=") <= 1 for word in disable_filters):
+            options = ("-z", "--porcelain=v2", "--branch", "--ignore-submodules=dirty")
+            lines = git_lines(top, *disable_filters, "--no-optional-locks", "status", *options)
             commit = next(line.split()[-1] for line in lines if line.startswith("# branch.oid "))
             is_dirty = not all(line.startswith("# ") for line in lines)
             if commit != "(initial)":
@@ -109,7 +111,7 @@ def _without_git(top: str, reason: str, knows_tracked: bool) -> str:
     return f"git did not list {top} ({reason}); its ignore files are applied without it{loss}"
 
 
-def git_lines(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str]:
+def git_lines(top: str, *arguments: str, secs: float = _GIT_SECS) -> list[str]:
     """Run git in a work tree, and return the parts of its output that end with NUL."""
     # In a hook, GIT_DIR and GIT_INDEX_FILE are those of the repository that runs the hook.
     variables = {
@@ -117,7 +119,7 @@ def git_lines(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str
         for name, value in os.environ.items()
         if not name.startswith("GIT_") or name.startswith("GIT_CONFIG_")
     }
-    done = subprocess.run(  # noqa: S603 - paths come after `--`, or are absolute
+    result = subprocess.run(  # noqa: S603 - paths come after `--`, or are absolute
         ["git", *_NO_PROGRAMS, "-C", top, "--work-tree=.", "--literal-pathspecs", *arguments],  # noqa: S607
         env=variables | _NO_FETCH | {"GIT_CEILING_DIRECTORIES": str(Path(top).parent)},
         stdin=subprocess.DEVNULL,
@@ -125,9 +127,9 @@ def git_lines(top: str, *arguments: str, secs: float = _ANSWER_SECS) -> list[str
         timeout=secs,
         check=True,
     )
-    return composed(done.stdout.decode(sys.getfilesystemencoding(), "surrogateescape")).split("\0")[
-        :-1
-    ]
+    return composed(result.stdout.decode(sys.getfilesystemencoding(), "surrogateescape")).split(
+        "\0"
+    )[:-1]
 
 
 def composed(text: str) -> str:
@@ -141,22 +143,22 @@ def as_in_git(path: str | Path) -> str:
 
 
 def _with_folders(top: str, names: list[str]) -> set[str]:
-    found: set[str] = set()
+    paths: set[str] = set()
     for name in names:
-        while name and top + name not in found:
-            found.add(top + name)
+        while name and top + name not in paths:
+            paths.add(top + name)
             name = name[: name.rfind("/", 0, -1) + 1]
-    return found
+    return paths
 
 
 def _ignore_files(top: str, settings: dict[str, str]) -> tuple[Path, ...]:
     """Return the user's ignore file and the repository's. They are needed without git, too."""
-    usual = f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/git/ignore"
-    of_user = os.path.expanduser(settings.get("core.excludesfile", usual))  # noqa: PTH111 - never raises
+    default_file = f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/git/ignore"
+    user_file = os.path.expanduser(settings.get("core.excludesfile", default_file))  # noqa: PTH111 - never raises
     folder = Path(top, ".git")
     # A submodule or linked work tree names its folder, which may name one that it shares.
     for pointer in ("", "commondir"):
         with contextlib.suppress(OSError), (folder / pointer).open("rb") as file:
             named = os.fsdecode(file.readline(4200)).removeprefix("gitdir: ").rstrip("\r\n")
             folder = (folder / pointer).parent / named.replace("\0", "")
-    return Path(top, of_user), folder / "info/exclude"
+    return Path(top, user_file), folder / "info/exclude"

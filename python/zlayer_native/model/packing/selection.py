@@ -27,7 +27,7 @@ class _Rules:
     """The ignore rules for one folder's entries. Later patterns override earlier ones."""
 
     repository: Repository = field(default_factory=Repository)
-    of_git: tuple[Patterns, ...] = ()
+    git_patterns: tuple[Patterns, ...] = ()
     own: tuple[Patterns, ...] = ()
     #: git ignores this folder.
     is_ignored: bool = False
@@ -42,7 +42,7 @@ class _Rules:
         # git's list does not distinguish an empty folder from an ignored one.
         if untracked is not None and (path in untracked or not path.endswith("/")):
             return path not in untracked
-        return bool(_verdict(self.of_git, path))
+        return bool(_verdict(self.git_patterns, path))
 
     def below(self, folder: str, *, is_named: bool) -> _Rules:
         """Return the rules for a subfolder, which a `!` line may name."""
@@ -64,26 +64,26 @@ def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[st
         OSError: a folder can't be read.
     """
     root = _as_folder(folder)
-    waiting = [(root, _above(folder, warn))]
+    waiting = [(root, _inherited_rules(folder, warn))]
     while waiting:
-        here, rules = waiting.pop()
-        with os.scandir(here) as found:
-            entries = list(found)
-        rules = _entering(rules, here, root, {entry.name for entry in entries}, warn)
+        current, rules = waiting.pop()
+        with os.scandir(current) as scan:
+            entries = list(scan)
+        rules = _entering(rules, current, root, {entry.name for entry in entries}, warn)
         for entry in entries:
             is_folder = entry.is_dir(follow_symlinks=False)
             path = as_in_git(entry.path) + ("/" if is_folder else "")
-            is_out = _verdict(rules.own, path)
-            if is_out or (is_out is None and path.endswith(_LOCAL)):
+            is_excluded = _verdict(rules.own, path)
+            if is_excluded or (is_excluded is None and path.endswith(_LOCAL)):
                 continue
-            is_named = is_out is False
+            is_named = is_excluded is False
             is_tracked = rules.repository.tracks(path)
             is_kept = is_named or is_tracked or rules.is_added or not rules.git_ignores(path)
             if not is_kept and not (is_folder and any(p.names_below(path) for p in rules.own)):
                 continue
-            if what := _never_sent(entry):
+            if kind := _forbidden_kind(entry):
                 if is_named or is_tracked:
-                    warn(f"{entry.path} is not sent: it is {what}")
+                    warn(f"{entry.path} is not sent: it is {kind}")
                 continue
             if path == root + _MARKERS[0]:
                 raise ConfigError(
@@ -96,7 +96,7 @@ def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[st
                 waiting.append((path, rules.below(path, is_named=is_named)))
 
 
-def _never_sent(entry: os.DirEntry[str]) -> str | None:
+def _forbidden_kind(entry: os.DirEntry[str]) -> str | None:
     if entry.name in _METADATA:
         return "the metadata of version control"
     may_be_folder = entry.is_symlink() or entry.is_dir()
@@ -105,24 +105,30 @@ def _never_sent(entry: os.DirEntry[str]) -> str | None:
     return None
 
 
-def _above(folder: Path, warn: Callable[[str], None]) -> _Rules:
+def _inherited_rules(folder: Path, warn: Callable[[str], None]) -> _Rules:
     """Return the rules from the folders above, up to the top of the repository."""
-    line = [*map(_as_folder, (folder, *folder.parents))]
-    depth = next((depth for depth, one in enumerate(line) if os.path.lexists(f"{one}.git")), 0)
+    ancestors = [*map(_as_folder, (folder, *folder.parents))]
+    depth = next(
+        (depth for depth, ancestor in enumerate(ancestors) if os.path.lexists(f"{ancestor}.git")), 0
+    )
     rules = _Rules()
-    is_out = False
-    for at in range(depth, 0, -1):
+    is_excluded = False
+    for level in range(depth, 0, -1):
         names = {".gitignore", ".zlayerignore"}
-        if at == depth:
+        if level == depth:
             names.add(".git")
-        rules = _entering(rules, line[at], line[0], names, warn)
-        verdict = _verdict(rules.own, line[at - 1])
-        rules = rules.below(line[at - 1], is_named=verdict is False)
-        is_out |= bool(verdict)
+        rules = _entering(rules, ancestors[level], ancestors[0], names, warn)
+        verdict = _verdict(rules.own, ancestors[level - 1])
+        rules = rules.below(ancestors[level - 1], is_named=verdict is False)
+        is_excluded |= bool(verdict)
     # A user who names an excluded folder, such as ./dist, wants its contents.
-    if is_out or (rules.is_ignored and not rules.is_added):
+    if is_excluded or (rules.is_ignored and not rules.is_added):
         rules = replace(rules, own=())
-    return replace(rules.by_patterns(), of_git=(), is_ignored=False) if rules.is_ignored else rules
+    return (
+        replace(rules.by_patterns(), git_patterns=(), is_ignored=False)
+        if rules.is_ignored
+        else rules
+    )
 
 
 def _entering(
@@ -145,12 +151,12 @@ def _entering(
         repository = read_repository(folder, max(folder, root, key=len), warn)
         # If git doesn't consider it a repository, the outer repository's patterns still apply.
         is_real = repository.untracked is not None or _looks_real(Path(folder, ".git"))
-        rules = _Rules(repository, () if is_real else rules.of_git, rules.own)
+        rules = _Rules(repository, () if is_real else rules.git_patterns, rules.own)
         files = [*repository.ignore_files, *files]
     for file in files:
         content, is_read_by_git = read_ignore_file(file, warn)
         patterns = Patterns(folder, content, ignores_case=rules.repository.ignores_case)
-        rules = replace(rules, of_git=(*rules.of_git, patterns))
+        rules = replace(rules, git_patterns=(*rules.git_patterns, patterns))
         rules = rules if is_read_by_git else rules.by_patterns()
     return rules
 

@@ -68,16 +68,16 @@ def read_file(path: pathlib.Path | str) -> Source:
         _reader(_format(path, text))(text, builder)
     except SyntaxProblem as problem:
         origin = Origin("file", name, problem.line)
-        told = ConfigProblem((), problem.text, problem.remedy(text), origin=origin)
-        return Source(problems=[*builder.problems, told], broken=True)
+        config_problem = ConfigProblem((), problem.text, problem.remedy(text), origin=origin)
+        return Source(problems=[*builder.problems, config_problem], broken=True)
     root = builder.value
     if root is None or is_null(root):  # An empty file, or one of comments.
         return Source(problems=builder.problems)
     if not isinstance(root, dict):
-        told = ConfigProblem(
+        config_problem = ConfigProblem(
             (), f"got {shown(root)}", "a block of keys", origin=builder.origins[()]
         )
-        return Source(problems=[*builder.problems, told], broken=True)
+        return Source(problems=[*builder.problems, config_problem], broken=True)
     return Source(Layer(root, builder.origins), builder.problems)
 
 

@@ -8,7 +8,7 @@ import os
 from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
 
-_PIECE_BYTES = 1 << 18
+_CHUNK_BYTES = 1 << 18
 
 
 def read_text(path: Path, bytes_max: int) -> str:
@@ -30,9 +30,9 @@ def _decoded(path: Path, contents: Iterable[bytes]) -> Generator[str, None, None
     line = 1
     for content in contents:
         if decoder is None:
-            is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-            of_bytes = codecs.getincrementaldecoder("utf-16" if is_wide else "utf-8-sig")()
-            decoder = io.IncrementalNewlineDecoder(of_bytes, translate=True)
+            is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+            byte_decoder = codecs.getincrementaldecoder("utf-16" if is_utf16 else "utf-8-sig")()
+            decoder = io.IncrementalNewlineDecoder(byte_decoder, translate=True)
         try:
             text = decoder.decode(content, final=not content)
         except UnicodeDecodeError as error:
@@ -52,7 +52,7 @@ def _contents(path: Path, bytes_max: int) -> Iterator[bytes]:
             size = os.fstat(file.fileno()).st_size  # A pipe has no size.
             read = 0
             while max(size, read) <= bytes_max:
-                read += len(content := file.read(_PIECE_BYTES))
+                read += len(content := file.read(_CHUNK_BYTES))
                 yield content
                 if not content:
                     return

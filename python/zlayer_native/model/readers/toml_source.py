@@ -50,10 +50,10 @@ def read_toml(text: str, builder: Builder) -> None:
     except tomllib.TOMLDecodeError as error:
         place = _PLACE.search(str(error))
         line = int(place["line"] or text.count("\n") + 1) if place else 0
-        said = str(error)[: place.start()] if place else str(error)
-        if looks_secret(said):
-            said = HIDDEN
-        raise SyntaxProblem(f"not TOML, {said[:1].lower()}{said[1:]}", line=line) from None
+        message = str(error)[: place.start()] if place else str(error)
+        if looks_secret(message):
+            message = HIDDEN
+        raise SyntaxProblem(f"not TOML, {message[:1].lower()}{message[1:]}", line=line) from None
     _build(data, (), scan, builder, 1)
 
 
@@ -111,9 +111,9 @@ class _Scan:
             return
 
     def _split(self, text: str) -> Iterator[tuple[str, str, int]]:
-        at = 0
-        while token := _TOKEN.match(text, at):
-            at = token.end()
+        offset = 0
+        while token := _TOKEN.match(text, offset):
+            offset = token.end()
             yield str(token.lastgroup), token[0], token[0].count("\n")
 
     def _next(self) -> None:
@@ -221,8 +221,8 @@ class _Scan:
         while self._kind == "word" or self._is("."):
             self.words[path] = self.words.get(path, "") + self._text
             if len(self._text) > NUMBER_CHARACTERS_MAX:
-                told = f"a number of {len(self._text)} characters"
-                raise SyntaxProblem(told, line=self.line, expected="a number")
+                message = f"a number of {len(self._text)} characters"
+                raise SyntaxProblem(message, line=self.line, expected="a number")
             self._next()
 
 

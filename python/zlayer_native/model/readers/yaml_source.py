@@ -53,7 +53,7 @@ def read_yaml(text: str, builder: Builder, expansion: Expansion | None = None) -
         for event in yaml.parse(text, Loader=_LOADER):
             reader.take(event)
     except yaml.MarkedYAMLError as error:
-        raise _explained(error, text) from None
+        raise _syntax_problem(error, text) from None
     except yaml.YAMLError as error:  # From PyYAML's reader: a character that YAML forbids.
         raise SyntaxProblem(" ".join(str(error).split())) from None
 
@@ -104,10 +104,10 @@ class _Reader:
                 "a list or a block can't be used as a key", line=line, expected="text"
             )
         self._refuse_tag(event, line)
-        begun = _Open({} if isinstance(event, yaml.MappingStartEvent) else [], event.anchor)
+        opened = _Open({} if isinstance(event, yaml.MappingStartEvent) else [], event.anchor)
         self._anchors.pop(event.anchor, None)
-        self._builder.open(begun.container, line)
-        self._open.append(begun)
+        self._builder.open(opened.container, line)
+        self._open.append(opened)
 
     def _end(self) -> None:
         ended = self._open.pop()
@@ -133,8 +133,8 @@ class _Reader:
         merged = block.pop(_MERGE, [])
         for source in merged if isinstance(merged, list) else [merged]:
             if not isinstance(source, dict):
-                told = f"a merge key with {shown(source)}"
-                raise SyntaxProblem(told, line=line, expected="a block, or a list of blocks")
+                message = f"a merge key with {shown(source)}"
+                raise SyntaxProblem(message, line=line, expected="a block, or a list of blocks")
             for key, value in source.items():
                 if key not in block:
                     self._copy_item(key, value, line)
@@ -170,20 +170,20 @@ class _Reader:
 
     def _refuse_tag(self, event: Any, line: int) -> None:
         if event.tag is not None:
-            told = f"the tag {shown(event.tag)}"
-            self._builder.add_problem(told, line, expected="a value without a tag")
+            message = f"the tag {shown(event.tag)}"
+            self._builder.add_problem(message, line, expected="a value without a tag")
 
 
-def _explained(error: yaml.MarkedYAMLError, text: str) -> SyntaxProblem:
+def _syntax_problem(error: yaml.MarkedYAMLError, text: str) -> SyntaxProblem:
     mark = error.problem_mark or error.context_mark
     line = mark.line + 1 if mark is not None else 0
-    said = " ".join(part for part in (error.problem, error.context) if part)
-    here = ["", *text.split("\n", line)[:line]][-1]
+    message = " ".join(part for part in (error.problem, error.context) if part)
+    source_line = ["", *text.split("\n", line)[:line]][-1]
     expected = ""
-    if "\t" in here:
+    if "\t" in source_line:
         expected = "spaces instead of tabs"
-    elif "${" in here and "expected ','" in said:
+    elif "${" in source_line and "expected ','" in message:
         expected = 'quotes around a word with ${…} inside brackets, such as ["run", "${PORT_HTTP}"]'
-    elif "scanning an alias" in said:
+    elif "scanning an alias" in message:
         expected = 'quotes around text that begins with *, such as "*/5 * * * *"'
-    return SyntaxProblem(f"not YAML, {said}", line=line, expected=expected)
+    return SyntaxProblem(f"not YAML, {message}", line=line, expected=expected)

@@ -66,7 +66,7 @@ def _problem(detail: ErrorDetails, root: type[BaseModel], data: Mapping[str, Any
     if kind == "extra_forbidden" and block is not None:
         known = tuple(block.model_fields)
         text, expected = unknown_key(
-            str(path[-1]), known, owner=_owner(block), elsewhere=_elsewhere(block)
+            str(path[-1]), known, owner=_owner(block), elsewhere=_keys_of_other_blocks(block)
         )
         return ConfigProblem(path, text, expected)
     if kind == "missing" and block is not None:
@@ -86,13 +86,13 @@ def _owner(block: type[BaseModel]) -> str:
 
 
 @functools.cache
-def _elsewhere(block: type[BaseModel]) -> dict[str, str]:
+def _keys_of_other_blocks(block: type[BaseModel]) -> dict[str, str]:
     """Return the keys that other blocks have, and where they belong."""
-    found: dict[str, str] = {}
+    homes: dict[str, str] = {}
     for model, (_, place) in registry.blocks().items():
-        found |= dict.fromkeys(model.model_fields, place)
+        homes |= dict.fromkeys(model.model_fields, place)
     modes = registry.modes().values()
     for key in {key for cls in modes for key in cls.model_fields}:
         inside = registry.is_mode(block)
-        found[key] = registry.owners(key) if inside else "the block cluster"
-    return {key: owner for key, owner in found.items() if key not in block.model_fields}
+        homes[key] = registry.owners(key) if inside else "the block cluster"
+    return {key: owner for key, owner in homes.items() if key not in block.model_fields}

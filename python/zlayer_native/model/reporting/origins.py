@@ -64,8 +64,8 @@ class Layer:
         for key in path[:-1]:
             block = block.setdefault(str(key), {})
         block[str(path[-1])] = value
-        for below in walk(value, path):
-            self.origins[below] = origin
+        for child in walk(value, path):
+            self.origins[child] = origin
 
     def over(self, under: Layer) -> Layer:
         """Merge this layer over `under`: maps merge key by key, all else is replaced."""
@@ -88,13 +88,13 @@ def _merged(
 ) -> dict[str, Any]:
     merged = dict(under)
     for key, value in over.items():
-        here = (*path, key)
-        below = merged.get(key)
-        if isinstance(value, dict) and isinstance(below, dict):
-            merged[key] = _merged(below, value, here, origins)
+        key_path = (*path, key)
+        existing = merged.get(key)
+        if isinstance(value, dict) and isinstance(existing, dict):
+            merged[key] = _merged(existing, value, key_path, origins)
         else:
-            for gone in walk(below, here):
-                origins.pop(gone, None)
+            for replaced in walk(existing, key_path):
+                origins.pop(replaced, None)
             merged[key] = value
     return merged
 

@@ -63,8 +63,8 @@ class SyntaxProblem(Exception):
 
     def remedy(self, source: str) -> str:
         """Return what was expected, or point out a non-breaking space, which is invisible."""
-        above, here = ["", "", *source.split("\n", self.line)[: self.line]][-2:]
-        if ODD_SPACE.search(here):
+        above, current = ["", "", *source.split("\n", self.line)[: self.line]][-2:]
+        if ODD_SPACE.search(current):
             return "a plain space instead of the non-breaking one"
         # In YAML, a key without a plain space after its colon is text that the next line continues.
         if ODD_SPACE.search(above) and not self.expected:
@@ -109,8 +109,8 @@ def _line(origin: Origin, key: str, text: str, expected: str) -> str:
     place = "" if origin.kind == DEFAULT.kind else str(origin)
     if place.endswith(f" {key}"):  # The flag's name already includes the key.
         key = ""
-    told = f"{text} (expected {expected})" if expected else text
-    return ": ".join(part for part in (place, key, told) if part)
+    message = f"{text} (expected {expected})" if expected else text
+    return ": ".join(part for part in (place, key, message) if part)
 
 
 def unknown_key(
@@ -128,9 +128,9 @@ def unknown_key(
         return "unknown key with a non-breaking space", "plain spaces"
     if word in elsewhere:
         return f"unknown key here, it belongs to {elsewhere[word]}", f"a key of {owner}"
-    near = nearest(word, known)
-    if near is not None:
-        return f"unknown key, did you mean {near}?", f"a key of {owner}"
+    closest = nearest(word, known)
+    if closest is not None:
+        return f"unknown key, did you mean {closest}?", f"a key of {owner}"
     return "unknown key", "one of " + ", ".join(known)
 
 
@@ -139,8 +139,8 @@ def nearest(word: str, known: Iterable[str]) -> str | None:
     if len(word) > _WORD_CHARACTERS_MAX:
         return None
     by_letters = {_letters(name): name for name in known}
-    found = difflib.get_close_matches(_letters(word), by_letters, n=1, cutoff=0.7)
-    return by_letters[found[0]] if found else None
+    matches = difflib.get_close_matches(_letters(word), by_letters, n=1, cutoff=0.7)
+    return by_letters[matches[0]] if matches else None
 
 
 def _letters(word: str) -> str:

@@ -21,7 +21,7 @@ _Model = TypeVar("_Model", bound=type[BaseModel])
 ModeKey: typing.TypeAlias = tuple[str, str]
 
 DEFAULT_MODE = "single-node"
-_ROLES_OF = "worker-tier"  # The one mode that has roles.
+_MODE_WITH_ROLES = "worker-tier"  # The one mode that has roles.
 
 #: Every mode, in the order in which messages list them.
 _ORDER: tuple[ModeKey, ...] = (
@@ -83,8 +83,13 @@ def blocks() -> dict[type[BaseModel], tuple[str, str]]:
 
 def ignored_keys(cls: type[BaseModel]) -> frozenset[str]:
     """Return the keys that a class ignores, because only other roles of its mode have them."""
-    own = [name for (name, _), value in _modes.items() if value is cls]
-    keys = {key for (name, _), value in _modes.items() if name in own for key in value.model_fields}
+    mode_names = [name for (name, _), value in _modes.items() if value is cls]
+    keys = {
+        key
+        for (name, _), value in _modes.items()
+        if name in mode_names
+        for key in value.model_fields
+    }
     return frozenset(keys - cls.model_fields.keys())
 
 
@@ -102,8 +107,8 @@ def owners(key: str, *, of_mode: type[BaseModel] | None = None) -> str:
         of_mode: only the roles of this class's mode.
     """
     wanted = {name for (name, _), value in _modes.items() if of_mode in (None, value)}
-    found = [cls for (name, _), cls in modes().items() if name in wanted]
-    return " and to ".join(mode_phrase(cls) for cls in found if key in cls.model_fields)
+    classes = [cls for (name, _), cls in modes().items() if name in wanted]
+    return " and to ".join(mode_phrase(cls) for cls in classes if key in cls.model_fields)
 
 
 def is_block(annotation: object) -> typing.TypeGuard[type[BaseModel]]:
@@ -130,7 +135,7 @@ def mode_class(data: object) -> type[BaseModel]:
     if not isinstance(data, Mapping):
         raise field_errors([((), field_error(f"got {shown(data)}", "a block with a mode"))])
     name = _word(data, "mode", MODE_NAMES, default=DEFAULT_MODE)
-    role = _word(data, "role", ROLE_NAMES) if name == _ROLES_OF else ""
+    role = _word(data, "role", ROLE_NAMES) if name == _MODE_WITH_ROLES else ""
     return _modes[name, role]
 
 
@@ -145,8 +150,8 @@ def _word(
         raise field_errors([((key,), field_error("missing", expected))])
     if isinstance(value, str) and str(value) in words:
         return str(value)
-    near = nearest(value, words) if isinstance(value, str) and not is_null(value) else None
-    hint = f", did you mean {near}?" if near else ""
+    closest = nearest(value, words) if isinstance(value, str) and not is_null(value) else None
+    hint = f", did you mean {closest}?" if closest else ""
     raise field_errors([((key,), field_error(f"got {shown(value)}{hint}", expected))])
 
 

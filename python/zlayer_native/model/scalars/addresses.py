@@ -119,10 +119,12 @@ def is_loopback(host: str) -> bool:
 
 def covers(listening: str, address: str) -> bool:
     """Whether a socket on `listening` receives connections to `address`; no name is resolved."""
-    own, own_port = split(listening)
+    bound, bound_port = split(listening)
     host, port = split(address)
-    is_same = own == host or {own, host} == {"localhost", "127.0.0.1"}
-    return own_port == port and (is_same or (is_wildcard(own) and (":" in own or ":" not in host)))
+    is_same = bound == host or {bound, host} == {"localhost", "127.0.0.1"}
+    return bound_port == port and (
+        is_same or (is_wildcard(bound) and (":" in bound or ":" not in host))
+    )
 
 
 def _ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:

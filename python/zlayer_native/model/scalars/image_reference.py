@@ -26,9 +26,9 @@ def for_podman(reference: str, digest: str | None = None) -> str:
     Raises:
         ValueError: the text is not an image reference.
     """
-    found = len(reference) <= _CHARACTERS_MAX and re.fullmatch(_REFERENCE, reference, re.ASCII)
-    if not found:
+    match = len(reference) <= _CHARACTERS_MAX and re.fullmatch(_REFERENCE, reference, re.ASCII)
+    if not match:
         raise ValueError("not the reference of an image")
-    name = f"{found['registry'] or 'docker.io'}/{found['path']}"
-    digest = found["digest"] or digest
-    return f"{name}@{digest}" if digest else f"{name}:{found['tag'] or 'latest'}"
+    name = f"{match['registry'] or 'docker.io'}/{match['path']}"
+    digest = match["digest"] or digest
+    return f"{name}@{digest}" if digest else f"{name}:{match['tag'] or 'latest'}"

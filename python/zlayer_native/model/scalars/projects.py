@@ -31,8 +31,8 @@ def qualify(project: str, name: str) -> str:
 
 def project_of(qualified: str) -> str:
     """Return the project of a qualified name."""
-    project, found, _ = qualified.partition(SEPARATOR)
-    return project if found else DEFAULT
+    project, separator, _ = qualified.partition(SEPARATOR)
+    return project if separator else DEFAULT
 
 
 def local_name(qualified: str) -> str:
@@ -53,8 +53,8 @@ def shown(qualified: str, reader: str = DEFAULT) -> str:
 
 def typed(text: str) -> tuple[str | None, str]:
     """Split `vision/web`, or `vision..web` as JSON has it. Any other text names no project."""
-    found = re.fullmatch(rf"({PROJECT_PATTERN})(?:/|\.\.)([A-Za-z0-9](?:(?!\.\.)[^/])*)", text)
-    return (found[1], found[2]) if found else (None, text)
+    match = re.fullmatch(rf"({PROJECT_PATTERN})(?:/|\.\.)([A-Za-z0-9](?:(?!\.\.)[^/])*)", text)
+    return (match[1], match[2]) if match else (None, text)
 
 
 def is_qualified(text: str) -> bool:

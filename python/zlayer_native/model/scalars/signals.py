@@ -17,4 +17,4 @@ OF_LINUX["SIGRTMIN"] = int(getattr(signal, "SIGRTMIN", 34))
 
 def name_of(number: int) -> str | None:
     """Return the name of a signal; None if it has none."""
-    return next((name for name, one in OF_LINUX.items() if one == number), None)
+    return next((name for name, value in OF_LINUX.items() if value == number), None)

@@ -38,13 +38,13 @@ def advise(service: Workload) -> list[str]:
         *_port_variables(service),
         *_read_only(service),
         *_build_variables(service),
-        *_clear_secrets(service),
+        *_plaintext_secrets(service),
         *_shared_gpus(service),
         *variable_warnings(service),
     ]
 
 
-def _clear_secrets(service: Workload) -> Iterator[str]:
+def _plaintext_secrets(service: Workload) -> Iterator[str]:
     for name, value in service.env.items():
         is_literal = value and not value.startswith(("/", "${"))
         if (is_literal and _SECRET_NAME.search(name)) or _SECRET_URL.search(value):

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.workload.keywords import ServiceKeywords
 
 #: Keys that only apply to replicas that a worker runs as processes.
-_OF_PROCESSES = (
+_PROCESS_KEYS = (
     ("artifact",),
     ("requirements",),
     ("env_from_secret",),
@@ -99,12 +99,12 @@ class Service(Workload):
     @property
     def route_port(self) -> str:
         """Name of the port that a route leads to: the named one, the only one, or `http`."""
-        usual = next(iter(self.ports)) if len(self.ports) == 1 else "http"
-        return (self.route.port if self.route else None) or usual
+        default_port = next(iter(self.ports)) if len(self.ports) == 1 else "http"
+        return (self.route.port if self.route else None) or default_port
 
     @model_validator(mode="before")
     @classmethod
-    def _is_no_job(cls, data: Any) -> Any:
+    def _reject_job(cls, data: Any) -> Any:
         """Reject a job with a single error, instead of one for each of its keys."""
         if isinstance(data, dict) and data.get("kind") == "job":
             expected = "service or per_node; use `zlayerd job apply` for it"
@@ -112,7 +112,7 @@ class Service(Workload):
         return data
 
     @model_validator(mode="after")
-    def _agrees_with_itself(self) -> Self:
+    def _check_consistency(self) -> Self:
         errors = [
             *self._contradictions(),
             *self._shared_errors(),
@@ -140,9 +140,9 @@ class Service(Workload):
         yield from self._driver_errors(("exec", "python", "attached"), expected)
         yield from self._process_keys() if self.attached else self._requirements_errors()
         if self.route is not None and self.route_port not in self.ports:
-            told = f"there is no port {self.route.port}" if self.route.port else "missing"
+            message = f"there is no port {self.route.port}" if self.route.port else "missing"
             expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"
-            yield ("route", "port"), field_error(told, expected)
+            yield ("route", "port"), field_error(message, expected)
         for certificate, key in self.certificates.items():
             for name in sorted({certificate, key} - self.files.keys()):
                 expected = f"one of its files ({', '.join(self.files) or 'it has none'})"
@@ -151,14 +151,14 @@ class Service(Workload):
                     field_error(f"there is no file {name}", expected),
                 )
         if self.kind == "per_node" and self.replicas is not None:
-            told = "a service of kind per_node has one replica on each node"
-            yield ("replicas",), field_error(told, "no number")
+            message = "a service of kind per_node has one replica on each node"
+            yield ("replicas",), field_error(message, "no number")
         if self.kind == "per_node" and self.singleton:
-            told = "a per_node service can't be a singleton"
-            yield ("singleton",), field_error(told, "kind: service")
+            message = "a per_node service can't be a singleton"
+            yield ("singleton",), field_error(message, "kind: service")
         if self.singleton and (self.replicas or 0) > 1:
-            told = f"a singleton has one replica at most, got {self.replicas}"
-            yield ("replicas",), field_error(told, "1, or singleton: false", sibling="singleton")
+            message = f"a singleton has one replica at most, got {self.replicas}"
+            yield ("replicas",), field_error(message, "1, or singleton: false", sibling="singleton")
 
     def _network_errors(self) -> Errors:
         if self.aliases and not self.network:
@@ -179,11 +179,13 @@ class Service(Workload):
     def _process_keys(self) -> Errors:
         """Yield an error for each key that an attached service can't have."""
         unset = Service.model_construct(name=self.name)
-        for path in _OF_PROCESSES:
-            found, default = (functools.reduce(getattr, path, one) for one in (self, unset))
-            if found != default:
-                told = "an attached service has no processes: its handlers run inside your programs"
-                yield path, field_error(told, "no such key with attached")
+        for path in _PROCESS_KEYS:
+            value, default = (functools.reduce(getattr, path, service) for service in (self, unset))
+            if value != default:
+                message = (
+                    "an attached service has no processes: its handlers run inside your programs"
+                )
+                yield path, field_error(message, "no such key with attached")
 
     def _health_errors(self) -> Errors:
         if self.health is None:
@@ -201,9 +203,9 @@ class Service(Workload):
                     field_error("an exec probe takes no port", "http or tcp with it"),
                 )
             if self.health.address is not None:
-                told = "an exec probe takes no address"
-                yield ("health", "address"), field_error(told, "http or tcp with it")
+                message = "an exec probe takes no address"
+                yield ("health", "address"), field_error(message, "http or tcp with it")
         elif self.health_port not in self.ports:
-            told = "missing" if port is None else f"there is no port {port}"
+            message = "missing" if port is None else f"there is no port {port}"
             expected = f"one of the service's ports ({', '.join(self.ports) or 'it has none'})"
-            yield ("health", "port"), field_error(told, expected)
+            yield ("health", "port"), field_error(message, expected)

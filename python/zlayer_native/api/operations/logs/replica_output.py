@@ -64,7 +64,7 @@ class ReplicaOutput:
         task: int | None = None,
         *,
         may_lack_log: bool = False,
-        why_gone: str = missing_logs.OF_REPLICA,
+        why_gone: str = missing_logs.REPLICA_REASON,
         is_over: bool = False,
         with_bytes: bool = False,
         is_raw: bool = False,

@@ -87,7 +87,7 @@ async def read_lanes(
         task=task,
         # A lane that could not start has no log. An older worker says that of a deleted one too.
         may_lack_log=age_ms < keep_ms and not has_run,
-        why_gone=missing_logs.of_lane(age_ms, keep_ms),
+        why_gone=missing_logs.lane_reason(age_ms, keep_ms),
         is_over=has_ended(run),
         with_bytes=run is not None and run["count"] == 1 and not brief,
         is_raw=position.get("raw", False) and not brief,
