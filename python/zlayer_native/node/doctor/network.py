@@ -29,7 +29,8 @@ async def check_addresses(
     if config.advertise and is_own(config.advertise):
         checks.append(passed("addresses", f"{config.advertise} is this machine's"))
     elif config.advertise:
-        reason = f"{_not_local_message(config.advertise)}: unless NAT forwards it, {_move_advice(subject)}"
+        problem = _not_local_message(config.advertise)
+        reason = f"{problem}: unless NAT forwards it, {_move_advice(subject)}"
         checks.append(warned("addresses", reason))
     return _most_severe(checks)
 
