@@ -1,4 +1,4 @@
-"""Writes and values as they cross the bridge. Twin of `rust/zlayer-py/src/values.rs`.
+"""Writes and values as they cross the bridge. Mirrors `rust/zlayer-py/src/values.rs`.
 
 They are tuples and not JSON, so that their contents stay `bytes`.
 """
@@ -14,7 +14,7 @@ StoredValue: TypeAlias = tuple[str, bytes, int, int]
 ChangedValue: TypeAlias = tuple[str, bytes | None, int]
 #: Key, value or None to delete it, and a `Binding` as JSON or None.
 KeyWrite: TypeAlias = tuple[str, bytes | None, str | None]
-#: A key, and the revision that it must have; 0: there is no such key.
+#: A key, and the revision that it must have; 0 means that it must not exist.
 KeyCondition: TypeAlias = tuple[str, int]
 #: A put (key, value, and the revision that the key must have, or None), or a transaction.
 ValueWrite: TypeAlias = (
@@ -23,14 +23,14 @@ ValueWrite: TypeAlias = (
 
 
 class WatchPart(NamedTuple):
-    """A part of a watch of values."""
+    """One batch of changes from a watch of values."""
 
     changes: list[ChangedValue]
-    #: Revision up to which all changes are known with these.
+    #: Revision up to which the watcher has all changes, including these.
     revision: int
-    #: What was known before is of no use: these are all values that there are.
+    #: Discard the earlier state: these are all current values.
     reset: bool = False
-    #: The next part goes on with this one.
+    #: The next batch continues this one.
     more: bool = False
-    #: The connection had ended: this does not go on with the part before.
+    #: The connection was re-established, so this does not continue the previous batch.
     reopened: bool = False

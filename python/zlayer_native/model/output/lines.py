@@ -144,7 +144,7 @@ class OutputLines:
                 self._since[replica, stream] = self._now
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> Iterator[Piece]:
-        """Yield the wanted lines that have had no end for a while. Their rest follows later."""
+        """Yield the wanted lines that have long been unterminated; their rest comes later."""
         for (replica, stream), since in [*self._since.items()]:
             if self._now - since >= WAIT_SECS:
                 del self._since[replica, stream]

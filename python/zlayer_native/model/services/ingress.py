@@ -1,8 +1,8 @@
 """The declaration of the service that runs Traefik in front of all routes.
 
-Traefik's HTTP provider takes one URL. So that it outlives any one server, that URL is a port of
-Traefik's own on loopback, which balances over the APIs of all servers. The file has the first
-such balancer; the servers answer with one that has their present addresses and CAs.
+Traefik's HTTP provider accepts only one URL. To survive the loss of any server, that URL is one of
+Traefik's own loopback ports, which balances over the APIs of all servers. The service file has an
+initial balancer; the servers respond with one that has their current addresses and CAs.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADE
 OWN_MIDDLEWARES = ("cluster", "cluster-header")
 
 _DISCOVERY = "/api/v1/discovery/traefik"
-#: `$REPLICA_FILES` in a file of Traefik's, which is a Go template.
+#: `$REPLICA_FILES` in a Traefik configuration file, which is a Go template.
 _FILES = '{{ env "REPLICA_FILES" }}'
 #: Workers keep the CAs in a file of this name current.
 _CA_FILE = "zlayer-cluster-ca.pem"
@@ -36,19 +36,20 @@ exec "$0"
 
 @dataclass(frozen=True)
 class Ingress:
-    """What an operator chooses.
+    """The operator's settings for the ingress.
 
     Attributes:
         servers: URLs of the servers' APIs.
         ca_pem: their CAs; empty for those of the system.
         certificates: pairs of secrets, with a certificate and its key.
         acme: e-mail address of the ACME account.
-        checks_certificates: the cluster knows the key `certificates`.
-        trusted: networks of the balancers in front of it.
+        checks_certificates: whether the cluster supports the key `certificates`.
+        trusted: networks of the load balancers in front of the ingress.
         read_secs: time for a client to send a request with its body; 0 for no limit.
         middlewares: Traefik's definitions by name; `{secret: NAME}` stands for a secret's file.
-        tries_middlewares: its nodes can run a `build` without an artifact.
-        follows_servers: it also polls the servers that join later.
+        tries_middlewares: whether the nodes can run a `build` without an artifact, to test the
+            middlewares.
+        follows_servers: whether the ingress also polls servers that join later.
     """
 
     name: str
@@ -81,7 +82,8 @@ class Ingress:
         """Return the service, as plain data."""
         https = {"https": self.https_port} if self._has_tls else {}
         settings = self._settings().items()
-        # Traefik ignores variables if it has arguments, where everyone could see the token.
+        # Use variables, not arguments: Traefik ignores variables if it has arguments, and everyone
+        # could see a token in those.
         env = {f"TRAEFIK_{key.upper().replace('.', '_')}": value for key, value in settings}
         numbers = range(1, len(self.certificates) + 1) if self.checks_certificates else ()
         declared: dict[str, Any] = {
@@ -94,7 +96,7 @@ class Ingress:
             "health": {"http": "/ping", "port": "internal", "every": "1s", "failures": 10},
             "volumes": {"acme": {}} if self.acme else None,
             "env_from_secret": {"INGRESS_TOKEN": self.token_secret},
-            # It also looks for a file of settings in these two folders.
+            # Traefik also looks for a settings file in these two folders.
             "env": env | dict.fromkeys(("HOME", "XDG_CONFIG_HOME"), "${REPLICA_FILES}"),
             "files": self._files(),
             "certificates": {f"{number}.crt": f"{number}.key" for number in numbers} or None,
@@ -143,7 +145,8 @@ class Ingress:
         ca_file = self.ca_pem and f"{_FILES}/{_CA_FILE}"
         dynamic: dict[str, Any] = {"http": way_to_servers(self.servers, ca_file)}
         files: dict[str, Any] = {}
-        # The servers learn the names, so that they can say which route lacks its middleware.
+        # Send the names to the servers, so that they can report a route whose middleware is
+        # missing.
         names = {MIDDLEWARES_HEADER: ",".join(["cluster", *self.middlewares])}
         names[SERVERS_HEADER] = ",".join([*self.servers, *["*"] * self.follows_servers])
         dynamic["http"]["middlewares"] |= {
@@ -197,7 +200,7 @@ def _with_paths(value: Any, files: dict[str, Any]) -> Any:
 
 
 def _yaml(document: dict[str, Any]) -> str:
-    """Write YAML in which a text of several lines stays readable."""
+    """Dump YAML in which multi-line strings stay readable."""
     import yaml
 
     class Dumper(yaml.SafeDumper):

@@ -12,13 +12,13 @@ from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.services.ingress import OWN_MIDDLEWARES
 from zlayer_native.model.services.route import MIDDLEWARE_WORD
 
-#: Most bytes of the file. It becomes a part of `files`, which may have 48 KiB in all.
+#: Maximum bytes of the file. It becomes part of `files`, which is limited to 48 KiB in total.
 _BYTES_MAX = 32 << 10
 _EXAMPLE = "such as staff: {basicAuth: {usersFile: {secret: staff-users}}}"
 
 
 def read_middlewares(path: Path) -> dict[str, Any]:
-    """Return Traefik's definitions by name. They may also stand below `http.middlewares`.
+    """Return Traefik's definitions by name. They may also be nested in `http.middlewares`.
 
     Raises:
         ConfigError: the file can't be read, or has another form.
@@ -47,7 +47,7 @@ def read_middlewares(path: Path) -> dict[str, Any]:
             raise ConfigError(f"{path}: the ingress itself uses the name {name}: choose another")
         if not isinstance(definition, dict) or len(definition) != 1:
             raise ConfigError(f"{path}: {name}: expected one type with its settings, {_EXAMPLE}")
-        # In this style, YAML itself has no braces side by side.
+        # Block-style YAML never produces `{{` itself, so it must come from a value.
         if "{{" in yaml.safe_dump(definition, default_flow_style=False):
             reason = (
                 "Traefik would run '{{' as a template: remove it, or use {secret: NAME} for a file"

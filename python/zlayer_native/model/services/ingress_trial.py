@@ -1,8 +1,9 @@
-"""The command with which a node tries the middlewares before it stops its running Traefik.
+"""The command with which a node tests the middlewares before it stops its running Traefik.
 
-Traefik has no command that checks a file, and keeps running with one that it has refused. So the
-trial has one router, with the middlewares and one more that does not exist. Traefik builds them
-from the last to the first, and reports the first error: the file is good if it gets that far.
+Traefik has no command to check a file, and keeps running after it rejects one. So the trial defines
+one router, with the middlewares plus one that does not exist. Traefik builds them from last to
+first and reports the first error, so the file is valid if that error is about the missing
+middleware.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def trial_router(middlewares: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _stands_alone(value: Any) -> bool:
-    """Whether it can be built without secrets, plugins, services and other middlewares."""
+    """Whether a middleware can be built without secrets, plugins, services or others."""
     if isinstance(value, dict):
         refers = value.keys() & {"secret", "plugin", "service", "chain"}
         return not refers and _stands_alone([*value.values()])

@@ -30,17 +30,17 @@ from zlayer_native.model.workload.workload import W
 
 
 class Declared(NamedTuple, Generic[W]):
-    """A service or job, the place of each of its keys, and its file and `env_file`s."""
+    """A service or job, with the origin of each key, and the files that it was read from."""
 
     service: W
     places: Mapping[KeyPath, Origin]
     files: Sequence[str]
-    #: About its variables and `env_file`s.
+    #: Warnings about its variables and `env_file`s.
     warnings: Sequence[str] = ()
 
     @property
     def origin(self) -> Origin:
-        """The place of its name."""
+        """The origin of its name."""
         return self.places[("name",)]
 
 
@@ -94,7 +94,7 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
 
 
 def declared_twice(again: Declared[W], first: Origin) -> ConfigProblem:
-    """Return the problem of a name that an earlier document has."""
+    """Return the problem for a name that an earlier document already declared."""
     is_above = first.name == again.origin.name and first.line < again.origin.line
     told = f"{again.service.name} is in {f'line {first.line}' if is_above else first}, too"
     return ConfigProblem(("name",), told, f"each {again.service.noun} once", origin=again.origin)
@@ -123,7 +123,7 @@ def checked(
     try:
         service = model.model_validate(data)
     except ValidationError as error:
-        # What could not be read is missing for the validation: that is reported once.
+        # An unreadable value also fails validation as missing; report it only once.
         found = problems_of(error, model, data, Layer(data, places))
         yield from (problem for problem in found if problem.path not in unread)
     else:

@@ -1,7 +1,7 @@
-"""What the core says of a rollout, for those who wait: done, failed, or what it waits for.
+"""Interprets the core's view of a rollout for callers that wait: done, failed, or pending.
 
-`version` is the one that a change brought, where that is known. A service that returned to it did
-what was asked for; one that returned to another version has failed.
+`version` is the version that the caller's change produced, if known. A service that rolled back to
+that version did what was requested; one that rolled back to another version has failed.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from typing import Any, cast
 
 #: States of a replica before its start.
 PREPARING = ("fetching", "installing")
-#: Phases in which a rollout goes on by itself no more, and did not reach its version.
+#: Phases in which a rollout has stopped without reaching its version.
 _FAILED = ("rolled_back", "held")
-#: Seconds between two reads of a service that changes all the time, and while no server answers.
+#: Seconds between reads of a service that keeps changing, and between retries while no server
+#: responds.
 _GAP_SECS, _RETRY_SECS = 0.05, 0.25
 #: Seconds between two reads while the watch is silent. A watch does not report everything (a pause,
 #: or why a replica has no node), and a server may refuse it.
@@ -21,14 +22,14 @@ QUIET_SECS = 2.0
 
 
 def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
-    """Whether the core calls the rollout done, and it has not ended in another version."""
+    """Whether the core reports the rollout as done, and it did not end in another version."""
     return _done_in_ms(service) == 0 and not (
         failure(service, version) or waiting(service, version)
     )
 
 
 def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
-    """Return what the core says of this version, or of any, if it waits for its needs."""
+    """Return the core's record if this version (or any, with None) is waiting for its needs."""
     found = service.get("waiting") if service["intent"] == "run" else None
     return found if found and version in (None, found["version"]) else None
 
@@ -42,7 +43,7 @@ def _done_in_ms(service: Mapping[str, Any]) -> int | None:
 
 
 def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
-    """Return the least and the most seconds until a wait reads the service again.
+    """Return the minimum and maximum seconds until a wait reads the service again.
 
     Between the two, it reads as soon as its watch reports a change.
 
@@ -56,7 +57,7 @@ def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
 
 
 def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:
-    """Say how a rollout failed; None unless it did."""
+    """Describe how a rollout failed; None if it has not failed."""
     if found := waiting(service, version):
         return f"{service['name']}: {found['text']}" if found["failed"] else None
     if version is not None and service["version"] < version and service["phase"] == "done":
@@ -75,7 +76,7 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
 
 
 def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
-    """Say why a change can't be completed although no rollout failed; None if it can."""
+    """Describe why a change can't complete although no rollout failed; None if it can."""
     name, intent = service["name"], service["intent"]
     if intent == "stop" and verb != "stop":
         return f"{name} is stopped: `zlayerd service start {name}` runs it"
@@ -97,7 +98,7 @@ def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
 
 
 def awaited(service: Mapping[str, Any]) -> str:
-    """Say what a rollout waits for."""
+    """Describe what a rollout is waiting for."""
     if service["intent"] != "run":
         return f"{service['running']} replicas still run"
     if service["paused"]:
@@ -119,7 +120,7 @@ def awaited(service: Mapping[str, Any]) -> str:
 
 
 def reason_text(reason: Mapping[str, Any]) -> str:
-    """Give a placement reason with its node, such as `cpu: wants 4, has 2 (node w1)`."""
+    """Format a placement reason with its node, such as `cpu: wants 4, has 2 (node w1)`."""
     return f"{reason['text']} (node {reason.get('node_name') or reason['node_id']})"
 
 
@@ -135,7 +136,7 @@ def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def preparations(service: Mapping[str, Any]) -> list[str]:
-    """Say what workers fetch or install for the wanted version, such as `web.0 on w1: fetching`."""
+    """Describe what workers prepare for the target version, such as `web.0 on w1: fetching`."""
     found, ahead = [], f"version {service['version']}: "
     for replica in service["replicas"]:
         if replica["state"] in PREPARING:
@@ -147,12 +148,12 @@ def preparations(service: Mapping[str, Any]) -> list[str]:
 
 
 def cause(replica: Mapping[str, Any]) -> str:
-    """Say what is wrong with a replica, such as `web.0 on w1: exit code 1`."""
+    """Describe a replica's problem, such as `web.0 on w1: exit code 1`."""
     return f"{replica['name']} on {replica['node_name'] or replica['node_id']}: {replica['detail']}"
 
 
 def remarks(service: Mapping[str, Any]) -> list[str]:
-    """Return what nodes say of healthy replicas, such as a limit that is not enforced."""
+    """Return the nodes' remarks on healthy replicas, such as a limit that is not enforced."""
     by_detail: dict[str, list[Mapping[str, Any]]] = {}
     for replica in service["replicas"]:
         if replica["state"] == "healthy" and replica["detail"]:

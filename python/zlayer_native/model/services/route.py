@@ -12,8 +12,8 @@ from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.validation.fields import Name
 from zlayer_native.model.workload.blocks import Block
 
-#: Default of `stop.unready_first` with a route. Derived: the proxy polls each second, and a
-#: change of the leader or a silent server may cost it three polls.
+#: Default of `stop.unready_first` with a route. The proxy polls every second, and a leader change
+#: or a silent server may cost it three polls.
 UNREADY_FIRST = "5s"
 
 #: The provider of a middleware that names none.
@@ -22,7 +22,7 @@ FILE_PROVIDER = "file"
 MIDDLEWARE_WORD = r"[A-Za-z0-9._-]{1,126}"
 #: The header in which a proxy that polls for routes lists the middlewares of its file provider.
 MIDDLEWARES_HEADER = "Zlayer-Middlewares"
-#: In which the printed ingress lists the URLs that it polls, and `*` for those of all servers.
+#: The header in which the ingress lists the URLs that it polls; `*` means those of all servers.
 SERVERS_HEADER = "Zlayer-Servers"
 
 _MIDDLEWARES_MAX = 16
@@ -75,8 +75,9 @@ class Route(Block):
         host: a host name, or a list of them.
         path: this path and all below it; the longest matching path of a host wins.
         port: name of the port; can be omitted if the service has only one, or one named `http`.
-        middlewares: those that requests pass, in order, such as a password or a redirect: `NAME` or
-            `NAME@PROVIDER`, as the ingress's operator has defined them in Traefik.
+        middlewares: the middlewares that requests pass through, in order, such as a password or a
+            redirect: `NAME` or `NAME@PROVIDER`, as the ingress's operator has defined them in
+            Traefik.
     """
 
     host: Annotated[

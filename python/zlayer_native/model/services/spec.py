@@ -1,7 +1,7 @@
 """Conversion of a declared service to the core's `Spec` and back.
 
-One table holds both ways: each row has a key of the service file, the field of the spec, and how
-the value is converted.
+One table drives both directions: each row has a key of the service file, the field of the spec, and
+how the value is converted.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ _THOUSANDTHS = _Codec(units.thousandths, units.number)
 _SIGNAL = _Codec(units.signal_number, units.signal_name)
 _MODE = _optional(_Codec(units.mode, units.mode_text))
 _TEXT = _Codec(lambda value: value or "", lambda value: value or None)
-# Maps in order of key, in both forms: another order in the file is no new version.
+# Maps are sorted by key in both forms, so that reordering the file creates no new version.
 _ENV = _Codec(_same, lambda env: dict(sorted(env.items())))
 _SET = _Codec(lambda items: sorted(set(items)), _same)
 _DEVICES = _Codec(
@@ -70,8 +70,8 @@ _PORTS = _Codec(
     lambda items: dict(sorted((item["name"], item["port"] or "auto") for item in items)),
 )
 
-#: Key of the service file, field of the spec, conversion; in the file's order. What is run and what
-#: is probed have several forms, and are converted apart.
+#: Key of the service file, field of the spec, and conversion, in the file's order. The program and
+#: the probe have several forms, and are converted separately.
 _FIELDS = (
     ("kind", "kind", _SAME),
     ("singleton", "singleton", _SAME),
@@ -190,7 +190,7 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
 
 def _probe(service: Service) -> dict[str, Any]:
     health = service.health
-    assert health is not None  # noqa: S101 - the caller looked
+    assert health is not None  # noqa: S101 - the caller checked
     if health.exec is not None:
         return {"exec": list(health.exec)}
     if health.https is not None or health.address is not None:
@@ -212,7 +212,7 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
     Args:
         name: name of the service.
         replicas: how many are wanted; None leaves the key out.
-        spec: the service as the core has it, with every field.
+        spec: the core's spec of the service, with every field.
     """
     kind = spec.get("kind", "service")
     declared: dict[str, Any] = {"name": name, "kind": kind}
@@ -243,13 +243,13 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
         if _has(spec, field):
             _put(declared, key, codec.from_spec(look_up(spec, _path(field))))
     if "route" in declared or ("network" in declared and kind != "job"):
-        # Left out, it would be their default.
+        # If omitted, it would get the nonzero default for a route or network.
         declared["stop"].setdefault("unready_first", "0s")
     return declared
 
 
 def _network_keys(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the keys of a private network, as far as they are set."""
+    """Return those keys of a private network that are set."""
     if not (network := spec.get("network")):
         return {}
     names = sorted(network["names"])
@@ -263,7 +263,7 @@ def _network_keys(spec: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _private_material(spec: Spec) -> dict[str, Any]:
-    """Return these keys as far as they are set: an earlier release can't read them."""
+    """Return only the keys that are set, since an earlier release can't read them."""
     keys = {
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
         "files": files_from_spec(spec),

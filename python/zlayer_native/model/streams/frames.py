@@ -1,4 +1,4 @@
-"""Frames of streams and of the guard's socket: the twin of `rust/zlayer-guard/src/wire/frame.rs`.
+"""Frames of streams and of the guard's socket; mirrors `rust/zlayer-guard/src/wire/frame.rs`.
 
 A frame is its length, the length of its head, the head in JSON, and then any bytes.
 """
@@ -12,9 +12,9 @@ from typing import Any, TypeAlias
 
 from zlayer_native.errors import ZLayerError
 
-#: Most bytes after the first length.
+#: Maximum bytes of a frame after its length prefix.
 FRAME_BYTES_MAX = 1 << 20
-#: Bytes of data that a sender puts into one frame: at this size, each step costs little.
+#: Bytes of data that a sender puts into one frame, so that the cost per frame is small.
 CHUNK_BYTES = 512 << 10
 _LENGTHS = struct.Struct(">II")
 
@@ -22,10 +22,10 @@ Head: TypeAlias = dict[str, Any]
 
 
 def pack(head: Mapping[str, Any], data: bytes = b"") -> bytes:
-    """Return a frame.
+    """Encode a head and its data as a frame.
 
     Raises:
-        ZLayerError: it is too long.
+        ZLayerError: the frame would be too long.
     """
     text = json.dumps(head, separators=(",", ":")).encode()
     if (whole := len(text) + len(data) + 4) > FRAME_BYTES_MAX:
@@ -39,7 +39,7 @@ def unpack(frame: bytes) -> tuple[Head, bytes]:
     """Return the head of a frame, and the bytes after it.
 
     Raises:
-        ZLayerError: it is no frame.
+        ZLayerError: the frame is malformed.
     """
     try:
         whole, length = _LENGTHS.unpack_from(frame)

@@ -1,4 +1,4 @@
-"""Reads a log ahead of a reader that is behind, so that all hops work at the same time."""
+"""Prefetches a log for a reader that is behind, so that all hops work concurrently."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from typing import Any, TypeAlias
 from zlayer_native.model.streams.frames import CHUNK_BYTES, Head
 from zlayer_native.system.supervision import start
 
-#: A head with the cursor `next`, and data; None if there is no answer.
+#: A head with the cursor `next`, and data; None if there is no response.
 _Answer: TypeAlias = tuple[Any, bytes] | None
 
 
 class ReadAhead:
-    """Answers as `read` does. After a large answer it makes up to `depth` of the next reads."""
+    """Wraps `read`, and prefetches up to `depth` further reads after a large response."""
 
     def __init__(self, read: Callable[[Head], Coroutine[Any, Any, _Answer]], depth: int) -> None:
         self._read, self._depth = read, depth
         self._ahead: deque[tuple[Head, asyncio.Task[_Answer]]] = deque()
 
     async def read(self, asked: Head) -> _Answer:
-        """Return the answer to a request."""
+        """Return the response to a request."""
         answer = None
         if self._ahead and self._ahead[0][0] == asked:
             reading = self._ahead.popleft()[1]
@@ -30,14 +30,14 @@ class ReadAhead:
             answer = await reading
         else:
             self.close()
-        if not (answer and answer[1]):  # That there was nothing may no longer be true.
+        if not (answer and answer[1]):  # An empty prefetched response may be out of date.
             answer = await self._read(asked)
         if not self._ahead:
             self._follow(asked, answer)
         return answer
 
     def close(self) -> None:
-        """Drop what was read ahead."""
+        """Cancel the prefetched reads."""
         while self._ahead:
             self._ahead.pop()[1].cancel()
 

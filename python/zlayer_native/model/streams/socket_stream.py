@@ -16,17 +16,17 @@ from zlayer_native.model.streams.stream import Stream, broken
 
 
 class SocketStream(Stream, asyncio.Protocol):
-    """The end of a stream that the core of this process carries, or a connection to the guard.
+    """The local end of a stream that this process's core carries, or a connection to the guard.
 
     Attributes:
-        frames: frames so far, both ways.
+        frames: number of frames so far, in both directions.
     """
 
     def __init__(self) -> None:
         self.frames = 0
         self._pieces: deque[memoryview] = deque()
         self._unread, self._has_ended = 0, False
-        #: Bytes for which the reader is woken.
+        #: Number of buffered bytes at which the reader is woken.
         self._awaited = 4
         self._arrived, self._has_room = asyncio.Event(), asyncio.Event()
         self._has_room.set()
@@ -39,7 +39,7 @@ class SocketStream(Stream, asyncio.Protocol):
         return (await asyncio.get_running_loop().create_unix_connection(cls, sock=own))[1]
 
     def put(self, frame: bytes) -> None:
-        """Send a frame, however far the other end is behind."""
+        """Send a frame without waiting for flow control."""
         if not self._transport.is_closing():
             self.frames += 1
             self._transport.write(memoryview(frame))
@@ -69,7 +69,7 @@ class SocketStream(Stream, asyncio.Protocol):
         return b"".join(parts)
 
     async def discard(self) -> None:
-        """Drop all that arrives, up to the end."""
+        """Discard all incoming data until the stream ends."""
         with contextlib.suppress(Unreachable):
             while True:
                 self._pieces.clear()

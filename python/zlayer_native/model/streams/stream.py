@@ -11,12 +11,12 @@ from zlayer_native.errors import InvalidRequest, Refused, Unreachable
 from zlayer_native.model.streams import frames
 from zlayer_native.model.streams.frames import Head
 
-#: Seconds between two empty frames of a worker. They show each hop that the others are there.
+#: Seconds between a worker's empty keep-alive frames, which show each hop that the others are up.
 ALIVE_SECS = 5.0
 
 
 def broken(why: str = "the stream ended early: the worker or a server has gone") -> Unreachable:
-    """Make the error of a stream that ended without a last word."""
+    """Return the error for a stream that ended without a final frame."""
     return Unreachable(why, code="stream_broken")
 
 
@@ -52,7 +52,7 @@ class Stream(ABC):
 
     @abstractmethod
     def close(self) -> None:
-        """End the stream at once, in both directions."""
+        """Close the stream immediately, in both directions."""
 
     async def send(self, head: Mapping[str, Any], data: bytes = b"") -> None:
         """Send a head with its data."""

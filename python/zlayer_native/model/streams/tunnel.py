@@ -1,4 +1,4 @@
-"""A TCP connection over a stream: the same at both ends."""
+"""Carries a TCP connection over a stream; both ends use the same code."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from zlayer_native.system.supervision import all_of
 async def tunnel(
     stream: Stream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Pass bytes both ways until both sides have ended. A break resets the connection."""
+    """Pass bytes both ways until both sides have ended. A failure resets the connection."""
 
     async def send() -> None:
         while data := await reader.read(CHUNK_BYTES):
@@ -40,6 +40,6 @@ async def tunnel(
 
 
 def _reset_at_close(writer: asyncio.StreamWriter, *, is_on: bool) -> None:
-    with contextlib.suppress(OSError, ValueError, AttributeError):  # It is closed.
+    with contextlib.suppress(OSError, ValueError, AttributeError):  # The socket is closed.
         linger = struct.pack("ii", is_on, 0)
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)

@@ -1,1 +1,1 @@
-"""Text for people: values, tables, and the commands that a message suggests."""
+"""Text for users: values, tables, and the commands that a message suggests."""

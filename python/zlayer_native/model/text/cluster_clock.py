@@ -1,14 +1,14 @@
 """The cluster's time on a client, whose own clock may be wrong.
 
-Ages and `--since` are reckoned with it. Each answer of a server bounds how far this machine's clock
-is off, which does not depend on the cluster that was asked.
+Ages and `--since` are computed with it. Each response of a server bounds this machine's clock
+offset, which is the same for every cluster.
 """
 
 from __future__ import annotations
 
 import time
 
-#: The header of an answer that has the cluster's time, in Unix milliseconds.
+#: The response header with the cluster's time, in Unix milliseconds.
 TIME_HEADER = "zlayer-time"
 
 #: Seconds by which the cluster is ahead of this machine.
@@ -21,9 +21,9 @@ def now() -> float:
 
 
 def correct(header: str, asked: float) -> None:
-    """Take in the header of an answer to a request that was sent at this machine's time `asked`."""
+    """Update the offset from a response's header. `asked` is the request's local send time."""
     global _ahead
     if header.isascii() and header.isdecimal() and len(header) < 16:
         given = int(header) / 1000
-        # The server has read its clock at some time between the request and now.
+        # The server read its clock at some time between the request and now.
         _ahead = min(max(_ahead, given - time.time()), given + 0.001 - asked)

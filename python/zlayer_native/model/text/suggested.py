@@ -1,7 +1,8 @@
-"""Words the commands that `zlayerd` suggests for its caller.
+"""Adapts the commands that `zlayerd` suggests to how it was called.
 
 A suggested command is typed into the same shell, so it has the same variables and contexts. It
-needs the options that were typed with this one, and must not fall into a project of that shell.
+needs the options that were typed with the current command, and must not default to that shell's
+project.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _caller = _Caller()
 def begin(
     options: Mapping[str, str], project: str | None, is_default_implied: Callable[[], bool]
 ) -> None:
-    """Note how this command was called."""
+    """Record how the current command was called."""
     _caller.options, _caller.project = options, project
     _caller.is_default_implied = is_default_implied
 

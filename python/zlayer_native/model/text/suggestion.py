@@ -1,4 +1,4 @@
-"""Completes the commands that a message suggests, so that they reach what the message is about."""
+"""Adds options to the commands in a message, so that they reach the right cluster and project."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 #: A command in backticks, up to the place for further options.
 _COMMAND = r"(?<=`)zlayerd (?:(?:elect|exec|lock|run)\b[^`\n]*?(?= -- [^`\n]*`)|[^`\n]*(?=`))"
-#: The commands that ask no server, and so take no connection options.
+#: The commands that contact no server, and so take no connection options.
 _LOCAL = (
     r"zlayerd (?:bench|completion|config|context|dev|doctor|init|man|server|setup|systemd|worker"
     r"|import|version|raft recover|raft snapshot (?:inspect|restore))(?: |$)"
@@ -33,7 +33,7 @@ def with_project(message: str, project: str) -> str:
 
 
 def without_project(message: str, project: str) -> str:
-    """Take `--project` with this value out of the suggested commands that act in a project."""
+    """Remove `--project` with this value from the suggested commands that act in a project."""
 
     def shorten(found: re.Match[str]) -> str:
         is_in_project = re.match(_IN_PROJECT, found[0])
@@ -43,7 +43,7 @@ def without_project(message: str, project: str) -> str:
 
 
 def with_connection(message: str, options: Mapping[str, str]) -> str:
-    """Add options such as `--context` to the suggested commands that ask a server and lack them."""
+    """Add missing options such as `--context` to the suggested commands that contact a server."""
 
     def complete(found: re.Match[str]) -> str:
         if re.match(_LOCAL, found[0]):

@@ -1,4 +1,4 @@
-"""Formatting of values for people; control characters of a server's answer are escaped."""
+"""Formats values for display, escaping control characters in a server's response."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import cluster_clock, suggested
 
-#: Control, format (direction marks, zero width), surrogate, private, and line ends: a terminal may
-#: act on them, or hide what is there.
+#: Unicode categories that a terminal may act on or hide: control, format (direction marks, zero
+#: width), surrogate, private use, unassigned, and line separators.
 _HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 _SHOWN_ASCII = b"\n" + bytes(range(0x20, 0x7F))
 _NONE = "-"
@@ -91,7 +91,7 @@ def local_time(unix_ms: float | None) -> str:
         return _NONE
     try:
         return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(unix_ms / 1000))
-    except (ValueError, OverflowError, OSError):  # No calendar has it.
+    except (ValueError, OverflowError, OSError):  # Out of the calendar's range.
         return f"{unix_ms}ms"
 
 
@@ -112,12 +112,12 @@ def size(count: float | None) -> str:
 
 
 def word(value: object) -> str:
-    """Format a value, with a dash for nothing."""
+    """Format a value, with a dash for None or an empty string."""
     return _NONE if value is None or value == "" else str(value)
 
 
 def gpus(count: int, held: dict[str, int]) -> str:
-    """Say how many GPUs are in use, from the thousandths that each holder has: `2/8: train 2`."""
+    """Format GPU usage from the thousandths that each holder has, such as `2/8: train 2`."""
     most = sorted(held.items(), key=lambda one: (-one[1], one[0]))
     holders = ", ".join(f"{shown(name)} {share / 1000:g}" for name, share in most[:5])
     more = f" and {len(most) - 5} more" if most[5:] else ""

@@ -1,4 +1,4 @@
-"""Aligned columns of plain text. The one table layout of the package."""
+"""Aligned columns of plain text, the package's only table layout."""
 
 from __future__ import annotations
 

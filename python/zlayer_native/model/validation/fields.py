@@ -1,4 +1,4 @@
-"""Types of fields: each takes values of files, variables and Python, or says what it expected."""
+"""Field types. Each accepts values from files, variables and Python, or says what it expected."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from zlayer_native.system import log_level
 #: Largest id of a server, and of a node of mode `static`: workers' ids begin above it. The core has
 #: the same limit.
 SERVER_ID_MAX = 999
-#: Longest duration in seconds. Chosen: no fleet waits longer than a month for a heartbeat.
+#: Longest duration in seconds. No fleet waits longer than a month for a heartbeat.
 _DURATION_MAX = 30 * 86_400
 _PATH_BYTES_MAX = 4096  # PATH_MAX on Linux.
 
@@ -36,16 +36,16 @@ _INTEGER = re.compile(r"-?(?:0|[1-9][0-9]{0,18})")
 
 @dataclass(frozen=True, slots=True)
 class Takes(BeforeValidator):
-    """Validator that says what it takes, for the reference of the configuration."""
+    """A validator that describes its accepted values, for the configuration reference."""
 
     #: What kind of value, such as `duration`.
     kind: str = ""
-    #: Which of them: a range, a form, or the words.
+    #: The accepted values: a range, a format, or a list of words.
     values: str = ""
 
 
 class Items(NamedTuple):
-    """The fewest and the most items of a list."""
+    """The minimum and maximum length of a list."""
 
     low: int
     high: int
@@ -119,7 +119,7 @@ def _address(parser: Callable[[str], str], expected: str) -> Takes:
         try:
             return parser(text)
         except ValueError as error:
-            # A user name may be followed by a password, so the text is not repeated.
+            # A user name may be followed by a password, so the text is not quoted.
             said = "it" if "@" in text else shown(text)
             raise field_error(f"{said} is not an address: {error}", expected) from None
 
@@ -129,7 +129,7 @@ def _address(parser: Callable[[str], str], expected: str) -> Takes:
 def _path(value: object) -> pathlib.Path:
     text = str(value) if isinstance(value, pathlib.Path) else _text(value, "a path")
     if holds_secret(text):
-        # Never repeated: the text is the secret itself.
+        # Never quoted: the text is the secret itself.
         raise field_error(
             "this looks like a token or a key, not a path", "the path of a file or folder"
         )
@@ -163,7 +163,7 @@ def _or_null(takes: Takes) -> Takes:
 
 
 def choice(*options: str) -> Takes:
-    """Return a validator that takes one of the words, and suggests one for a near miss."""
+    """Return a validator that accepts one of the words, and suggests one for a near miss."""
     return Takes(lambda value: _choose(value, options), kind="word", values=", ".join(options))
 
 
@@ -216,7 +216,7 @@ def _labels(value: object) -> Labels:
 def _label_text(value: object) -> str:
     """Return a label's value as text: numbers and booleans as JSON writes them.
 
-    A number or a boolean of a file comes as the text that is written there; these are of Python.
+    Only Python values need this: a file's numbers and booleans arrive as the text that was written.
     """
     if isinstance(value, bool):
         return "true" if value else "false"

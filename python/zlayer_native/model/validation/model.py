@@ -27,7 +27,7 @@ class Model(BaseModel):
             except ValidationError as error:
                 raise as_config_error(error, type(self), data) from None
 
-        # Tells pydantic that nested models need not come through here: an error keeps its path.
+        # Lets pydantic bypass this method for nested models, so that an error keeps its path.
         __init__.__pydantic_base_init__ = True
 
     def __setstate__(self, state: dict[Any, Any]) -> None:

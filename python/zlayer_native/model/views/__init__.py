@@ -1,1 +1,1 @@
-"""`cluster.jobs`, and the values that it returns."""
+"""The values that a cluster returns: nodes, services, jobs and their health."""

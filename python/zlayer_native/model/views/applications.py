@@ -22,7 +22,7 @@ class Release:
         reason: why it failed; otherwise empty.
         returned_to: the release that its services returned to after its failure; otherwise None.
         rollback_of: if it is a rollback, the release that first had its declarations.
-        message: one line for people; may be empty.
+        message: a one-line description; may be empty.
         commit: the git commit of its files, with `-dirty` if they differed from it; may be empty.
         owner: name of the token that made it.
         at_ms: when it began, in Unix milliseconds.
@@ -44,7 +44,7 @@ class Release:
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Release:
-        """Return the release that the core has described."""
+        """Create an instance from the core's view of a release."""
         versions = {part["name"]: part["version"] for part in view["parts"]}
         return cls(**of_view(cls, {**view, "versions": versions}))
 
@@ -58,8 +58,8 @@ class ApplicationMember:
         name: its name within the project.
         kind: `service` or `job`.
         version: the version that it runs or rolls out; None if it was removed.
-        standing: `released`; `changed` since the release; `left_over`, if it has left the files;
-            or `missing`, if it was removed.
+        standing: `released`; `changed` since the release; `left_over`, if it is no longer in the
+            files; or `missing`, if it was removed.
         verdict: its own health.
     """
 
@@ -91,7 +91,7 @@ class ApplicationSummary:
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ApplicationSummary:
-        """Return the application that the core has listed."""
+        """Create an instance from the core's summary of an application."""
         own = {"verdict": Verdict.of(view), "release": Release.of(view["release"])}
         return cls(**of_view(cls, {**view, **own}))
 
@@ -111,7 +111,7 @@ class ApplicationView(ApplicationSummary):
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ApplicationView:
-        """Return the application that the core has described."""
+        """Create an instance from the core's view of an application."""
         members = ({**member, "verdict": Verdict.of(member)} for member in view["members"])
         return cls(
             **vars(ApplicationSummary.of(view)),

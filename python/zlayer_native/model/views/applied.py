@@ -22,8 +22,8 @@ class Applied:
             that it needs has run since, or `retried`, if its last run did not succeed.
         version: the version that has this declaration.
         revision: its revision afterwards.
-        run: of a job without a schedule, the run that stands for this declaration.
-        notes: remarks for people, such as what it waits for.
+        run: for a job without a schedule, the run that corresponds to this declaration.
+        notes: human-readable remarks, such as what it waits for.
         diff: in a dry run, a unified diff against the cluster.
     """
 

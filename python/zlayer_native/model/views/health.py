@@ -18,7 +18,7 @@ class Verdict:
 
     Attributes:
         health: `ok`, `updating`, `stopped`, `degraded`, `failed`, `down` or `unknown`.
-        reason: why, for people; may be empty if the health is `ok`.
+        reason: a human-readable explanation; may be empty if the health is `ok`.
         alarm: whether it counts against the cluster's health.
         advice: the commands that the reason suggests.
     """
@@ -30,7 +30,7 @@ class Verdict:
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Verdict:
-        """Return the verdict in the core's view of something."""
+        """Create an instance from the verdict in one of the core's views."""
         found = verdict_of(view)
         advice = advice_of(found.get("advice", ()))
         return cls(found["health"], found["reason"], found["alarm"], advice)
@@ -39,7 +39,7 @@ class Verdict:
         return verdict_text(vars(self))
 
 
-#: For an object that was not made from an answer of the leader.
+#: The verdict of an object that did not come from the leader.
 NOT_JUDGED = Verdict("unknown", "the leader was not asked", alarm=True)
 
 
@@ -73,7 +73,8 @@ class ClusterHealth:
 
     Attributes:
         verdict: `ok`, `degraded`, `down` without a leader, or `unknown`.
-        findings: what is neither `ok` nor `stopped`: up to five of each kind, alarms first.
+        findings: the parts that are neither `ok` nor `stopped`: up to five of each kind, alarms
+            first.
         servers: every server; empty unless the leader has answered.
         can_lose: number of further voters that may fail without the loss of the quorum; None if
             it is unknown, or there is no vote.
@@ -86,6 +87,6 @@ class ClusterHealth:
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ClusterHealth:
-        """Create an instance from the core's answer."""
+        """Create an instance from the core's response."""
         findings, servers = (tuple(map(Finding.of, view[key])) for key in ("findings", "servers"))
         return cls(Verdict.of(view), findings, servers, view["can_lose"])

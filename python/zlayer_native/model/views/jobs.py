@@ -31,8 +31,8 @@ class JobChange:
         notes: human-readable remarks, such as that a gang can never fit.
         partial: ids of the nodes that do not have the change yet; only in static mode.
         cancelled: numbers of the runs that it cancelled; a new version cancels queued ones.
-        revived: of a retry, the runs that were cancelled for this one and are queued again, each
-            as the name of its job and its number.
+        revived: for a retry, the runs that were cancelled because of this one and are now queued
+            again, each as its job's name and its number.
     """
 
     name: str
@@ -48,7 +48,7 @@ class JobChange:
 
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> JobChange:
-        """Create an instance from the answer to a change."""
+        """Create an instance from the response to a change."""
         lists = {key: tuple(answer.get(key, ())) for key in ("notes", "partial", "cancelled")}
         lists["revived"] = tuple((one["job"], one["run"]) for one in answer.get("revived", ()))
         return cls(**of_view(cls, {**answer, **lists, "reasons": reasons_of(answer["reasons"])}))
@@ -77,11 +77,12 @@ class JobRun:
         left_ms: estimate of the milliseconds until it ends.
         message: why the run is waiting, or ended early.
         verdict: its health.
-        notes: how its tasks run otherwise than declared, such as a limit that is not enforced.
+        notes: ways in which its tasks differ from the declaration, such as a limit that is not
+            enforced.
         busy_ms: sum of the run times of the attempts that have ended.
         cpu_ms: sum of their CPU time; None if no worker has reported it.
         peak_bytes: peak resident memory of their largest process; None likewise.
-        left_files: number of files that its tasks have left on their nodes, beside their outputs.
+        left_files: number of files that its tasks have left on their nodes, besides their outputs.
         checkpoints: number of its tasks that have a stored checkpoint.
         kept_until_ms: when it is deleted; None unless it has ended and its job is temporary.
         restarted: how often its tasks were interrupted or requeued.

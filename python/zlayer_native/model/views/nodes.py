@@ -38,7 +38,7 @@ class Node:
     """A member of the cluster.
 
     Attributes:
-        id: node id; allotted by the cluster, never reused.
+        id: node id; assigned by the cluster, never reused.
         name: display name of the node.
         state: `Ready`, `Suspect`, `Unreachable`, `Draining` or `Left`.
         reason: why the node is in that state.
@@ -108,7 +108,7 @@ class ExecResult:
 @public
 @dataclass(frozen=True)
 class Usage:
-    """What a replica or a task uses now, beside what it asked for.
+    """The current usage of a replica or a task, next to what it reserved.
 
     Attributes:
         name: service and slot, or job and task, such as `web.3`.
@@ -136,7 +136,7 @@ class Usage:
 @public
 @dataclass(frozen=True)
 class StrandedReplica:
-    """A replica that a drain finds no other place for.
+    """A replica that a drain can't move to another node.
 
     Attributes:
         service: name of its service; `PROJECT..NAME` outside the project `default`.
@@ -145,7 +145,7 @@ class StrandedReplica:
         node_name: name of that node.
         down: whether it is or will be down. If not, it keeps running and the drain waits.
         reason: `no_place`, `pinned` or `volume`.
-        text: the reason for people.
+        text: the reason as human-readable text.
     """
 
     service: str

@@ -14,10 +14,11 @@ from zlayer_native.model.views.replica import of_view
 @public
 @dataclass(frozen=True)
 class QueueEntry:
-    """A run that has not ended, or a service that holds resources or waits for room.
+    """A run that has not ended, or a service that holds resources or waits for capacity.
 
     Attributes:
-        position: its place among all that wait for room, from 1; None if it does not.
+        position: its position among the entries that wait for capacity, from 1; None if it does not
+            wait.
         project: name of its project.
         owner: name of the token that submitted it.
         name: name of the job or service.
@@ -30,7 +31,7 @@ class QueueEntry:
         waiting: tasks or replicas that have yet to start.
         created_ms: when it was submitted, in Unix milliseconds.
         reason: what it waits for.
-        command: its program and arguments, cut after 200 characters.
+        command: its program and arguments, truncated after 200 characters.
         nodes: names of the first 32 nodes that it runs on.
     """
 

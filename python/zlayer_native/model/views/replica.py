@@ -1,4 +1,4 @@
-"""Replicas of services, as a cluster returns them, for programs that load nothing else."""
+"""Replicas as a cluster returns them, in a module that imports little else."""
 
 from __future__ import annotations
 
@@ -87,5 +87,5 @@ class EndedReplica:
 
 
 def of_view(cls: type[Any], view: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the values that a class has fields for: a newer leader may say more."""
+    """Return the values that a class has fields for; a newer leader may send more."""
     return {one.name: view[one.name] for one in fields(cls)}

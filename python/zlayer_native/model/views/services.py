@@ -20,7 +20,7 @@ class PlacementReason:
     Attributes:
         reason: one of a fixed set of codes, such as `memory`.
         text: the reason with figures, for the node `node_id`.
-        node_id: the one of the nodes that comes closest.
+        node_id: the node that comes closest to fitting.
         nodes: number of nodes.
         node_name: name of the node `node_id`.
     """
@@ -43,8 +43,8 @@ class ServiceChange:
         revision: revision of the service; what `if_revision` compares with.
         wanted: desired number of replicas.
         is_new: whether the change created the service.
-        start: replicas that are started at once; a rollout starts more later.
-        stop: replicas that are stopped at once.
+        start: replicas that are started immediately; a rollout starts more later.
+        stop: replicas that are stopped immediately.
         move: replicas that are replaced by others on other nodes, as `rebalance` does.
         pending: replicas that can't be placed.
         reasons: why they can't be placed; empty if all are placed.
@@ -70,7 +70,7 @@ class ServiceChange:
 
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> ServiceChange:
-        """Create an instance from the core's answer to a change."""
+        """Create an instance from the core's response to a change."""
         given = {
             **answer,
             "reasons": reasons_of(answer["reasons"]),
@@ -128,7 +128,7 @@ class ServiceSummary:
             restarting or whose worker is out of contact.
         moving: replicas that a rebalance has yet to replace.
         verdict: its health.
-        abandoned_version: version that the last update has turned back from; None if there is none.
+        abandoned_version: version that the last update rolled back from; None if there is none.
         done_in_ms: 0 once the rollout is done, or the time until then if it waits only for time;
             otherwise None, as under a leader of a release before 0.2.0.
         waiting: a version that waits for its needs, as `version`, `failed`, `text` and perhaps
@@ -214,6 +214,6 @@ def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
-    """Make reasons from the core's counts of them."""
+    """Convert the core's counts of placement reasons."""
     named = ({"node_name": "", **count} for count in counts)  # An older leader gives no name.
     return tuple(PlacementReason(**of_view(PlacementReason, one)) for one in named)

@@ -1,4 +1,4 @@
-"""The verdict in an answer of the core, which alone decides it; see docs/reference/health.md."""
+"""Reads the verdict in a response. Only the core decides verdicts; see docs/reference/health.md."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 def unknown(reason: str) -> Verdict:
-    """Return the verdict on what no leader has judged."""
+    """Return the verdict for something that no leader has assessed."""
     return {"health": "unknown", "reason": reason, "alarm": True}
 
 

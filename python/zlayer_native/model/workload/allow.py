@@ -9,12 +9,12 @@ from pydantic import BeforeValidator
 from zlayer_native.model.reporting.field_errors import field_error
 from zlayer_native.model.scalars.grants import GRANT_EXPECTED, GRANTS_MAX, is_grant
 
-#: Characters of a wrong value that an error shows.
+#: Maximum characters of an invalid value that an error shows.
 _SHOWN_MAX = 64
 
 
 def _grants(value: object) -> tuple[str, ...]:
-    """Return the grants sorted and without repeats, so that their order makes no new version."""
+    """Return the grants sorted and deduplicated, so that their order creates no new version."""
     if not isinstance(value, list | tuple):
         raise field_error("not a list", 'a list of grants, such as [services:read, "kv:rw:api/"]')
     if len(value) > GRANTS_MAX:

@@ -17,7 +17,7 @@ from zlayer_native.model.validation.fields import whole
 from zlayer_native.model.workload.blocks import Block
 
 SHA256 = re.compile(r"[0-9a-f]{64}")
-#: This limit is the core's, too.
+#: The same limit as in the core.
 _TEXT_BYTES_MAX = 4096
 _FORMS = "a path such as ./app, or {url: …, sha256: …}"
 LOCAL_PATH = (
@@ -119,7 +119,7 @@ class Artifact(Block):
 
 
 def from_text(value: object) -> object:
-    """Take a text as the path."""
+    """Read a string as shorthand for `path`."""
     return {"path": _path(value)} if isinstance(value, str | os.PathLike) else value
 
 

@@ -38,14 +38,14 @@ from zlayer_native.model.workload.spellings import RESTART_POLICIES
 
 
 def default(field: str) -> Any:
-    """Return the core's default for a field of its spec, in the file's form of that unit."""
+    """Return the core's default for a spec field, formatted as in the service file."""
     forms: dict[str, Any] = {"ms": units.duration_text, "bytes": units.size_text}
     form = {**forms, "thousandths": units.number}.get(field.rpartition("_")[2])
     return form(default_of(field)) if form else default_of(field)
 
 
 class Block(Model):
-    """Base of the file's models: frozen, strict about keys, null stands for "not set".
+    """Base of the file's models: frozen, strict about keys, and null means "not set".
 
     Raises:
         ConfigError: at construction, with a line for each problem.
@@ -104,8 +104,8 @@ class Resources(Block):
         limit: `hard`: the kernel limits a replica to its `cpu` and `memory`, without swap. This
             needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
             limits are not enforced.
-        pids: most processes and threads of a replica; further ones fail to start. It is enforced
-            on the same nodes as `limit: hard`, and does not need that key.
+        pids: maximum number of processes and threads of a replica; further ones fail to start. It
+            is enforced on the same nodes as `limit: hard`, and does not need that key.
     """
 
     cpu: Cores = 0
@@ -125,7 +125,8 @@ class Health(Block):
         exec: command that must exit with code 0.
         port: name of the port to probe; can be omitted if the service has only one.
         address: IP address to probe; by default the address that the replica listens on.
-        headers: of an `http` or `https` probe, such as `{Host: shop.example.com}`; 2 KiB at most.
+        headers: headers of an `http` or `https` probe, such as `{Host: shop.example.com}`; 2 KiB at
+            most.
         every: interval between probes.
         timeout: timeout of one probe.
         start_within: time allowed between the start and the first successful probe.

@@ -16,5 +16,5 @@ def default_of(field: str) -> Any:
 
 
 def limits_of(key: str) -> tuple[int, int]:
-    """Return the least and the most value of a job's key that is a whole number."""
+    """Return the minimum and maximum of one of a job's integer keys."""
     return SPEC_LIMITS[key]

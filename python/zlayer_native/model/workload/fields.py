@@ -1,6 +1,6 @@
-"""Types of the service file's fields. Each keeps the value as the file would have it, in one form.
+"""Types of the service file's fields. Each keeps a value in a canonical form of the file.
 
-A duration stays text (`1m30s`), a size too (`512MiB`): what is shown can be declared again.
+Durations (`1m30s`) and sizes (`512MiB`) stay text, so that displayed values can be declared again.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from zlayer_native.model.workload import spellings
 
 T = TypeVar("T")
 
-#: Longest duration. Chosen: a replica's log may be kept for a year.
+#: Longest duration. A replica's log may be kept for a year.
 _DURATION_MAX_MS = 365 * 86_400_000
 #: Largest size, and largest number, that the core and JSON hold exactly.
 _BYTES_MAX = 2**53 - 1
 _TEXT_BYTES_MAX = 4096
-#: Whole devices of one kind. This and the limits below are the core's, too.
+#: Maximum whole devices of one kind. The core has this limit and those below too.
 _DEVICES_MAX = 64
 _MILLICORES_MAX = 4_000_000
 REPLICAS_MAX = 100_000
@@ -49,7 +49,7 @@ def _converted(
     low: int = 0,
     high: int = _BYTES_MAX,
 ) -> Callable[[object], T]:
-    """Return a parser that reads a value as a number in `low..=high`, and writes it in one form."""
+    """Return a parser that reads a number in `low..=high`, and writes it in canonical form."""
 
     def parse(value: object) -> T:
         try:
@@ -197,7 +197,7 @@ def _label_key(value: object) -> str:
 
 
 def _selector(value: object) -> str:
-    """Without the core it stays as it is, for a server to judge."""
+    """Normalize a selector. Without the core it is left for a server to validate."""
     core = optional_core.bridge("selector")
     try:
         return _text(value) if core is None else str(core.Selector(_text(value)))

@@ -1,4 +1,4 @@
-"""The keys `files` and `env_from_secret`. The limits are the core's, too."""
+"""The keys `files` and `env_from_secret`. The core has the same limits."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.scalars import labels
 
-#: Bytes of all files of a service that are not secrets.
+#: Maximum total bytes of a service's files, not counting secrets.
 CONTENT_BYTES_MAX = 48 << 10
 TOO_LARGE = f"at most {CONTENT_BYTES_MAX >> 10} KiB in all: put large files in the artifact"
 _ITEMS_MAX = 64
@@ -86,19 +86,19 @@ SecretVariable = Annotated[str, BeforeValidator(_variable)]
 
 
 def _content(source: Mapping[str, str]) -> bytes:
-    """Return the bytes that a source holds itself."""
+    """Return a source's inline content."""
     if "base64" in source:
         return base64.b64decode(source["base64"], validate=True)
     return source.get("text", "").encode()
 
 
 def content_bytes(files: Files) -> int:
-    """Return the size of the contents that are written out."""
+    """Return the total size of the inline contents."""
     return sum(len(_content(source)) for source in files.values())
 
 
 def source_of(content: bytes) -> dict[str, str]:
-    """Write a file's bytes out: as text where they are text."""
+    """Return an inline source for a file's bytes: text if possible, otherwise base64."""
     try:
         if "\0" not in (text := content.decode()):
             return {"text": text}
@@ -110,7 +110,7 @@ def source_of(content: bytes) -> dict[str, str]:
 def file_errors(
     env: Mapping[str, str], variables: Mapping[str, str], files: Files
 ) -> Iterator[tuple[Path, PydanticCustomError]]:
-    """Yield what is wrong with `env_from_secret` and `files` as a whole."""
+    """Yield the errors of `env_from_secret` and `files` that span several entries."""
     for key, count in (("env_from_secret", len(variables)), ("files", len(files))):
         if count > _ITEMS_MAX:
             yield (key,), field_error(f"it has {count} entries", f"at most {_ITEMS_MAX}")
@@ -122,10 +122,10 @@ def file_errors(
 
 
 def check_resolved(files: Files) -> None:
-    """Refuse a path, which only `apply` replaces with the file's content.
+    """Reject a local path, which only `apply` replaces with the file's content.
 
     Raises:
-        ConfigError: it names the file.
+        ConfigError: a file still has a local path; the message names it.
     """
     for name, source in files.items():
         if "from" in source:

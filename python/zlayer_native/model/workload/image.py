@@ -90,7 +90,7 @@ def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def run_from_spec(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the keys that say what is run, and in what, as far as they are set."""
+    """Return those keys that are set among the ones for the program and its image."""
     keys = dict(spec["run"])
     if image := spec.get("image"):
         name = image["reference"]

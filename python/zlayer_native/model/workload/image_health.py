@@ -10,7 +10,7 @@ CHECK_NOT_RUN = "warning: the image's HEALTHCHECK is not run: put it into `healt
 
 
 def health_warning(replica: Mapping[str, Any], image: Mapping[str, Any]) -> str:
-    """Return the warning if an image has a check and the service has none; otherwise nothing."""
+    """Return the warning if an image has a check and the service has none; otherwise ""."""
     check = image.get("Healthcheck")
     has_check = isinstance(check, dict) and check.get("Test") not in (None, [], ["NONE"])
     is_unchecked = replica.get("lane") is None and not replica["spec"].get("health")

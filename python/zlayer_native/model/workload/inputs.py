@@ -14,13 +14,13 @@ from zlayer_native.model.readers.text_files import read_pieces
 if TYPE_CHECKING:
     from zlayer_native.model.packing.packing import Packed
 
-#: Chosen: a million paths. A line has to fit into a variable, and into a command.
+#: Enough for a million paths. A line has to fit into a variable, and into a command.
 INPUTS_MAX, BYTES_MAX, LINE_BYTES_MAX = 1_000_000, 64 << 20, 32 << 10
 _CHARACTER_BYTES_MAX = 4
 
 
 def read_inputs(path: Path) -> tuple[str, ...]:
-    """Return the lines of a file that are not blank. It reads no further than the first fault.
+    """Return the non-blank lines of a file. Reading stops at the first error.
 
     Raises:
         ValueError: it can't be read, has no such line, or is above a limit.

@@ -1,4 +1,4 @@
-"""Problems of a service file or job file as a person can act on them, out of pydantic's errors."""
+"""Translates pydantic's errors in a service or job file into actionable problems."""
 
 from __future__ import annotations
 
@@ -36,20 +36,20 @@ _OF_OTHER_KIND = {
 }
 
 _SHAPES = ("model_type", "model_attributes_type", "dict_type")
-#: Ends the path of a problem with a key of a map.
+#: pydantic's last path element for an error in a map's key.
 _OF_KEY = "[key]"
 
 
 def problems_of(
     error: ValidationError, root: type[BaseModel], data: Mapping[str, Any], layer: Layer
 ) -> list[ConfigProblem]:
-    """Return the problems with their places; at most one more than a report shows.
+    """Return the problems with their origins; at most one more than a report shows.
 
     Args:
         error: error that the validation of `data` raised.
         root: model of the whole file.
         data: data that was validated.
-        layer: gives the places of the values.
+        layer: supplies the origins of the values.
     """
     details = error.errors(include_url=False, include_input=False)[: PROBLEMS_MAX + 1]
     found = [
@@ -107,7 +107,7 @@ def _block_at(root: type[BaseModel], path: Path, data: Mapping[str, Any]) -> typ
 
 @functools.cache
 def _places(root: type[BaseModel], noun: str) -> dict[str, str]:
-    """Return where each key of the file belongs, as messages say it."""
+    """Return the block that each key of the file belongs to, worded for messages."""
     places: dict[str, list[str]] = {}
     for key in root.model_fields:
         block = registry.model_at(root, (key,), {})

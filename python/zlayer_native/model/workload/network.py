@@ -17,7 +17,7 @@ _PUBLISHED = re.compile(
 
 
 class PortMapping(NamedTuple):
-    """A `port` of the node that leads to a replica's `target`; no `address` stands for all."""
+    """A node's `port` that is forwarded to a replica's `target`; an empty `address` means all."""
 
     protocol: str
     address: str
@@ -34,7 +34,7 @@ def parse_published(text: str) -> list[PortMapping]:
     """Read `[[ADDRESS:]PORT:]TARGET[/udp]`, where the ports may be ranges of one length.
 
     Raises:
-        ValueError: with the reason.
+        ValueError: the text is not a valid mapping; the message says why.
     """
     if (found := _PUBLISHED.fullmatch(text)) is None:
         is_ipv6 = text.startswith("[") or text.count(":") > 2
@@ -111,7 +111,7 @@ def published_from_spec(spec: Mapping[str, Any]) -> list[str]:
 
 
 def unreachable_warning(networks: Iterable[str], need: str, needed: Mapping[str, Any]) -> str:
-    """Warn if nothing leads from these networks to a needed service, given by its file's keys."""
+    """Warn if these networks can't reach a needed service, given as its file's keys."""
     declared = needed.get("network") or ()
     theirs = [declared] if isinstance(declared, str) else [*declared]
     is_open = not theirs or needed.get("publish") or needed.get("route")
@@ -121,7 +121,7 @@ def unreachable_warning(networks: Iterable[str], need: str, needed: Mapping[str,
 
 
 def swapped_warnings(publish: Iterable[str], ports: Iterable[object]) -> list[str]:
-    """Warn of each mapping that has a declared port on the node's side, and none on its own."""
+    """Warn of each mapping whose node port is a declared port, and whose target is not."""
     declared = {*ports}
     return [
         f"warning: `publish` leads from port {mapping.port} of the node to port {mapping.target},"

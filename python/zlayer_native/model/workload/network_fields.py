@@ -17,7 +17,7 @@ from zlayer_native.model.workload.network import (
     parse_published,
 )
 
-#: Default of `stop.unready_first` in a network. Chosen: time for all nodes to learn the endpoints.
+#: Default of `stop.unready_first` in a network: time for all nodes to learn the endpoints.
 NETWORK_UNREADY_FIRST = "2s"
 
 _PUBLISH_EXPECTED = (

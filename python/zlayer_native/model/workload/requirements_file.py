@@ -5,9 +5,9 @@ from __future__ import annotations
 import codecs
 import re
 
-#: Bytes of a file at most. A large one with hashes has a tenth.
+#: Maximum bytes of a file. A large one with hashes has a tenth of that.
 FILE_BYTES_MAX = 16 << 20
-#: Limits of `requirements` as a list, which are the core's too.
+#: Limits of `requirements` as a list, the same as in the core.
 ENTRIES_MAX, ENTRY_BYTES_MAX = 100, 300
 
 _MARKS = {
@@ -24,7 +24,7 @@ def text_of(data: bytes, name: str) -> str:
     """Decode a file, and end its lines with LF. A comment may be in any encoding.
 
     Raises:
-        ValueError: with the name and the line.
+        ValueError: the file can't be decoded; the message has its name and the line.
     """
     encoding = next((one for mark, one in _MARKS.items() if data.startswith(mark)), "utf-8-sig")
     if declared := _CODING.match(data[:512]):
@@ -33,7 +33,7 @@ def text_of(data: bytes, name: str) -> str:
         text = data.decode(encoding, errors="replace")
     except (LookupError, UnicodeError):
         text = data.decode("utf-8-sig", errors="replace")
-    # Files that were joined have a mark in the middle, and DOS ends one with Ctrl-Z.
+    # Concatenated files have a byte order mark in the middle, and DOS ends a file with Ctrl-Z.
     lines = [line.lstrip("\ufeff") for line in text.removesuffix("\x1a").splitlines()]
     for number, line in enumerate(lines, 1):
         if "\0" in line or "\ufffd" in _COMMENT.sub("", line):

@@ -1,4 +1,4 @@
-"""What users of Compose, Kubernetes, Nomad, systemd and supervisord type, and our words for it."""
+"""Maps the keys and values of Compose, Kubernetes, Nomad, systemd and supervisord to ours."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ _KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
     ("restart",): {"on": ("condition", "policy"), "give_up": ("attempts", "maxattempts")},
 }
 
-#: The same for a job, where they differ. A key without a spelling is not one of jobs.
+#: Overrides for jobs. An empty tuple removes a key that jobs don't have.
 _JOB_KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
     (): {
         "count": ("replicas", "completions", "ntasks", "tasks", "array", "instances"),
@@ -81,9 +81,9 @@ MAPS: dict[Path, str] = {
     ("resources", "devices"): "{gpu: 1}",
 }
 
-#: What only a shell understands. `${NAME}` needs none.
+#: Syntax that needs a shell. `${NAME}` does not.
 _SHELL_SYNTAX = re.compile(r"[|&;<>`*\n]|\$(?!\{)|^\w+=")
-#: Longest command line that a message repeats.
+#: Longest command line that a message quotes.
 _COMMAND_CHARACTERS_MAX = 200
 
 
@@ -99,7 +99,7 @@ def our_key(path: Path, noun: str, *, has_image: bool = False) -> str | None:
 
 
 def as_words(command: object) -> str | None:
-    """Return a command line as the list that `exec` takes; None if it can't be repeated."""
+    """Return a command line as the list that `exec` takes; None if it can't be quoted safely."""
     if not isinstance(command, str) or len(command) > _COMMAND_CHARACTERS_MAX:
         return None
     if looks_secret(command) or redacted(command) != command:

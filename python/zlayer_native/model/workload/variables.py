@@ -1,4 +1,4 @@
-"""`${NAME}` in a service's `exec` and `env`: what is put in, and what stays as it is written."""
+"""`${NAME}` in a service's `exec` and `env`: which references are substituted, and which not."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _INTERPRETER = re.compile(
 )
 _CODE_OPTION = re.compile(r"-[A-Za-z]*[ceE][a-z]*|--eval")
 
-#: Beginnings of the variables that the cluster gives a replica.
+#: Prefixes of the variables that the cluster sets for a replica.
 GIVEN_PREFIXES = ("PORT_", "ZLAYER_")
 #: The IP address of the replica's node, or its own in a private network.
 ADDRESS = "REPLICA_ADDRESS"
@@ -73,7 +73,7 @@ def fill(text: str, known: Mapping[str, str]) -> str:
 
 
 def given_variables(service: Workload) -> set[str]:
-    """Return the variables that the cluster puts into the values of `env`."""
+    """Return the variables that the cluster substitutes in the values of `env`."""
     given = {
         *_OF_EVERY_REPLICA,
         ADDRESS,
@@ -92,7 +92,7 @@ def given_variables(service: Workload) -> set[str]:
 
 
 def variable_warnings(service: Workload) -> Iterator[str]:
-    """Yield a warning for each text that has variables which are not put in."""
+    """Yield a warning for each text with references that will not be substituted."""
     given = given_variables(service)
     for name, value in service.env.items():
         if left := _left(value, {*given, name}.__contains__):
@@ -111,14 +111,14 @@ def variable_warnings(service: Workload) -> Iterator[str]:
 
 
 def addresses_used(service: Workload, need: str) -> set[str]:
-    """Return the variables in its texts that have the form of this need's address."""
+    """Return the variables in a workload's commands and `env` that name this need's address."""
     texts = (*service.env.values(), *(word for _, words in service._commands() for word in words))
     names = (found["name"] for text in texts for found in _REFERENCE.finditer(text))
     return {name for name in names if re.fullmatch(f"{_upper(need)}_(HOST|PORT_.+)", name)}
 
 
 def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> str | None:
-    """Warn of addresses in its texts that a need, declared as `needed`, does not give."""
+    """Warn of address variables that a need, declared as `needed`, does not provide."""
     used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
     given = [f"{_upper(need)}_{port}" for port in ("HOST", *map(port_variable, needed["ports"]))]
     networks = needed.get("network", ())
@@ -141,7 +141,7 @@ def _listed(names: Iterable[str]) -> str:
 
 
 def script_positions(words: Sequence[str]) -> set[int]:
-    """Return where a command has code for a shell or an interpreter, as after `sh -c`."""
+    """Return the indexes of a command's words that are code, as after `sh -c`."""
     found, has_interpreter, is_next = set(), False, False
     for at, word in enumerate(words):
         if is_next and not word.startswith("-"):
@@ -168,7 +168,7 @@ def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:
 
 
 def _left(text: str, is_known: Callable[[str], bool]) -> str:
-    """List the references of a text that stay as they are."""
+    """List the references in a text that will not be substituted."""
     plain = (found[0] for found in _REFERENCE.finditer(text) if not is_known(found["name"]))
     # Without the default, which may be a password.
     others = (f"{start}…}}" for start in _WITH_OPERATOR.findall(text))

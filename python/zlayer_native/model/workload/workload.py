@@ -1,4 +1,4 @@
-"""The keys that services and jobs share: what is run, with what, and where."""
+"""The keys that services and jobs share: what to run, with which resources, and where."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ Errors: TypeAlias = Iterator[tuple[Path, PydanticCustomError]]
 
 
 def as_list(value: object) -> object:
-    """Read one text as a list of one."""
+    """Read a single string as a list of one item."""
     return [value] if isinstance(value, str) else value
 
 
@@ -70,7 +70,8 @@ class Workload(Block):
         args: arguments for the image's entrypoint, in place of its command.
         image_secret: name of the secret with the registry's login: `USER:PASSWORD`, or Docker's
             `config.json`.
-        image_digests: what the image's tag stood for, by architecture; the cluster fills it in.
+        image_digests: the digests that the image's tag resolved to, by architecture; the cluster
+            fills it in.
         init: with `false`, the image's program is process 1, as s6-overlay requires. It then
             ignores a stop signal that it does not handle, so `stop.timeout` is 10s by default. Its
             end kills all other processes.
@@ -102,7 +103,7 @@ class Workload(Block):
             outside. Without it, replicas use their node's network.
     """
 
-    #: What messages call it.
+    #: `service` or `job`, for messages.
     noun: ClassVar[str]
 
     name: Name
