@@ -148,7 +148,8 @@ class Ingress:
         # Send the names to the servers, so that they can report a route whose middleware is
         # missing.
         names = {MIDDLEWARES_HEADER: ",".join(["cluster", *self.middlewares])}
-        names[SERVERS_HEADER] = ",".join([*self.servers, *["*"] * self.follows_servers])
+        polled = [*self.servers, "*"] if self.follows_servers else self.servers
+        names[SERVERS_HEADER] = ",".join(polled)
         dynamic["http"]["middlewares"] |= {
             "cluster-header": {"headers": {"customRequestHeaders": names}},
             **{name: _with_paths(one, files) for name, one in self.middlewares.items()},

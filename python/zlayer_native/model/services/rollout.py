@@ -137,7 +137,8 @@ def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 def preparations(service: Mapping[str, Any]) -> list[str]:
     """Describe what workers prepare for the target version, such as `web.0 on w1: fetching`."""
-    found, ahead = [], f"version {service['version']}: "
+    found = []
+    ahead = f"version {service['version']}: "
     for replica in service["replicas"]:
         if replica["state"] in PREPARING:
             detail = ": ".join(filter(None, (replica["state"], replica["detail"])))

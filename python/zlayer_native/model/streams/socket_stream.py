@@ -25,10 +25,12 @@ class SocketStream(Stream, asyncio.Protocol):
     def __init__(self) -> None:
         self.frames = 0
         self._pieces: deque[memoryview] = deque()
-        self._unread, self._has_ended = 0, False
+        self._unread = 0
+        self._has_ended = False
         #: Number of buffered bytes at which the reader is woken.
         self._awaited = 4
-        self._arrived, self._has_room = asyncio.Event(), asyncio.Event()
+        self._arrived = asyncio.Event()
+        self._has_room = asyncio.Event()
         self._has_room.set()
 
     @classmethod

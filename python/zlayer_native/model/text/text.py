@@ -121,4 +121,5 @@ def gpus(count: int, held: dict[str, int]) -> str:
     most = sorted(held.items(), key=lambda one: (-one[1], one[0]))
     holders = ", ".join(f"{shown(name)} {share / 1000:g}" for name, share in most[:5])
     more = f" and {len(most) - 5} more" if most[5:] else ""
-    return f"{sum(held.values()) / 1000:g}/{count}" + f": {holders}{more}" * bool(held)
+    total = f"{sum(held.values()) / 1000:g}/{count}"
+    return f"{total}: {holders}{more}" if held else total

@@ -59,7 +59,8 @@ def _integer(low: int, high: int) -> Callable[[object], int]:
             value = int(value)
         if isinstance(value, bool) or not isinstance(value, int):
             is_quoted = isinstance(value, str) and _INTEGER.fullmatch(value)
-            raise field_error(f"got {shown(value)}", expected + _UNQUOTED * bool(is_quoted))
+            hint = _UNQUOTED if is_quoted else ""
+            raise field_error(f"got {shown(value)}", expected + hint)
         if not low <= value <= high:
             raise field_error(f"{shown(value)} is out of range", expected)
         return int(value)
@@ -248,7 +249,8 @@ def _switch(value: object) -> bool:
         return value.lower() == "true"
     if not isinstance(value, bool):
         is_quoted = isinstance(value, str) and value.lower() in ("true", "false")
-        raise field_error(f"got {shown(value)}", "true or false" + _UNQUOTED * is_quoted)
+        hint = _UNQUOTED if is_quoted else ""
+        raise field_error(f"got {shown(value)}", f"true or false{hint}")
     return value
 
 

@@ -210,7 +210,9 @@ def _port(value: object) -> int | Literal["auto"]:
         return "auto"
     text = str(value) if isinstance(value, UntypedText | int) else ""
     if isinstance(value, bool) or not text.isdigit() or not 1 <= int(text[:6]) <= 65_535:
-        mapped = "; ports are not mapped, except by publish with network" * (":" in str(value))
+        mapped = (
+            "; ports are not mapped, except by publish with network" if ":" in str(value) else ""
+        )
         raise field_error(f"got {shown(value)}", f"auto or a port in 1..65535{mapped}")
     return int(text)
 

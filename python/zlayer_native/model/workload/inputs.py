@@ -26,7 +26,8 @@ def read_inputs(path: Path) -> tuple[str, ...]:
         ValueError: it can't be read, has no such line, or is above a limit.
     """
     inputs: list[str] = []
-    rest, number = "", 1
+    rest = ""
+    number = 1
     with contextlib.closing(read_pieces(path, BYTES_MAX)) as pieces:
         for piece in itertools.chain(pieces, ["\n"]):
             lines = (rest + piece).split("\n")

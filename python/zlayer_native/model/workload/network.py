@@ -83,7 +83,8 @@ def _run_text(first: PortMapping, last: PortMapping) -> str:
     ports = f"{first.port}:{first.target}"
     if last != first:
         ports = f"{first.port}-{last.port}:{first.target}-{last.target}"
-    return f"{first.address}:{ports}".lstrip(":") + "/udp" * (first.protocol == "udp")
+    suffix = "/udp" if first.protocol == "udp" else ""
+    return f"{first.address}:{ports}".lstrip(":") + suffix
 
 
 def published_to_spec(texts: Iterable[str]) -> list[dict[str, Any]]:

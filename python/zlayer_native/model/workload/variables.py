@@ -132,7 +132,8 @@ def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> 
             f"has {count} replicas, and gives new dependants no address; use a route or discovery"
         )
     else:
-        used, reason = used - {*given}, f"gives only {_listed(given)}"
+        used -= {*given}
+        reason = f"gives only {_listed(given)}"
     return f"{_listed(sorted(used))}: {need} {reason}" if used else None
 
 
@@ -142,7 +143,9 @@ def _listed(names: Iterable[str]) -> str:
 
 def script_positions(words: Sequence[str]) -> set[int]:
     """Return the indexes of a command's words that are code, as after `sh -c`."""
-    found, has_interpreter, is_next = set(), False, False
+    found = set()
+    has_interpreter = False
+    is_next = False
     for at, word in enumerate(words):
         if is_next and not word.startswith("-"):
             found.add(at)
