@@ -22,7 +22,7 @@ from zlayer_native.api.traefik_configuration import (
     served,
 )
 from zlayer_native.model.scalars.projects import local_name, project_of
-from zlayer_native.model.services.ingress import way_to_servers
+from zlayer_native.model.services.ingress import server_balancer
 from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
 
 #: Feature level from which on every server tells an ingress where to poll.
@@ -109,7 +109,7 @@ class Traefik:
         answer = configuration(served(routes, services, by_service=False), query.ping)
         if (header := request.headers.get(SERVERS_HEADER)) and self._level() >= _SERVERS_LEVEL:
             urls = self._urls_to_poll(address, header)
-            for key, part in way_to_servers(urls, self._options.https_ca(), priority=2).items():
+            for key, part in server_balancer(urls, self._options.https_ca(), priority=2).items():
                 answer["http"].setdefault(key, {}).update(part)
         return Json(answer)
 

@@ -43,7 +43,7 @@ from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.health import ClusterHealth
 from zlayer_native.model.views.nodes import ExecResult, Node, StrandedReplica, Usage
 from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
-from zlayer_native.model.views.replica import of_view
+from zlayer_native.model.views.replica import known_fields
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native.system.threads import in_thread
@@ -204,13 +204,13 @@ class Connection(ProcessBound):
         """
         while items := (await self._across(all_projects).events(after, _PAGE))["items"]:
             for item in items:
-                yield Event(**of_view(Event, item))
+                yield Event(**known_fields(Event, item))
             after = items[-1]["revision"]
         if follow:
             async with contextlib.aclosing(self._across(all_projects).event_news(after)) as parts:
                 async for part in parts:
                     for item in part["items"]:
-                        yield Event(**of_view(Event, item))
+                        yield Event(**known_fields(Event, item))
 
     async def health(self, *, all_projects: bool = False) -> ClusterHealth:
         """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
@@ -308,7 +308,7 @@ class Connection(ProcessBound):
         preview = await self._backend.preview_drain(
             nodes=ids, force=force, keep_serving=keep_serving
         )
-        return [StrandedReplica(**of_view(StrandedReplica, item)) for item in preview["items"]]
+        return [StrandedReplica(**known_fields(StrandedReplica, item)) for item in preview["items"]]
 
     async def _warn_of_outages(
         self, message: str, node_id: int, force: bool, keep_serving: bool
@@ -484,7 +484,7 @@ class Connection(ProcessBound):
             raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
         since_ms = int(max(0, await self._backend.now() - since) * 1000)
         report = await self._across(all_projects).accounting(since_ms)
-        return [OwnerUsage(**of_view(OwnerUsage, report | one)) for one in report["items"]]
+        return [OwnerUsage(**known_fields(OwnerUsage, report | one)) for one in report["items"]]
 
     async def top(self, *names: str, all_projects: bool = False) -> list[Usage]:
         """Return what replicas and tasks use now, as `zlayerd top` does.
@@ -496,7 +496,7 @@ class Connection(ProcessBound):
             raise TypeError("expected either names or all_projects")
         backend, own = self._backend.locate(*names)
         found = await backend.usage(own, all_projects=all_projects)
-        return [Usage(**of_view(Usage, one)) for one in found]
+        return [Usage(**known_fields(Usage, one)) for one in found]
 
     @undocumented
     async def accounting(

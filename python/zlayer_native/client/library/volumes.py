@@ -13,7 +13,7 @@ from typing import Any, BinaryIO
 from zlayer_native._public import public
 from zlayer_native.client.following.volumes import logged, read_chunks, size_of
 from zlayer_native.client.library.backend import ClusterBackend
-from zlayer_native.model.views.replica import of_view
+from zlayer_native.model.views.replica import known_fields
 from zlayer_native.system.files.whole_file import whole_file
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -87,7 +87,7 @@ class VolumeAdoption:
 def _volume(item: Mapping[str, Any]) -> Volume:
     state = "missing" if item.get("is_missing") else item["state"]
     users = tuple(item.get("users", ()))
-    return Volume(**of_view(Volume, {"shared": False, **item, "state": state, "users": users}))
+    return Volume(**known_fields(Volume, {"shared": False, **item, "state": state, "users": users}))
 
 
 def _copy(done: Mapping[str, Any]) -> VolumeCopy:

@@ -99,7 +99,7 @@ class OutputLines:
 
     def __init__(self) -> None:
         #: Unterminated lines, by replica and stream.
-        self._begun: dict[int | str, dict[str, Piece]] = {}
+        self._partial_lines: dict[int | str, dict[str, Piece]] = {}
         self._reported: set[tuple[str, str, str]] = set()
         #: Since when each such line has had text that was not yielded; then, when the last part
         #: arrived.
@@ -136,7 +136,7 @@ class OutputLines:
             if stream == MISSING or (stream == "guard" and text.startswith(ENDED)):
                 # A line does not continue after a gap, or after its process has exited.
                 yield from self.end_replica(replica)
-            partial = self._begun.setdefault(replica, {})
+            partial = self._partial_lines.setdefault(replica, {})
             yield from _join(partial, _without_bytes(piece))
             if stream not in partial or _fills_buffer(text):
                 self._since.pop((replica, stream), None)
@@ -148,18 +148,18 @@ class OutputLines:
         for (replica, stream), since in [*self._since.items()]:
             if self._now - since >= WAIT_SECS:
                 del self._since[replica, stream]
-                if (piece := self._begun.get(replica, {}).get(stream)) and is_wanted(piece):
-                    self._begun[replica][stream] = {**piece, "text": ""}
+                if (piece := self._partial_lines.get(replica, {}).get(stream)) and is_wanted(piece):
+                    self._partial_lines[replica][stream] = {**piece, "text": ""}
                     yield piece
 
     def end_replica(self, replica: int | str) -> Iterator[Piece]:
         """Yield the unterminated lines of one replica, identified by its fence."""
-        yield from self._begun.pop(replica, {}).values()
+        yield from self._partial_lines.pop(replica, {}).values()
 
     def end(self) -> Iterator[Piece]:
         """Yield all unterminated lines."""
-        rest = [piece for partial in self._begun.values() for piece in partial.values()]
-        self._begun.clear()
+        rest = [piece for partial in self._partial_lines.values() for piece in partial.values()]
+        self._partial_lines.clear()
         yield from sorted(rest, key=lambda piece: piece["at_ms"])
 
 

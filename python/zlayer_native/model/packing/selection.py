@@ -28,7 +28,7 @@ class _Rules:
 
     repository: Repository = field(default_factory=Repository)
     git_patterns: tuple[Patterns, ...] = ()
-    own: tuple[Patterns, ...] = ()
+    zlayer_patterns: tuple[Patterns, ...] = ()
     #: git ignores this folder.
     is_ignored: bool = False
     #: A `!` line includes everything in this folder.
@@ -48,7 +48,9 @@ class _Rules:
         """Return the rules for a subfolder, which a `!` line may name."""
         is_ignored = self.git_ignores(folder)
         # In a list such as `/*`, `!/src/`, the second line only undoes the first.
-        adds = is_named and (is_ignored or not any(p.has_line_against(folder) for p in self.own))
+        adds = is_named and (
+            is_ignored or not any(p.has_line_against(folder) for p in self.zlayer_patterns)
+        )
         return replace(self, is_ignored=is_ignored, is_added=self.is_added or adds)
 
     def by_patterns(self) -> _Rules:
@@ -73,13 +75,15 @@ def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[st
         for entry in entries:
             is_folder = entry.is_dir(follow_symlinks=False)
             path = as_in_git(entry.path) + ("/" if is_folder else "")
-            is_excluded = _verdict(rules.own, path)
+            is_excluded = _verdict(rules.zlayer_patterns, path)
             if is_excluded or (is_excluded is None and path.endswith(_LOCAL)):
                 continue
             is_named = is_excluded is False
             is_tracked = rules.repository.tracks(path)
             is_kept = is_named or is_tracked or rules.is_added or not rules.git_ignores(path)
-            if not is_kept and not (is_folder and any(p.names_below(path) for p in rules.own)):
+            if not is_kept and not (
+                is_folder and any(p.names_below(path) for p in rules.zlayer_patterns)
+            ):
                 continue
             if kind := _forbidden_kind(entry):
                 if is_named or is_tracked:
@@ -118,12 +122,12 @@ def _inherited_rules(folder: Path, warn: Callable[[str], None]) -> _Rules:
         if level == depth:
             names.add(".git")
         rules = _entering(rules, ancestors[level], ancestors[0], names, warn)
-        verdict = _verdict(rules.own, ancestors[level - 1])
+        verdict = _verdict(rules.zlayer_patterns, ancestors[level - 1])
         rules = rules.below(ancestors[level - 1], is_named=verdict is False)
         is_excluded |= bool(verdict)
     # A user who names an excluded folder, such as ./dist, wants its contents.
     if is_excluded or (rules.is_ignored and not rules.is_added):
-        rules = replace(rules, own=())
+        rules = replace(rules, zlayer_patterns=())
     return (
         replace(rules.by_patterns(), git_patterns=(), is_ignored=False)
         if rules.is_ignored
@@ -137,7 +141,7 @@ def _entering(
     """Add the rules from a folder's own ignore files. `names` are its entries."""
     if ".zlayerignore" in names:
         content, _ = read_ignore_file(Path(folder, ".zlayerignore"), warn)
-        rules = replace(rules, own=(*rules.own, Patterns(folder, content)))
+        rules = replace(rules, zlayer_patterns=(*rules.zlayer_patterns, Patterns(folder, content)))
     is_submodule = folder in rules.repository.submodules
     if is_submodule and ".git" not in names:
         if not any(Path(folder).iterdir()):
@@ -151,7 +155,7 @@ def _entering(
         repository = read_repository(folder, max(folder, root, key=len), warn)
         # If git doesn't consider it a repository, the outer repository's patterns still apply.
         is_real = repository.untracked is not None or _looks_real(Path(folder, ".git"))
-        rules = _Rules(repository, () if is_real else rules.git_patterns, rules.own)
+        rules = _Rules(repository, () if is_real else rules.git_patterns, rules.zlayer_patterns)
         files = [*repository.ignore_files, *files]
     for file in files:
         content, is_read_by_git = read_ignore_file(file, warn)

@@ -126,8 +126,8 @@ class Ingress:
         for name in ("http", "https") if self._has_tls else ("http",):
             point = f"entryPoints.{name}"
             settings[f"{point}.transport.respondingTimeouts.readTimeout"] = f"{self.read_secs}s"
-            for way in ("forwardedHeaders", "proxyProtocol") if self.trusted else ():
-                settings[f"{point}.{way}.trustedIPs"] = ",".join(self.trusted)
+            for option in ("forwardedHeaders", "proxyProtocol") if self.trusted else ():
+                settings[f"{point}.{option}.trustedIPs"] = ",".join(self.trusted)
         if self._has_tls:
             settings["entryPoints.https.address"] = ":${PORT_HTTPS}"
             settings["entryPoints.https.http.tls"] = "true"
@@ -143,7 +143,7 @@ class Ingress:
 
     def _files(self) -> dict[str, Any]:
         ca_file = self.ca_pem and f"{_FILES}/{_CA_FILE}"
-        dynamic: dict[str, Any] = {"http": way_to_servers(self.servers, ca_file)}
+        dynamic: dict[str, Any] = {"http": server_balancer(self.servers, ca_file)}
         files: dict[str, Any] = {}
         # Send the names to the servers, so that they can report a route whose middleware is
         # missing.
@@ -152,7 +152,7 @@ class Ingress:
         names[SERVERS_HEADER] = ",".join(polled)
         dynamic["http"]["middlewares"] |= {
             "cluster-header": {"headers": {"customRequestHeaders": names}},
-            **{name: _with_paths(one, files) for name, one in self.middlewares.items()},
+            **{name: _with_paths(item, files) for name, item in self.middlewares.items()},
         }
         if self.ca_pem:
             files[_CA_FILE] = {"text": self.ca_pem}
@@ -165,7 +165,7 @@ class Ingress:
         return {"cluster.yaml": {"text": _yaml(dynamic)}, **files}
 
 
-def way_to_servers(urls: Sequence[str], ca: str, priority: int = 1) -> dict[str, dict[str, Any]]:
+def server_balancer(urls: Sequence[str], ca: str, priority: int = 1) -> dict[str, dict[str, Any]]:
     """Return the balancer through which the ingress polls. `ca` is PEM, a path, or empty."""
     balancer = {
         "servers": [{"url": url} for url in urls],
@@ -191,11 +191,11 @@ def way_to_servers(urls: Sequence[str], ca: str, priority: int = 1) -> dict[str,
 def _with_paths(value: Any, files: dict[str, Any]) -> Any:
     """Replace each `{secret: NAME}` by the path of a file, which is added to `files`."""
     if isinstance(value, list):
-        return [_with_paths(one, files) for one in value]
+        return [_with_paths(item, files) for item in value]
     if not isinstance(value, dict):
         return value
     if [*value] != ["secret"]:
-        return {key: _with_paths(one, files) for key, one in value.items()}
+        return {key: _with_paths(item, files) for key, item in value.items()}
     files[name := f"{value['secret']}.secret"] = {"secret": value["secret"]}
     return f"{_FILES}/{name}"
 

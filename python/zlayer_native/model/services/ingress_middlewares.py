@@ -27,20 +27,20 @@ def read_middlewares(path: Path) -> dict[str, Any]:
 
     try:
         text = read_text(path, _BYTES_MAX)
-        if any(isinstance(one, yaml.AliasToken) for one in yaml.scan(text)):
+        if any(isinstance(token, yaml.AliasToken) for token in yaml.scan(text)):
             raise ConfigError(f"{path}: aliases are not supported here: repeat the keys")
-        found = yaml.safe_load(text)
+        document = yaml.safe_load(text)
     except ValueError as error:
         raise ConfigError(str(error)) from None
     except (yaml.YAMLError, RecursionError) as error:  # Its text would quote the line.
         mark = getattr(error, "problem_mark", None)
         raise ConfigError(f"{path}{f':{mark.line + 1}' if mark else ''}: not valid YAML") from None
-    match found:
+    match document:
         case {"http": {"middlewares": inner, **others}, **more} if not (others or more):
-            found = inner
-    if not isinstance(found, dict) or not found:
+            document = inner
+    if not isinstance(document, dict) or not document:
         raise ConfigError(f"{path}: expected middlewares by name, {_EXAMPLE}")
-    for name, definition in found.items():
+    for name, definition in document.items():
         if not (isinstance(name, str) and re.fullmatch(MIDDLEWARE_WORD, name)):
             raise ConfigError(f"{path}: {shown(name)} is not a name of letters, digits and -._")
         if name in OWN_MIDDLEWARES:
@@ -53,4 +53,4 @@ def read_middlewares(path: Path) -> dict[str, Any]:
                 "Traefik would run '{{' as a template: remove it, or use {secret: NAME} for a file"
             )
             raise ConfigError(f"{path}: {name}: {reason}")
-    return found
+    return document

@@ -71,7 +71,7 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
     Raises:
         ConfigError: as `read_services`; also if two files declare the same service.
     """
-    found: dict[str, Declared[W]] = {}
+    by_name: dict[str, Declared[W]] = {}
     problems: list[ConfigProblem] = []
     for path in map(os.fspath, paths):
         is_empty = True
@@ -82,7 +82,7 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
             is_empty = False
             if isinstance(item, ConfigProblem):
                 problems.append(item)
-            elif (first := found.setdefault(item.service.name, item)) is not item:
+            elif (first := by_name.setdefault(item.service.name, item)) is not item:
                 problems.append(declared_twice(item, first.origin))
             if len(problems) > PROBLEMS_MAX:
                 break
@@ -90,25 +90,27 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
             raise ConfigError(f"{name_of(path)}: contains no {model.noun} definition")
     if problems:
         raise report(problems, Layer(), what=", ".join(map(name_of, paths)))
-    return list(found.values())
+    return list(by_name.values())
 
 
-def declared_twice(again: Declared[W], first: Origin) -> ConfigProblem:
+def declared_twice(duplicate: Declared[W], first: Origin) -> ConfigProblem:
     """Return the problem for a name that an earlier document already declared."""
-    is_above = first.name == again.origin.name and first.line < again.origin.line
-    told = f"{again.service.name} is in {f'line {first.line}' if is_above else first}, too"
-    return ConfigProblem(("name",), told, f"each {again.service.noun} once", origin=again.origin)
+    is_above = first.name == duplicate.origin.name and first.line < duplicate.origin.line
+    message = f"{duplicate.service.name} is in {f'line {first.line}' if is_above else first}, too"
+    return ConfigProblem(
+        ("name",), message, f"each {duplicate.service.noun} once", origin=duplicate.origin
+    )
 
 
 def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
     """Yield the services of one file, and its problems."""
     variables = FileVars()
-    for one in read(path):
-        if isinstance(one, ConfigProblem):
-            yield one
+    for item in read(path):
+        if isinstance(item, ConfigProblem):
+            yield item
         else:
-            warnings = [f"warning: {warning}" for warning in one.vars_warnings()]
-            yield from one.expand(variables) or checked(one, model, warnings)
+            warnings = [f"warning: {warning}" for warning in item.vars_warnings()]
+            yield from item.expand(variables) or checked(item, model, warnings)
 
 
 def checked(
@@ -124,13 +126,15 @@ def checked(
         service = model.model_validate(data)
     except ValidationError as error:
         # An unreadable value also fails validation as missing; report it only once.
-        found = problems_of(error, model, data, Layer(data, places))
-        yield from (problem for problem in found if problem.path not in unread)
+        problems = problems_of(error, model, data, Layer(data, places))
+        yield from (problem for problem in problems if problem.path not in unread)
     else:
-        whole = anchored(service, Path(path).parent, places)
+        resolved = anchored(service, Path(path).parent, places)
         files = (path, *map(str, env_files))
-        if isinstance(whole, ConfigProblem):
-            yield whole
+        if isinstance(resolved, ConfigProblem):
+            yield resolved
         else:
-            of_env = env_warnings(env_lines, given_variables(whole)) if env_lines else ()
-            yield Declared(whole, places, files, [*warnings, *of_env])
+            env_file_warnings = (
+                env_warnings(env_lines, given_variables(resolved)) if env_lines else ()
+            )
+            yield Declared(resolved, places, files, [*warnings, *env_file_warnings])

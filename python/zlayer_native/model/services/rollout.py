@@ -30,8 +30,8 @@ def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
 
 def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
     """Return the core's record if this version (or any, with None) is waiting for its needs."""
-    found = service.get("waiting") if service["intent"] == "run" else None
-    return found if found and version in (None, found["version"]) else None
+    record = service.get("waiting") if service["intent"] == "run" else None
+    return record if record and version in (None, record["version"]) else None
 
 
 def _done_in_ms(service: Mapping[str, Any]) -> int | None:
@@ -58,8 +58,8 @@ def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
 
 def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:
     """Describe how a rollout failed; None if it has not failed."""
-    if found := waiting(service, version):
-        return f"{service['name']}: {found['text']}" if found["failed"] else None
+    if record := waiting(service, version):
+        return f"{service['name']}: {record['text']}" if record["failed"] else None
     if version is not None and service["version"] < version and service["phase"] == "done":
         return f"{service['name']} was changed meanwhile: it stays at version {service['version']}"
     phase = service["phase"]
@@ -67,12 +67,12 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
         return None
     if phase == "rolled_back" and service["version"] == version:
         return None
-    told = "was rolled back to the previous version"
+    message = "was rolled back to the previous version"
     if phase == "held":
         returns = "" if service["rollback_to"] is None else ", `rollback` returns"
-        told = f"is held: `resume` continues it{returns}"
+        message = f"is held: `resume` continues it{returns}"
     reason = f": {service['message']}" if service["message"] else ""
-    return f"{service['name']} {told}{reason}"
+    return f"{service['name']} {message}{reason}"
 
 
 def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
@@ -104,19 +104,19 @@ def awaited(service: Mapping[str, Any]) -> str:
     if service["paused"]:
         return "it is paused, `resume` continues it"
     serving = service.get("serving", service["ready"])
-    told = service["message"] or f"{serving} of {service['wanted']} are ready"
+    message = service["message"] or f"{serving} of {service['wanted']} are ready"
     if stopping := [
         replica["name"] for replica in service["replicas"] if replica["state"] == "stopping"
     ]:
-        told = service["message"] or f"{stopping[0]} is still stopping"
+        message = service["message"] or f"{stopping[0]} is still stopping"
     if troubled := in_trouble(service):
-        told = f"{told}; {cause(troubled[0])}"
+        message = f"{message}; {cause(troubled[0])}"
     elif preparing := preparations(service):
-        told = f"{told}; {preparing[0]}"
+        message = f"{message}; {preparing[0]}"
     # The message of an older server lacks the reason.
     if service["reasons"] and "node_name" not in service["reasons"][0]:
-        return f"{told}; {reason_text(service['reasons'][0])}"
-    return str(told)
+        return f"{message}; {reason_text(service['reasons'][0])}"
+    return str(message)
 
 
 def reason_text(reason: Mapping[str, Any]) -> str:
@@ -137,15 +137,15 @@ def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 def preparations(service: Mapping[str, Any]) -> list[str]:
     """Describe what workers prepare for the target version, such as `web.0 on w1: fetching`."""
-    found = []
-    ahead = f"version {service['version']}: "
+    lines = []
+    next_version_prefix = f"version {service['version']}: "
     for replica in service["replicas"]:
         if replica["state"] in PREPARING:
             detail = ": ".join(filter(None, (replica["state"], replica["detail"])))
-            found.append(cause({**replica, "detail": detail}))
-        elif replica["state"] == "healthy" and replica["detail"].startswith(ahead):
-            found.append(cause(replica))
-    return found
+            lines.append(cause({**replica, "detail": detail}))
+        elif replica["state"] == "healthy" and replica["detail"].startswith(next_version_prefix):
+            lines.append(cause(replica))
+    return lines
 
 
 def cause(replica: Mapping[str, Any]) -> str:

@@ -134,7 +134,7 @@ def to_spec(service: Service) -> Spec:
     if service.attached:
         spec["run"] = "attached"
     if service.health is not None:
-        spec["health"] = {"probe": _probe(service), **spec["health"]}
+        spec["health"] = {"probe": _probe_to_spec(service), **spec["health"]}
         if service.health.headers:
             spec["health"]["headers"] = dict(service.health.headers)
     if (route := service.route) is not None:
@@ -188,7 +188,7 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     return spec
 
 
-def _probe(service: Service) -> dict[str, Any]:
+def _probe_to_spec(service: Service) -> dict[str, Any]:
     health = service.health
     assert health is not None  # noqa: S101 - the caller checked
     if health.exec is not None:
@@ -232,7 +232,7 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
             declared |= _private_material(spec)
         if key == "health.every":
             declared |= _network_keys(spec)
-            declared["health"] = None if health is None else _probed(health["probe"])
+            declared["health"] = None if health is None else _probe_from_spec(health["probe"])
             if health and (headers := health.get("headers")):
                 declared["health"]["headers"] = dict(sorted(headers.items()))
             if route := spec.get("route"):
@@ -275,7 +275,7 @@ def _private_material(spec: Spec) -> dict[str, Any]:
     return {key: value for key, value in keys.items() if value}
 
 
-def _probed(probe: Mapping[str, Any]) -> dict[str, Any]:
+def _probe_from_spec(probe: Mapping[str, Any]) -> dict[str, Any]:
     if endpoint := probe.get("endpoint"):
         address = {"address": endpoint["address"]} if endpoint["address"] else {}
         return {endpoint["scheme"]: endpoint["path"] or True, "port": endpoint["port"], **address}
@@ -294,13 +294,13 @@ def _path(dotted: str) -> tuple[str, ...]:
 
 
 def _has(data: object, dotted: str) -> bool:
-    *above, last = _path(dotted)
-    block = look_up(data, tuple(above))
+    *parents, last = _path(dotted)
+    block = look_up(data, tuple(parents))
     return isinstance(block, dict) and last in block
 
 
 def _put(data: dict[str, Any], dotted: str, value: object) -> None:
-    *above, last = _path(dotted)
-    for key in above:
+    *parents, last = _path(dotted)
+    for key in parents:
         data = data.setdefault(key, {})
     data[last] = value

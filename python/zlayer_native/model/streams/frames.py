@@ -28,11 +28,12 @@ def pack(head: Mapping[str, Any], data: bytes = b"") -> bytes:
         ZLayerError: the frame would be too long.
     """
     text = json.dumps(head, separators=(",", ":")).encode()
-    if (whole := len(text) + len(data) + 4) > FRAME_BYTES_MAX:
+    if (frame_length := len(text) + len(data) + 4) > FRAME_BYTES_MAX:
         raise ZLayerError(
-            f"a request of {whole - 4} bytes is too large: at most {FRAME_BYTES_MAX} are allowed"
+            f"a request of {frame_length - 4} bytes is too large: at most {FRAME_BYTES_MAX} are"
+            " allowed"
         )
-    return b"".join((_LENGTHS.pack(whole, len(text)), text, data))
+    return b"".join((_LENGTHS.pack(frame_length, len(text)), text, data))
 
 
 def unpack(frame: bytes) -> tuple[Head, bytes]:
@@ -42,9 +43,9 @@ def unpack(frame: bytes) -> tuple[Head, bytes]:
         ZLayerError: the frame is malformed.
     """
     try:
-        whole, length = _LENGTHS.unpack_from(frame)
+        frame_length, length = _LENGTHS.unpack_from(frame)
         head = json.loads(frame[8 : 8 + length])
-        if whole == len(frame) - 4 >= length + 4 and isinstance(head, dict):
+        if frame_length == len(frame) - 4 >= length + 4 and isinstance(head, dict):
             return head, frame[8 + length :]
     except (struct.error, ValueError, RecursionError):
         pass

@@ -24,21 +24,21 @@ class SocketStream(Stream, asyncio.Protocol):
 
     def __init__(self) -> None:
         self.frames = 0
-        self._pieces: deque[memoryview] = deque()
+        self._chunks: deque[memoryview] = deque()
         self._unread = 0
         self._has_ended = False
         #: Number of buffered bytes at which the reader is woken.
         self._awaited = 4
         self._arrived = asyncio.Event()
-        self._has_room = asyncio.Event()
-        self._has_room.set()
+        self._can_write = asyncio.Event()
+        self._can_write.set()
 
     @classmethod
     async def of(cls, descriptor: int) -> Self:
         """Take over a connected socket."""
-        own = socket.socket(fileno=descriptor)
-        own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, FRAME_BYTES_MAX)
-        return (await asyncio.get_running_loop().create_unix_connection(cls, sock=own))[1]
+        connection = socket.socket(fileno=descriptor)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, FRAME_BYTES_MAX)
+        return (await asyncio.get_running_loop().create_unix_connection(cls, sock=connection))[1]
 
     def put(self, frame: bytes) -> None:
         """Send a frame without waiting for flow control."""
@@ -48,33 +48,33 @@ class SocketStream(Stream, asyncio.Protocol):
 
     async def send_frame(self, frame: bytes) -> None:
         self.put(frame)
-        await self._has_room.wait()
+        await self._can_write.wait()
         if self._transport.is_closing():
             raise broken()
 
     async def receive_frame(self) -> bytes:
         await self._wait_for(4)
-        while len(self._pieces[0]) < 4:
-            joined = b"".join((self._pieces.popleft(), self._pieces.popleft()))
-            self._pieces.appendleft(memoryview(joined))
-        if (whole := int.from_bytes(self._pieces[0][:4])) > FRAME_BYTES_MAX:
-            raise ZLayerError(f"a frame of {whole} bytes is too large")
-        await self._wait_for(left := 4 + whole)
+        while len(self._chunks[0]) < 4:
+            joined = b"".join((self._chunks.popleft(), self._chunks.popleft()))
+            self._chunks.appendleft(memoryview(joined))
+        if (frame_length := int.from_bytes(self._chunks[0][:4])) > FRAME_BYTES_MAX:
+            raise ZLayerError(f"a frame of {frame_length} bytes is too large")
+        await self._wait_for(remaining := 4 + frame_length)
         self.frames += 1
-        self._unread -= left
+        self._unread -= remaining
         parts = []
-        while left:
-            parts.append((piece := self._pieces.popleft())[:left])
-            if len(piece) > left:
-                self._pieces.appendleft(piece[left:])
-            left -= len(parts[-1])
+        while remaining:
+            parts.append((chunk := self._chunks.popleft())[:remaining])
+            if len(chunk) > remaining:
+                self._chunks.appendleft(chunk[remaining:])
+            remaining -= len(parts[-1])
         return b"".join(parts)
 
     async def discard(self) -> None:
         """Discard all incoming data until the stream ends."""
         with contextlib.suppress(Unreachable):
             while True:
-                self._pieces.clear()
+                self._chunks.clear()
                 self._unread = 0
                 await self._wait_for(1)
 
@@ -95,11 +95,11 @@ class SocketStream(Stream, asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
-        self._pieces.append(memoryview(data))
+        self._chunks.append(memoryview(data))
         self._unread += len(data)
         if self._unread >= self._awaited:
             self._arrived.set()
-            if self._unread > FRAME_BYTES_MAX or len(self._pieces) > 1024:
+            if self._unread > FRAME_BYTES_MAX or len(self._chunks) > 1024:
                 self._transport.pause_reading()
 
     def eof_received(self) -> bool:
@@ -109,10 +109,10 @@ class SocketStream(Stream, asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.eof_received()
-        self._has_room.set()
+        self._can_write.set()
 
     def pause_writing(self) -> None:
-        self._has_room.clear()
+        self._can_write.clear()
 
     def resume_writing(self) -> None:
-        self._has_room.set()
+        self._can_write.set()

@@ -15,9 +15,9 @@ from zlayer_native.model.streams.frames import Head
 ALIVE_SECS = 5.0
 
 
-def broken(why: str = "the stream ended early: the worker or a server has gone") -> Unreachable:
+def broken(reason: str = "the stream ended early: the worker or a server has gone") -> Unreachable:
     """Return the error for a stream that ended without a final frame."""
-    return Unreachable(why, code="stream_broken")
+    return Unreachable(reason, code="stream_broken")
 
 
 def opened(frame: bytes) -> tuple[Head, bytes]:
@@ -32,8 +32,8 @@ def check_request(request: Head) -> None:
     """Raise `InvalidRequest` if a command's words or a path are not UTF-8."""
     for word in (*request.get("argv", ()), *map(request.get, ("from", "left", "to", "name"))):
         if word and word != word.encode(errors="replace").decode():
-            way = "pass it as input" if "argv" in request else "copy the folder that has it"
-            raise InvalidRequest(f"{os.fsencode(word)!r} is not UTF-8: {way}", code="invalid")
+            advice = "pass it as input" if "argv" in request else "copy the folder that has it"
+            raise InvalidRequest(f"{os.fsencode(word)!r} is not UTF-8: {advice}", code="invalid")
 
 
 class Stream(ABC):

@@ -24,6 +24,6 @@ def correct(header: str, asked: float) -> None:
     """Update the offset from a response's header. `asked` is the request's local send time."""
     global _ahead
     if header.isascii() and header.isdecimal() and len(header) < 16:
-        given = int(header) / 1000
+        server_time = int(header) / 1000
         # The server read its clock at some time between the request and now.
-        _ahead = min(max(_ahead, given - time.time()), given + 0.001 - asked)
+        _ahead = min(max(_ahead, server_time - time.time()), server_time + 0.001 - asked)

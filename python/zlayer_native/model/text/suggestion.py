@@ -25,9 +25,9 @@ _NAMES_PROJECT = r" (?:--project|--all-projects|--all|-A)(?: |$)"
 def with_project(message: str, project: str) -> str:
     """Add `--project` to the suggested commands that act in a project and name none."""
 
-    def complete(found: re.Match[str]) -> str:
-        is_open = re.match(_IN_PROJECT, found[0]) and not re.search(_NAMES_PROJECT, found[0])
-        return f"{found[0]} --project {shlex.quote(project)}" if is_open else found[0]
+    def complete(match: re.Match[str]) -> str:
+        needs_project = re.match(_IN_PROJECT, match[0]) and not re.search(_NAMES_PROJECT, match[0])
+        return f"{match[0]} --project {shlex.quote(project)}" if needs_project else match[0]
 
     return re.sub(_COMMAND, complete, message)
 
@@ -35,9 +35,9 @@ def with_project(message: str, project: str) -> str:
 def without_project(message: str, project: str) -> str:
     """Remove `--project` with this value from the suggested commands that act in a project."""
 
-    def shorten(found: re.Match[str]) -> str:
-        is_in_project = re.match(_IN_PROJECT, found[0])
-        return found[0].removesuffix(f" --project {project}") if is_in_project else found[0]
+    def shorten(match: re.Match[str]) -> str:
+        is_in_project = re.match(_IN_PROJECT, match[0])
+        return match[0].removesuffix(f" --project {project}") if is_in_project else match[0]
 
     return re.sub(_COMMAND, shorten, message)
 
@@ -45,11 +45,11 @@ def without_project(message: str, project: str) -> str:
 def with_connection(message: str, options: Mapping[str, str]) -> str:
     """Add missing options such as `--context` to the suggested commands that contact a server."""
 
-    def complete(found: re.Match[str]) -> str:
-        if re.match(_LOCAL, found[0]):
-            return found[0]
-        words = found[0].split()
-        lacking = ((flag, value) for flag, value in options.items() if flag not in words)
-        return found[0] + "".join(f" {flag} {shlex.quote(value)}" for flag, value in lacking)
+    def complete(match: re.Match[str]) -> str:
+        if re.match(_LOCAL, match[0]):
+            return match[0]
+        words = match[0].split()
+        missing = ((flag, value) for flag, value in options.items() if flag not in words)
+        return match[0] + "".join(f" {flag} {shlex.quote(value)}" for flag, value in missing)
 
     return re.sub(_COMMAND, complete, message)

@@ -118,8 +118,8 @@ def word(value: object) -> str:
 
 def gpus(count: int, held: dict[str, int]) -> str:
     """Format GPU usage from the thousandths that each holder has, such as `2/8: train 2`."""
-    most = sorted(held.items(), key=lambda one: (-one[1], one[0]))
-    holders = ", ".join(f"{shown(name)} {share / 1000:g}" for name, share in most[:5])
-    more = f" and {len(most) - 5} more" if most[5:] else ""
+    largest_first = sorted(held.items(), key=lambda holder: (-holder[1], holder[0]))
+    holders = ", ".join(f"{shown(name)} {share / 1000:g}" for name, share in largest_first[:5])
+    more = f" and {len(largest_first) - 5} more" if largest_first[5:] else ""
     total = f"{sum(held.values()) / 1000:g}/{count}"
     return f"{total}: {holders}{more}" if held else total

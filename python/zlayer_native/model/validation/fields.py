@@ -121,8 +121,8 @@ def _address(parser: Callable[[str], str], expected: str) -> Takes:
             return parser(text)
         except ValueError as error:
             # A user name may be followed by a password, so the text is not quoted.
-            said = "it" if "@" in text else shown(text)
-            raise field_error(f"{said} is not an address: {error}", expected) from None
+            subject = "it" if "@" in text else shown(text)
+            raise field_error(f"{subject} is not an address: {error}", expected) from None
 
     return Takes(parse, kind="address", values=expected)
 
@@ -173,8 +173,8 @@ def _choose(value: object, options: Sequence[str]) -> str:
     word = _text(value, expected)
     if word in options:
         return word
-    near = nearest(word, options)
-    hint = f", did you mean {near}?" if near else ""
+    closest = nearest(word, options)
+    hint = f", did you mean {closest}?" if closest else ""
     raise field_error(f"got {shown(word)}{hint}", expected)
 
 
@@ -256,10 +256,10 @@ def _switch(value: object) -> bool:
 
 def _ports(value: object) -> str:
     text = _text(value, _PORTS_EXPECTED)
-    found = _PORTS.fullmatch(text)
-    if found is None:
+    match = _PORTS.fullmatch(text)
+    if match is None:
         raise field_error(f"got {shown(text)}", _PORTS_EXPECTED)
-    first, last = int(found[1]), int(found[2])
+    first, last = int(match[1]), int(match[2])
     if not 1024 <= first <= last <= 65_535:
         raise field_error(f"{shown(text)} is out of range", _PORTS_EXPECTED)
     return f"{first}-{last}"

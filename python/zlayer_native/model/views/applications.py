@@ -8,7 +8,7 @@ from typing import Any
 
 from zlayer_native._public import public
 from zlayer_native.model.views.health import Verdict
-from zlayer_native.model.views.replica import of_view
+from zlayer_native.model.views.replica import known_fields
 
 
 @public
@@ -46,7 +46,7 @@ class Release:
     def of(cls, view: Mapping[str, Any]) -> Release:
         """Create an instance from the core's view of a release."""
         versions = {part["name"]: part["version"] for part in view["parts"]}
-        return cls(**of_view(cls, {**view, "versions": versions}))
+        return cls(**known_fields(cls, {**view, "versions": versions}))
 
 
 @public
@@ -92,8 +92,8 @@ class ApplicationSummary:
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ApplicationSummary:
         """Create an instance from the core's summary of an application."""
-        own = {"verdict": Verdict.of(view), "release": Release.of(view["release"])}
-        return cls(**of_view(cls, {**view, **own}))
+        converted = {"verdict": Verdict.of(view), "release": Release.of(view["release"])}
+        return cls(**known_fields(cls, {**view, **converted}))
 
 
 @public
@@ -117,6 +117,6 @@ class ApplicationView(ApplicationSummary):
             **vars(ApplicationSummary.of(view)),
             releases=tuple(map(Release.of, view["releases"])),
             members=tuple(
-                ApplicationMember(**of_view(ApplicationMember, member)) for member in members
+                ApplicationMember(**known_fields(ApplicationMember, member)) for member in members
             ),
         )

@@ -31,9 +31,9 @@ class Verdict:
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Verdict:
         """Create an instance from the verdict in one of the core's views."""
-        found = verdict_of(view)
-        advice = advice_of(found.get("advice", ()))
-        return cls(found["health"], found["reason"], found["alarm"], advice)
+        verdict = verdict_of(view)
+        advice = advice_of(verdict.get("advice", ()))
+        return cls(verdict["health"], verdict["reason"], verdict["alarm"], advice)
 
     def __str__(self) -> str:
         return verdict_text(vars(self))

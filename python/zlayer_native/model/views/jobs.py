@@ -12,7 +12,7 @@ from zlayer_native.model.jobs.queue import amounts
 from zlayer_native.model.jobs.runs import exit_code
 from zlayer_native.model.jobs.spec import job_declaration_of
 from zlayer_native.model.views.health import NOT_JUDGED, Verdict
-from zlayer_native.model.views.replica import EndedReplica, of_view
+from zlayer_native.model.views.replica import EndedReplica, known_fields
 from zlayer_native.model.views.services import PlacementReason, reasons_of
 
 
@@ -50,8 +50,10 @@ class JobChange:
     def of(cls, answer: Mapping[str, Any]) -> JobChange:
         """Create an instance from the response to a change."""
         lists = {key: tuple(answer.get(key, ())) for key in ("notes", "partial", "cancelled")}
-        lists["revived"] = tuple((one["job"], one["run"]) for one in answer.get("revived", ()))
-        return cls(**of_view(cls, {**answer, **lists, "reasons": reasons_of(answer["reasons"])}))
+        lists["revived"] = tuple((item["job"], item["run"]) for item in answer.get("revived", ()))
+        return cls(
+            **known_fields(cls, {**answer, **lists, "reasons": reasons_of(answer["reasons"])})
+        )
 
 
 @public
@@ -122,7 +124,7 @@ class JobRun:
         given["checkpoints"] = view.get("checkpoints") or 0
         given["restarted"] = view.get("restarted", 0)
         given["left_files"] = (view.get("left") or {}).get("files", 0)
-        return cls(**of_view(cls, {**unknown, **given, **(view.get("usage") or {})}))
+        return cls(**known_fields(cls, {**unknown, **given, **(view.get("usage") or {})}))
 
 
 @public
@@ -186,7 +188,7 @@ class JobSummary:
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> JobSummary:
         """Create an instance from the core's summary of a job."""
-        return cls(**of_view(cls, _with_run(view)))
+        return cls(**known_fields(cls, _with_run(view)))
 
 
 @public
@@ -221,9 +223,9 @@ class JobView(JobSummary):
             "failures": tuple(map(TaskFailure.of, view["failures"])),
             "reasons": reasons_of(view["reasons"]),
             "ended": tuple(EndedReplica.of(lane) for lane in view["lanes"] if not lane["state"]),
-            "avoided": {one["node_id"]: one["text"] for one in view.get("avoided", ())},
+            "avoided": {item["node_id"]: item["text"] for item in view.get("avoided", ())},
         }
-        return cls(**of_view(cls, given))
+        return cls(**known_fields(cls, given))
 
 
 def _with_run(view: Mapping[str, Any]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import Any
 
 from zlayer_native._public import public
 from zlayer_native.model.jobs.queue import amounts
-from zlayer_native.model.views.replica import of_view
+from zlayer_native.model.views.replica import known_fields
 
 
 @public
@@ -54,7 +54,7 @@ class QueueEntry:
     def of(cls, view: Mapping[str, Any]) -> QueueEntry:
         """Create an instance from the core's view of an entry."""
         read = {"resources": amounts(view["resources"]), "nodes": tuple(view.get("nodes", ()))}
-        return cls(**of_view(cls, {"command": "", **view, **read}))
+        return cls(**known_fields(cls, {"command": "", **view, **read}))
 
 
 @public

@@ -52,11 +52,13 @@ class Replica:
         """Create an instance from the core's view of a replica."""
         ports = MappingProxyType(dict(view["ports"]))
         defaults = {"address": "", "is_endpoint": False, "stop_cause": None}  # Each may be absent.
-        return cls(**of_view(cls, {**defaults, **view, "node": view["node_name"], "ports": ports}))
+        return cls(
+            **known_fields(cls, {**defaults, **view, "node": view["node_name"], "ports": ports})
+        )
 
     def __reduce__(self) -> Any:
         """Support pickling: a read-only view of a dict can't be pickled directly."""
-        values = {one.name: getattr(self, one.name) for one in fields(self)}
+        values = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
         return (Replica, (*{**values, "ports": dict(self.ports)}.values(),))
 
 
@@ -83,9 +85,9 @@ class EndedReplica:
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> EndedReplica:
         """Create an instance from the core's view of a former replica or lane."""
-        return cls(**of_view(cls, {"stop_cause": None, **view, "node": view["node_name"]}))
+        return cls(**known_fields(cls, {"stop_cause": None, **view, "node": view["node_name"]}))
 
 
-def of_view(cls: type[Any], view: Mapping[str, Any]) -> dict[str, Any]:
+def known_fields(cls: type[Any], view: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values that a class has fields for; a newer leader may send more."""
-    return {one.name: view[one.name] for one in fields(cls)}
+    return {attribute.name: view[attribute.name] for attribute in fields(cls)}

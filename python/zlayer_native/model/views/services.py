@@ -9,7 +9,7 @@ from typing import Any
 from zlayer_native._public import public
 from zlayer_native.model.services import Service, declaration_of, parse_service
 from zlayer_native.model.views.health import NOT_JUDGED, Verdict
-from zlayer_native.model.views.replica import EndedReplica, Replica, of_view
+from zlayer_native.model.views.replica import EndedReplica, Replica, known_fields
 
 
 @public
@@ -78,7 +78,7 @@ class ServiceChange:
             "partial": tuple(answer.get("partial", ())),
             "up_to_date": answer.get("up_to_date", False),
         }
-        return cls(**of_view(cls, given))
+        return cls(**known_fields(cls, given))
 
 
 @public
@@ -158,7 +158,7 @@ class ServiceSummary:
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> ServiceSummary:
         """Create an instance from the core's summary of a service."""
-        return ServiceSummary(**_summary_of(view))
+        return ServiceSummary(**_summary_fields(view))
 
 
 @public
@@ -190,9 +190,9 @@ class ServiceView(ServiceSummary):
         if "run" in (spec := view["spec"]):  # Straight from a core, and not in the file's form.
             spec = declaration_of(view["name"], view["wanted"], spec)
         return cls(
-            **_summary_of(view),
+            **_summary_fields(view),
             declared=parse_service(spec),
-            versions=tuple(map(_version_of, view["versions"])),
+            versions=tuple(map(_version_from_view, view["versions"])),
             replicas=tuple(map(Replica.of, view["replicas"])),
             ended=tuple(map(EndedReplica.of, view.get("former", ()))),
             waits=tuple(view["waits"]),
@@ -201,19 +201,21 @@ class ServiceView(ServiceSummary):
         )
 
 
-def _version_of(view: Mapping[str, Any]) -> ServiceVersion:
+def _version_from_view(view: Mapping[str, Any]) -> ServiceVersion:
     note = view.get("note") or {}
-    reason = note.get("message", ""), note.get("commit", "")
-    return ServiceVersion(view["version"], view["at_ms"], view["by"], *reason, view.get("proven"))
+    message_and_commit = note.get("message", ""), note.get("commit", "")
+    return ServiceVersion(
+        view["version"], view["at_ms"], view["by"], *message_and_commit, view.get("proven")
+    )
 
 
-def _summary_of(view: Mapping[str, Any]) -> dict[str, Any]:
-    older = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
-    older |= {"serving": view["ready"], "waiting": None}
-    return of_view(ServiceSummary, {**older, **view, "verdict": Verdict.of(view)})
+def _summary_fields(view: Mapping[str, Any]) -> dict[str, Any]:
+    defaults = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
+    defaults |= {"serving": view["ready"], "waiting": None}
+    return known_fields(ServiceSummary, {**defaults, **view, "verdict": Verdict.of(view)})
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
     """Convert the core's counts of placement reasons."""
     named = ({"node_name": "", **count} for count in counts)  # An older leader gives no name.
-    return tuple(PlacementReason(**of_view(PlacementReason, one)) for one in named)
+    return tuple(PlacementReason(**known_fields(PlacementReason, reason)) for reason in named)

@@ -16,8 +16,8 @@ def unknown(reason: str) -> Verdict:
 
 def verdict_of(document: Mapping[str, Any]) -> Verdict:
     """Return the verdict on a service, job, run, node or server."""
-    found: Verdict | None = document.get("verdict")
-    return found or unknown("no verdict from a release before 0.2.0")
+    verdict: Verdict | None = document.get("verdict")
+    return verdict or unknown("no verdict from a release before 0.2.0")
 
 
 def verdict_text(verdict: Mapping[str, Any]) -> str:

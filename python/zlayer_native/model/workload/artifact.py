@@ -94,23 +94,23 @@ class Artifact(Block):
 
     @model_validator(mode="after")
     def _has_one_form(self) -> Self:
-        needed: tuple[str, ...]
+        required: tuple[str, ...]
         if self.path is not None:
-            form, needed, barred = "path", (), ["url", "sha256", "size", "name"]
+            form, required, forbidden = "path", (), ["url", "sha256", "size", "name"]
         elif self.url is not None:
-            form, needed, barred = "url", ("sha256",), ["size"]
-            needed += () if is_file_name(self.file_name) else ("name",)
+            form, required, forbidden = "url", ("sha256",), ["size"]
+            required += () if is_file_name(self.file_name) else ("name",)
         elif self.sha256 is not None:
-            form, needed, barred = "sha256", ("size", "name"), []
+            form, required, forbidden = "sha256", ("size", "name"), []
         else:
             raise field_error("it has no file name", _FORMS)
         errors = [
             ((key,), field_error("missing", f"a value: this {form} needs it"))
-            for key in needed
+            for key in required
             if getattr(self, key) is None
         ] + [
             ((key,), field_error(f"can't be combined with {form}", _FORMS))
-            for key in barred
+            for key in forbidden
             if getattr(self, key) is not None
         ]
         if errors:

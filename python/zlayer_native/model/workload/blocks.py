@@ -39,9 +39,9 @@ from zlayer_native.model.workload.spellings import RESTART_POLICIES
 
 def default(field: str) -> Any:
     """Return the core's default for a spec field, formatted as in the service file."""
-    forms: dict[str, Any] = {"ms": units.duration_text, "bytes": units.size_text}
-    form = {**forms, "thousandths": units.number}.get(field.rpartition("_")[2])
-    return form(default_of(field)) if form else default_of(field)
+    formatters: dict[str, Any] = {"ms": units.duration_text, "bytes": units.size_text}
+    formatter = {**formatters, "thousandths": units.number}.get(field.rpartition("_")[2])
+    return formatter(default_of(field)) if formatter else default_of(field)
 
 
 class Block(Model):
@@ -58,8 +58,8 @@ class Block(Model):
                 BaseModel.__init__(self, **data)
             except ValidationError as error:
                 layer = Layer()
-                found = problems_of(error, type(self), data, layer)
-                raise report(found, layer, what=type(self).__name__) from None
+                problems = problems_of(error, type(self), data, layer)
+                raise report(problems, layer, what=type(self).__name__) from None
 
         __init__.__pydantic_base_init__ = True  # As in `Model`.
 

@@ -9,10 +9,10 @@ from zlayer_native.model.generated.constants import SPEC_DEFAULTS, SPEC_LIMITS
 
 def default_of(field: str) -> Any:
     """Return the default of a field of a spec, such as `logs.files`; None if it is left out."""
-    found: Any = SPEC_DEFAULTS
+    value: Any = SPEC_DEFAULTS
     for part in field.split("."):
-        found = found.get(part)
-    return found
+        value = value.get(part)
+    return value
 
 
 def limits_of(key: str) -> tuple[int, int]:

@@ -243,7 +243,7 @@ def decimal(low: int, high: int) -> BeforeValidator:
 
 def _signal(value: object) -> str:
     expected = "the name of a signal, such as SIGTERM"
-    return _converted(lambda one: units.signal_number(_text(one)), units.signal_name, expected)(
+    return _converted(lambda name: units.signal_number(_text(name)), units.signal_name, expected)(
         value
     )
 

@@ -56,7 +56,7 @@ def _placed_source(value: object) -> dict[str, str]:
     is_plain = isinstance(at, str) and at.isprintable() and ".." not in parts
     if not (is_plain and parts and at.startswith("/") and not at.endswith("/")):
         raise field_error(f"at is {shown(at)}", "the absolute path of a file, without '..'")
-    source = _source({key: one for key, one in value.items() if key != "at"})
+    source = _source({key: item for key, item in value.items() if key != "at"})
     return source | {"at": "/" + "/".join(parts)}
 
 

@@ -23,8 +23,8 @@ def _reference(value: object) -> str:
     except ValueError:
         expected = "[REGISTRY/]NAME[:TAG][@sha256:DIGEST] with a lower-case name, such as redis:7"
         has_login = "/" in str(value).partition("@")[2]
-        told = "a login belongs in image_secret" if has_login else f"got {shown(value)}"
-        raise field_error(told, expected) from None
+        message = "a login belongs in image_secret" if has_login else f"got {shown(value)}"
+        raise field_error(message, expected) from None
     return str(value)
 
 
@@ -46,17 +46,17 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
             yield ("user",), field_error("a group can be set only in an image", "an account's name")
         return
     for key in filter(keys.get, ("python", "requirements")):
-        told = "the worker's Python can't run in an image"
-        yield (key,), field_error(told, "an image with the packages, and exec; or sandbox: true")
+        message = "the worker's Python can't run in an image"
+        yield (key,), field_error(message, "an image with the packages, and exec; or sandbox: true")
     if keys["args"] and keys["exec"]:
-        told = "exec replaces the image's entrypoint, and args are passed to it"
-        yield ("args",), field_error(told, "only one of them", sibling="exec")
+        message = "exec replaces the image's entrypoint, and args are passed to it"
+        yield ("args",), field_error(message, "only one of them", sibling="exec")
     if not all(
         image_digest.startswith(f"{keys['image']}@")
         for image_digest in keys["image_digests"].values()
     ):
-        told = f"they are not digests of {keys['image']}"
-        yield ("image_digests",), field_error(told, "no such key, to have the tag looked up")
+        message = f"they are not digests of {keys['image']}"
+        yield ("image_digests",), field_error(message, "no such key, to have the tag looked up")
 
 
 def _mount_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustomError]]:
@@ -80,7 +80,9 @@ def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:
         spec["run"] = {"exec": [*(keys["exec"] or keys["args"])]}
         spec["image"] = {
             "reference": keys["image"],
-            "digests": {arch: one.partition("@")[2] for arch, one in keys["image_digests"].items()},
+            "digests": {
+                arch: pinned.partition("@")[2] for arch, pinned in keys["image_digests"].items()
+            },
             "secret": keys["image_secret"],
             "keeps_entrypoint": not keys["exec"],
         }
@@ -96,9 +98,11 @@ def run_from_spec(spec: Mapping[str, Any]) -> dict[str, Any]:
         name = image["reference"]
         keys = {
             "image": name,
-            "image_digests": {arch: f"{name}@{one}" for arch, one in image["digests"].items()},
+            "image_digests": {
+                arch: f"{name}@{digest}" for arch, digest in image["digests"].items()
+            },
             "image_secret": image["secret"],
             "args" if image["keeps_entrypoint"] else "exec": keys["exec"],
         }
-    keys = {key: one for key, one in (keys | {"sandbox": spec.get("sandbox")}).items() if one}
+    keys = {key: value for key, value in (keys | {"sandbox": spec.get("sandbox")}).items() if value}
     return keys if spec.get("init", True) else keys | {"init": False}

@@ -26,5 +26,5 @@ def uncovered_warning(paths: Iterable[str], mount_points: Iterable[str | None]) 
 
 def warned_paths(detail: str) -> list[str]:
     """Return the paths that such a warning in a replica's status names."""
-    found = re.search(f"{_BEFORE}(.+?), so what is written", detail)
-    return found[1].split(", ") if found else []
+    match = re.search(f"{_BEFORE}(.+?), so what is written", detail)
+    return match[1].split(", ") if match else []

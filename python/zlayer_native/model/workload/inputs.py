@@ -28,9 +28,9 @@ def read_inputs(path: Path) -> tuple[str, ...]:
     inputs: list[str] = []
     rest = ""
     number = 1
-    with contextlib.closing(read_pieces(path, BYTES_MAX)) as pieces:
-        for piece in itertools.chain(pieces, ["\n"]):
-            lines = (rest + piece).split("\n")
+    with contextlib.closing(read_pieces(path, BYTES_MAX)) as chunks:
+        for chunk in itertools.chain(chunks, ["\n"]):
+            lines = (rest + chunk).split("\n")
             _check_lengths(lines, str(path), number)
             rest = lines.pop()
             number += len(lines)

@@ -22,7 +22,7 @@ from zlayer_native.model.reporting.problems import (
 from zlayer_native.model.workload import spellings
 
 #: Keys of jobs in a service, and of services in a job: what is wrong, and what is expected.
-_OF_OTHER_KIND = {
+_KEYS_OF_OTHER_KIND = {
     "service": dict.fromkeys(
         ("schedule", "gang", "retries"), ("only a job has it", "kind: job, and `zlayerd job apply`")
     ),
@@ -37,7 +37,7 @@ _OF_OTHER_KIND = {
 
 _SHAPES = ("model_type", "model_attributes_type", "dict_type")
 #: pydantic's last path element for an error in a map's key.
-_OF_KEY = "[key]"
+_KEY_MARKER = "[key]"
 
 
 def problems_of(
@@ -52,11 +52,11 @@ def problems_of(
         layer: supplies the origins of the values.
     """
     details = error.errors(include_url=False, include_input=False)[: PROBLEMS_MAX + 1]
-    found = [
+    problems = [
         _problem(detail["loc"], detail["type"], detail["msg"], detail.get("ctx", {}), root, data)
         for detail in details
     ]
-    return [replace(problem, origin=place_of(problem, layer)) for problem in found]
+    return [replace(problem, origin=place_of(problem, layer)) for problem in problems]
 
 
 def _problem(
@@ -67,20 +67,20 @@ def _problem(
     root: type[BaseModel],
     data: Mapping[str, Any],
 ) -> ConfigProblem:
-    if path and path[-1] == _OF_KEY:
+    if path and path[-1] == _KEY_MARKER:
         path = path[:-1]
     if kind == ERROR_TYPE:
         sibling = context["sibling"]
-        around = (*path[:-1], sibling) if sibling else None
-        return ConfigProblem(path, context["problem"], context["expected"], sibling=around)
+        sibling_path = (*path[:-1], sibling) if sibling else None
+        return ConfigProblem(path, context["problem"], context["expected"], sibling=sibling_path)
     block = _block_at(root, path[:-1], data) if path else None
     noun = getattr(root, "noun", "service")
     if kind == "missing":
         needs = f"every {noun}" if block is root else "the block"
         return ConfigProblem(path, "missing", f"a value, {needs} needs it")
     if kind == "extra_forbidden" and block is not None:
-        if block is root and path[0] in _OF_OTHER_KIND[noun]:
-            return ConfigProblem(path, *_OF_OTHER_KIND[noun][str(path[0])])
+        if block is root and path[0] in _KEYS_OF_OTHER_KIND[noun]:
+            return ConfigProblem(path, *_KEYS_OF_OTHER_KIND[noun][str(path[0])])
         known, key = tuple(block.model_fields), str(path[-1])
         elsewhere = {} if key in known else _places(root, noun)
         owner = f"a {noun}" if block is root else f"the block {path[-2]}"
@@ -113,5 +113,5 @@ def _places(root: type[BaseModel], noun: str) -> dict[str, str]:
         block = registry.model_at(root, (key,), {})
         for inner in block.model_fields if block else ():
             places.setdefault(inner, []).append(f"the block {key}")
-    found = {key: " and to ".join(blocks) for key, blocks in places.items()}
-    return found | dict.fromkeys(root.model_fields, f"the top of the {noun}")
+    homes = {key: " and to ".join(blocks) for key, blocks in places.items()}
+    return homes | dict.fromkeys(root.model_fields, f"the top of the {noun}")

@@ -36,18 +36,18 @@ def parse_published(text: str) -> list[PortMapping]:
     Raises:
         ValueError: the text is not a valid mapping; the message says why.
     """
-    if (found := _PUBLISHED.fullmatch(text)) is None:
+    if (match := _PUBLISHED.fullmatch(text)) is None:
         is_ipv6 = text.startswith("[") or text.count(":") > 2
         raise ValueError(
             "only IPv4 addresses can be published" if is_ipv6 else "not a port mapping"
         )
-    protocol = "tcp" if found["protocol"] is None else found["protocol"].lower()
+    protocol = "tcp" if match["protocol"] is None else match["protocol"].lower()
     if protocol not in ("tcp", "udp"):
         raise ValueError("the protocol is neither tcp nor udp")
-    ports, targets = _range(found["port"] or found["target"]), _range(found["target"])
+    ports, targets = _range(match["port"] or match["target"]), _range(match["target"])
     if len(ports) != len(targets):
         raise ValueError("the two ranges differ in length")
-    address = _address(found["address"]) if found["address"] else ""
+    address = _address(match["address"]) if match["address"] else ""
     return [PortMapping(protocol, address, *pair) for pair in zip(ports, targets, strict=True)]
 
 

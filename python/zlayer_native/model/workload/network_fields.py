@@ -42,10 +42,10 @@ def _not_localhost(name: str) -> str:
     return name
 
 
-def _distinct(most: int) -> AfterValidator:
+def _distinct(count_max: int) -> AfterValidator:
     def check(names: tuple[str, ...]) -> tuple[str, ...]:
-        if len(names) > most:
-            raise field_error(f"got {len(names)} names", f"at most {most}")
+        if len(names) > count_max:
+            raise field_error(f"got {len(names)} names", f"at most {count_max}")
         folded = [name.lower() for name in names]
         for name in names:
             if folded.count(name.lower()) > 1:

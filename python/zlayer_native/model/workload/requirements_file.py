@@ -26,7 +26,7 @@ def text_of(data: bytes, name: str) -> str:
     Raises:
         ValueError: the file can't be decoded; the message has its name and the line.
     """
-    encoding = next((one for mark, one in _MARKS.items() if data.startswith(mark)), "utf-8-sig")
+    encoding = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "utf-8-sig")
     if declared := _CODING.match(data[:512]):
         encoding = declared[1].decode()
     try:

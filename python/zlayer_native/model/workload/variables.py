@@ -28,11 +28,11 @@ GIVEN_PREFIXES = ("PORT_", "ZLAYER_")
 ADDRESS = "REPLICA_ADDRESS"
 #: The replica's GPUs by number, for programs that can't read UUIDs.
 GPU_INDICES = "ZLAYER_DEVICES_GPU_INDICES"
-_OF_EVERY_REPLICA = frozenset(
+_REPLICA_VARIABLES = frozenset(
     f"ZLAYER_{name}" for name in ("FENCE", "NODE_ID", "REPLICA", "SERVICE", "SLOT", "VERSION")
 )
 #: Variables that a process usually gets from its account or its worker.
-_USUAL = frozenset(
+_AMBIENT_VARIABLES = frozenset(
     ("CUDA_VISIBLE_DEVICES", "HOME", "LANG", "LC_ALL", "LOGNAME", "PATH", "SHELL", "TZ", "USER")
 )
 
@@ -64,10 +64,10 @@ def _upper(name: str) -> str:
 def fill(text: str, known: Mapping[str, str]) -> str:
     """Replace `${NAME}` by its value and `$${NAME}` by `${NAME}`; leave unknown names alone."""
 
-    def replaced(found: re.Match[str]) -> str:
-        if found["name"] not in known:
-            return found[0]
-        return found[0][1:] if found["escape"] else known[found["name"]]
+    def replaced(match: re.Match[str]) -> str:
+        if match["name"] not in known:
+            return match[0]
+        return match[0][1:] if match["escape"] else known[match["name"]]
 
     return _REFERENCE.sub(replaced, text)
 
@@ -75,7 +75,7 @@ def fill(text: str, known: Mapping[str, str]) -> str:
 def given_variables(service: Workload) -> set[str]:
     """Return the variables that the cluster substitutes in the values of `env`."""
     given = {
-        *_OF_EVERY_REPLICA,
+        *_REPLICA_VARIABLES,
         ADDRESS,
         *service._own_variables(),
         *(["REPLICA_ARTIFACT"] if service.artifact else []),
@@ -95,25 +95,26 @@ def variable_warnings(service: Workload) -> Iterator[str]:
     """Yield a warning for each text with references that will not be substituted."""
     given = given_variables(service)
     for name, value in service.env.items():
-        if left := _left(value, {*given, name}.__contains__):
+        if unresolved := _unresolved(value, {*given, name}.__contains__):
             yield (
-                f"env.{name}: {left} is passed on as written; only ${{NAME}} of a secret, of a"
-                f" variable that the cluster gives this {service.noun}, or of {name} is substituted"
+                f"env.{name}: {unresolved} is passed on as written; only ${{NAME}} of a secret,"
+                f" of a variable that the cluster gives this {service.noun}, or of {name} is"
+                " substituted"
             )
-    known = {*given, *service.env, *_USUAL}
+    known = {*given, *service.env, *_AMBIENT_VARIABLES}
     for path, words in service._commands():
-        if left := _left_in_command(words, known):
+        if unresolved := _unresolved_in_command(words, known):
             key = ".".join(map(str, path))
-            way = f"${{NAME}} with the name of one of this {service.noun}'s ports or variables"
-            if (bare := _BARE.fullmatch(left)) and bare[1] in known:
-                way = f"${{{bare[1]}}}"
-            yield f"{key}: {left} is passed on as written; write {way}"
+            advice = f"${{NAME}} with the name of one of this {service.noun}'s ports or variables"
+            if (bare := _BARE.fullmatch(unresolved)) and bare[1] in known:
+                advice = f"${{{bare[1]}}}"
+            yield f"{key}: {unresolved} is passed on as written; write {advice}"
 
 
 def addresses_used(service: Workload, need: str) -> set[str]:
     """Return the variables in a workload's commands and `env` that name this need's address."""
     texts = (*service.env.values(), *(word for _, words in service._commands() for word in words))
-    names = (found["name"] for text in texts for found in _REFERENCE.finditer(text))
+    names = (match["name"] for text in texts for match in _REFERENCE.finditer(text))
     return {name for name in names if re.fullmatch(f"{_upper(need)}_(HOST|PORT_.+)", name)}
 
 
@@ -122,10 +123,10 @@ def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> 
     used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
     given = [f"{_upper(need)}_{port}" for port in ("HOST", *map(port_variable, needed["ports"]))]
     networks = needed.get("network", ())
-    is_near = {*service.network} & ({networks} if isinstance(networks, str) else {*networks})
+    shares_network = {*service.network} & ({networks} if isinstance(networks, str) else {*networks})
     if needed["kind"] == "job":
         reason = "is a job, and has no address"
-    elif networks and not is_near:
+    elif networks and not shares_network:
         reason = f"is in a private network that this {service.noun} is not in: add it to `network`"
     elif (count := needed.get("replicas") or 1) > 1:
         reason = (
@@ -143,36 +144,36 @@ def _listed(names: Iterable[str]) -> str:
 
 def script_positions(words: Sequence[str]) -> set[int]:
     """Return the indexes of a command's words that are code, as after `sh -c`."""
-    found = set()
+    positions = set()
     has_interpreter = False
-    is_next = False
-    for at, word in enumerate(words):
-        if is_next and not word.startswith("-"):
-            found.add(at)
-            is_next = words[at - 1].endswith("o")  # As in `bash -e -o pipefail`.
-        is_next |= has_interpreter and bool(_CODE_OPTION.fullmatch(word))
+    is_code_next = False
+    for index, word in enumerate(words):
+        if is_code_next and not word.startswith("-"):
+            positions.add(index)
+            is_code_next = words[index - 1].endswith("o")  # As in `bash -e -o pipefail`.
+        is_code_next |= has_interpreter and bool(_CODE_OPTION.fullmatch(word))
         # After its script, the options are the script's own.
         has_interpreter &= (
             word.startswith(("-", "+"))
-            or words[at - 1] in ("-W", "-X")
-            or (words[at - 1][:1] + words[at - 1][-1:]).lower() == "-o"
+            or words[index - 1] in ("-W", "-X")
+            or (words[index - 1][:1] + words[index - 1][-1:]).lower() == "-o"
         )
         has_interpreter |= bool(_INTERPRETER.fullmatch(word.rpartition("/")[2]))
-    return found
+    return positions
 
 
-def _left_in_command(words: tuple[str, ...], known: set[str]) -> str:
+def _unresolved_in_command(words: tuple[str, ...], known: set[str]) -> str:
     text = " ".join(words)
     if any(_SCRIPT_OPTION.fullmatch(word) for word in words):
         text = _WITH_OPERATOR.sub("", text)
-        return _left(text, lambda name: name in known or not name.startswith(GIVEN_PREFIXES))
-    bare = (found[0] for found in _BARE.finditer(text))
-    return ", ".join(filter(None, (_left(text, known.__contains__), *bare)))
+        return _unresolved(text, lambda name: name in known or not name.startswith(GIVEN_PREFIXES))
+    bare = (match[0] for match in _BARE.finditer(text))
+    return ", ".join(filter(None, (_unresolved(text, known.__contains__), *bare)))
 
 
-def _left(text: str, is_known: Callable[[str], bool]) -> str:
+def _unresolved(text: str, is_known: Callable[[str], bool]) -> str:
     """List the references in a text that will not be substituted."""
-    plain = (found[0] for found in _REFERENCE.finditer(text) if not is_known(found["name"]))
+    plain = (match[0] for match in _REFERENCE.finditer(text) if not is_known(match["name"]))
     # Without the default, which may be a password.
     others = (f"{start}…}}" for start in _WITH_OPERATOR.findall(text))
     return ", ".join(dict.fromkeys((*plain, *others)))

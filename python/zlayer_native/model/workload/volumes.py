@@ -13,7 +13,7 @@ from zlayer_native.model.workload.blocks import Block
 from zlayer_native.model.workload.fields import AbsolutePath
 
 
-def _plain(path: str) -> str:
+def _normalized_path(path: str) -> str:
     parts = [part for part in path.split("/") if part not in ("", ".")]
     if ".." in parts:
         raise field_error(f"got {shown(path)}", "a path without '..'")
@@ -28,17 +28,17 @@ def _without_dot(name: str) -> str:
 
 def _by_name(volumes: Any) -> Any:
     """Read a name without a value as a named volume, and explain the forms of other tools."""
-    told = f"got {shown(volumes)}"
+    message = f"got {shown(volumes)}"
     if isinstance(volumes, dict):
-        volumes = {name: {} if is_null(one) else one for name, one in volumes.items()}
+        volumes = {name: {} if is_null(volume) else volume for name, volume in volumes.items()}
         if (name := next((key for key in volumes if isinstance(volumes[key], str)), None)) is None:
             return volumes
-        told = f"got {shown(volumes[name])} for {shown(name)}"
+        message = f"got {shown(volumes[name])} for {shown(name)}"
     expected = (
         "volumes by name, such as {data: {}, models: {host: /data/models}};"
         " in an image or a sandbox, `at` says where one appears"
     )
-    raise field_error(told, expected)
+    raise field_error(message, expected)
 
 
 class Volume(Block):
@@ -55,10 +55,10 @@ class Volume(Block):
             devices and setuid bits. Otherwise it starts empty.
     """
 
-    host: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
+    host: Annotated[AbsolutePath, AfterValidator(_normalized_path)] | None = None
     shared: Switch = False
     read_only: Switch = False
-    at: Annotated[AbsolutePath, AfterValidator(_plain)] | None = None
+    at: Annotated[AbsolutePath, AfterValidator(_normalized_path)] | None = None
     seed: Switch = False
 
 

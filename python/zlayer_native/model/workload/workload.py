@@ -143,7 +143,7 @@ class Workload(Block):
     logs: Logs = Logs()
 
     @model_validator(mode="after")
-    def _stops_as_in_docker(self) -> Self:
+    def _default_stop_timeout(self) -> Self:
         if not self.init:
             self._default_stop("timeout", PROCESS_1_STOP_TIMEOUT)
         return self
@@ -171,23 +171,29 @@ class Workload(Block):
         """Yield an error unless exactly one of the keys says what is run."""
         drivers = [key for key in keys if getattr(self, key)]
         if len(drivers) > 1 or not (drivers or self.image):
-            told = f"{' and '.join(drivers)} exclude each other"
-            error = field_error(told if drivers else "there is nothing to run", expected)
+            message = f"{' and '.join(drivers)} exclude each other"
+            error = field_error(message if drivers else "there is nothing to run", expected)
             yield (drivers[-1] if drivers else "exec",), error
 
     def _requirements_errors(self) -> Errors:
         if isinstance(self.requirements, str) and self.artifact is None:
-            told = "a file of requirements is read from the artifact, and there is none"
-            yield ("requirements",), field_error(told, "artifact beside it, or a list of packages")
+            message = "a file of requirements is read from the artifact, and there is none"
+            yield (
+                ("requirements",),
+                field_error(message, "artifact beside it, or a list of packages"),
+            )
 
     def _shared_errors(self) -> Errors:
         if self.build and self.artifact is None and not self.files:
-            told = "a build runs in the artifact, and there is none"
-            yield ("build",), field_error(told, "artifact beside it, or files for it to check")
+            message = "a build runs in the artifact, and there is none"
+            yield ("build",), field_error(message, "artifact beside it, or files for it to check")
         for name, volume in self.volumes.items():
             if self.kind == "job" and volume.host is None and not volume.shared:
-                told = "a job can't have a named volume of its own"
-                yield ("volumes", name), field_error(told, "shared: true, host: PATH, or outputs")
+                message = "a job can't have a named volume of its own"
+                yield (
+                    ("volumes", name),
+                    field_error(message, "shared: true, host: PATH, or outputs"),
+                )
             if volume.shared and volume.host is not None:
                 reason = "a path of the host is no shared volume"
                 yield ("volumes", name, "shared"), field_error(reason, "either shared or host")
@@ -198,22 +204,27 @@ class Workload(Block):
                     field_error(reason, "host: PATH, or kind: service"),
                 )
             if volume.at is not None and not (self.image or self.sandbox):
-                told = "only a container can have a volume at another path"
-                yield ("volumes", name, "at"), field_error(told, "image or sandbox with it")
+                message = "only a container can have a volume at another path"
+                yield ("volumes", name, "at"), field_error(message, "image or sandbox with it")
         yield from image_errors(vars(self))
         if self.network and not (self.image or self.sandbox):
             reason = "only a container can be in a private network"
             yield ("network",), field_error(reason, "image or sandbox: true with it")
         for name, port in self.ports.items():
-            other = next(one for one, same in self.ports.items() if same == port)
+            other = next(
+                other_name for other_name, other_port in self.ports.items() if other_port == port
+            )
             if port != "auto" and other != name:
                 yield (
                     ("ports", name),
                     field_error(f"{port} is the port {other}, too", "another one"),
                 )
         if self.place.max_per_zone and self.place.over is None:
-            told = "the label that tells zones apart is missing"
-            yield ("place", "max_per_zone"), field_error(told, "over beside it, such as over: zone")
+            message = "the label that tells zones apart is missing"
+            yield (
+                ("place", "max_per_zone"),
+                field_error(message, "over beside it, such as over: zone"),
+            )
         yield from file_errors(self.env, self.env_from_secret, self.files)
 
 
