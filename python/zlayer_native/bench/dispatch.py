@@ -1,4 +1,4 @@
-"""Measurement of `zlayerd bench dispatch`: the way of assignments to workers and processes."""
+"""`zlayerd bench dispatch`: how fast assignments reach workers and start processes."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ def measure(*, workers: int, assignments: int, scales: int, replicas: int) -> di
 
     Args:
         workers: mTLS workers that watch their assignments; they start no processes.
-        assignments: replicas that these are assigned in one change.
-        scales: changes by one replica, whose process is waited for.
-        replicas: processes on one worker, of one change.
+        assignments: number of replicas to assign to these workers in one change.
+        scales: number of changes that each add one replica and wait for its process.
+        replicas: number of processes to start on one worker in one change.
 
     Raises:
-        CoreError: a server or worker does not start, or does not get somewhere in time.
+        CoreError: a server or worker does not start, or a step times out.
         LoadError: the workers can't enrol or connect.
     """
     return {
@@ -33,7 +33,7 @@ def measure(*, workers: int, assignments: int, scales: int, replicas: int) -> di
 
 
 def text(report: dict[str, Any]) -> str:
-    """Format the report for people."""
+    """Format the report as text."""
     fleet, scale, replicas = report["fleet"], report["scale"], report["replicas"]
     guard = replicas["guard"]
     rows = [

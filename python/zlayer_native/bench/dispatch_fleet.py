@@ -13,24 +13,25 @@ from zlayer_native.node.temporary.local_cluster import LocalCluster
 from zlayer_native.node.temporary.waiting import wait_until
 
 _SERVICE = "/api/v1/services/bench"
-#: Seconds for all workers to be there, and for all to acknowledge. Chosen: far beyond both.
+#: Timeouts in seconds for all workers to be ready, and to acknowledge; far more than needed.
 _READY_SECS, _ACKNOWLEDGE_SECS = 600.0, 300.0
-#: Seconds between two looks: at all workers, which takes the server some time, and at one service.
+#: Seconds between polls: of all workers, which is costly for the server, and of one service.
 _READY_LOOK_SECS, _ACKNOWLEDGE_LOOK_SECS = 1.0, 0.1
 _SETTINGS = {"log.level": "warning"}
 
 
 def measure_fleet(workers: int, assignments: int) -> dict[str, Any]:
-    """Assign replicas to workers of the load generator, and wait until the leader has every answer.
+    """Assign replicas to the load generator's workers, and wait until all have acknowledged.
 
     Returns:
-        Times since the request was sent, and what the server spent until the last answer.
+        Times since the request was sent, and the server's resource use until the last
+        acknowledgement.
 
     Raises:
         CoreError: the workers do not get ready, or do not answer.
         LoadError: the workers can't enrol or connect.
     """
-    # So that no worker is left out.
+    # Cap the replicas per node, so that every worker gets some.
     most = -(-assignments // workers)
     service = {
         "name": "bench",
@@ -80,8 +81,8 @@ def _cpu_seconds(process: psutil.Process) -> float:
 
 
 def _wait_room(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
-    """Wait until the log has what each worker said that it has for replicas."""
-    # All that keeps this one from a worker is the label, once the worker runs services.
+    """Wait until every worker's inventory is in the log."""
+    # Once a worker has an inventory, only the selector keeps this service off it.
     nowhere = {"name": "bench", "exec": ["true"], "select": "nowhere"}
 
     def have_room() -> bool:
@@ -93,7 +94,7 @@ def _wait_room(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
 
 
 def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: int) -> None:
-    """Wait until the leader has been told by the workers that all replicas are healthy."""
+    """Wait until the workers have reported all replicas as healthy to the leader."""
 
     def are_ready() -> bool:
         _check_load(swarm)
@@ -104,4 +105,4 @@ def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: i
 
 def _check_load(swarm: Future[Any]) -> None:
     if swarm.done():
-        swarm.result()  # It ends by itself with an error alone.
+        swarm.result()  # It only ends early with an error.

@@ -19,15 +19,15 @@ from zlayer_native.replicas.guard import GuardClient
 _SERVERS = 3
 _SERVICE = "/api/v1/services/bench"
 _WORKER = "worker-1"
-#: Seconds for everything that is waited for. Chosen: far beyond all of it.
+#: Timeout of each wait in seconds; far more than needed.
 _WAIT_SECS = 120.0
 _LOOK_SECS = 0.01
-#: Seconds for which the idle guard is watched, and those before, for the last reports.
+#: Seconds to measure the idle guard, and seconds to wait before that for the last reports.
 _IDLE_SECS, _SETTLE_SECS = 2.0, 1.0
 
 
 class OneWorker:
-    """Service on the one worker of a cluster."""
+    """A service on a cluster's only worker."""
 
     def __init__(self, cluster: LocalCluster, bytes_: FirstBytes, pool: ThreadPoolExecutor) -> None:
         self._cluster, self._bytes, self._pool = cluster, bytes_, pool
@@ -47,10 +47,10 @@ class OneWorker:
             change: `replicas` or `by`.
 
         Returns:
-            Milliseconds from the request to the last new process's byte, or to the answer.
+            Milliseconds from the request to the last new process's byte, or to the response.
         """
         began_ns = time.monotonic_ns()
-        # The process may run before the answer is here.
+        # The process may run before the response arrives.
         answer = self._pool.submit(self._cluster.change, "POST", f"{_SERVICE}/scale", change)
         if not count:
             answer.result()
@@ -59,7 +59,7 @@ class OneWorker:
         return (ran_ns - began_ns) / 1e6
 
     def wait_ready(self, count: int) -> None:
-        """Wait until the leader knows that so many replicas are healthy, and nothing is left else.
+        """Wait until the leader reports exactly `count` replicas, all of them healthy.
 
         Raises:
             CoreError: that takes too long.

@@ -1,4 +1,4 @@
-"""Time at which small processes run, for benchmarks."""
+"""Measures when small processes start running, for benchmarks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Self
 
 from zlayer_native.errors import CoreError
 
-#: Seconds for processes to run. Chosen: far beyond what thousands take.
+#: Timeout in seconds for the processes to run; far more than thousands need.
 _WAIT_SECS = 120.0
 
 
@@ -20,7 +20,7 @@ class FirstBytes:
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path)
-        # Open for writing too: it has no end when a writer closes it.
+        # Also open for writing, so that there is no EOF when a writer closes it.
         self._pipe = os.open(path, os.O_RDWR | os.O_NONBLOCK)
         self.command = ["/bin/sh", "-c", 'echo >"$0"; exec sleep 2147483647', str(path)]
 
@@ -31,10 +31,10 @@ class FirstBytes:
         os.close(self._pipe)
 
     def wait(self, count: int = 1) -> int:
-        """Wait until so many processes have written; return the monotonic time in nanoseconds.
+        """Wait until `count` processes have written; return the monotonic time in nanoseconds.
 
         Raises:
-            CoreError: they did not in time.
+            CoreError: they did not all write in time.
         """
         poll = select.poll()
         poll.register(self._pipe, select.POLLIN)

@@ -38,7 +38,8 @@ def measure(
         CoreError: the servers don't start or don't agree.
         LoadError: a commit failed under load.
     """
-    # Before and after: a server that starts fills its segments. The quicker one is the disk's own.
+    # Measure the disk before and after, and keep the faster result: a starting server slows it by
+    # filling its segments.
     folder = Path(tempfile.gettempdir())
     disks = [fdatasync_us(folder)]
     with RaftCluster(servers) as cluster:
@@ -79,7 +80,7 @@ def measure(
 
 
 def mean_stages_us(before: CommitStages, after: CommitStages) -> dict[str, float]:
-    """Mean time of each stage of the commits between two looks at them, in microseconds."""
+    """Return the mean time of each commit stage between two samples, in microseconds."""
     sums = {name: after[key] - before[key] for name, key in _STAGES.items()}
     commits = max(1, after["commits"] - before["commits"])
     return {name: round(us / commits, 1) for name, us in sums.items()}
@@ -110,7 +111,7 @@ def failover_figures(seconds: Sequence[float]) -> dict[str, Any]:
 
 
 def text(report: dict[str, Any], *, breakdown: bool = False) -> str:
-    """Format the report for people; with `breakdown` also where the time of a commit goes."""
+    """Format the report as text; `breakdown` adds the time of each commit stage."""
     head = ("in flight", "commits/s", "p50 ms", "p99 ms", "CPU-s per 1,000")
     rows = [
         (

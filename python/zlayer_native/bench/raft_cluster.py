@@ -16,7 +16,7 @@ from zlayer_native.node.temporary.free_ports import free_ports
 from zlayer_native.node.temporary.waiting import wait_until
 from zlayer_native.system.processes.child_process import ChildProcess
 
-#: Seconds for the servers to agree on something. Chosen: far beyond every election.
+#: Timeout in seconds for the servers to agree; far longer than any election.
 _AGREE_SECS = 60.0
 _wait = partial(wait_until, timeout=_AGREE_SECS, pause=0.005)
 
@@ -35,7 +35,7 @@ class RaftServer:
         self.child = ChildProcess(args, self.folder / "server.log", piped=True)
 
     def request(self, do: str, **fields: Any) -> dict[str, Any]:
-        """Send a request and wait for the answer.
+        """Send a request and wait for the response.
 
         Raises:
             LoadError: the process has ended, or answered with an error.
@@ -60,7 +60,7 @@ class RaftServer:
         """Stop the process and close the pipes."""
         popen = self.child.popen
         if popen.stdin is not None:
-            popen.stdin.close()  # The end of its input is the end of its work.
+            popen.stdin.close()  # The server exits at the end of its input.
         self.child.stop()
         if popen.stdout is not None:
             popen.stdout.close()
@@ -96,7 +96,7 @@ class RaftCluster:
         return [server.child.pid for server in self.servers]
 
     def wait_leader(self) -> RaftServer:
-        """Wait for a leader that all agree on, and until all have what it has committed.
+        """Wait until all servers agree on a leader and have all entries that it has committed.
 
         Raises:
             CoreError: the servers don't agree in time.

@@ -27,7 +27,7 @@ def run(options: Path) -> None:
 
 
 class LineProtocol:
-    """Requests of the parent process, a JSON object a line, answered with one each.
+    """Handles the parent process's requests: one JSON object per line, and one per response.
 
     * `{"do": "status"}`: the server's status, and `took_over_ns`, the monotonic times at which it
       acknowledged the first commit of a new leadership.
@@ -57,7 +57,7 @@ class LineProtocol:
                 threading.Thread(target=self._write, args=(request,), daemon=True).start()
                 return {}
             case _:
-                # A copy: the thread goes on.
+                # Copy the list, which the thread still appends to.
                 return {**self._server.status(), "took_over_ns": [*self._took_over_ns]}
 
     def _write(self, pace: dict[str, Any]) -> None:

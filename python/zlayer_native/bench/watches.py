@@ -1,4 +1,4 @@
-"""Measurement of `zlayerd bench watches`: changes on their way to many watching workers."""
+"""`zlayerd bench watches`: how fast changes reach many watching workers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 _SERVERS = 3
 _GRANTS = ["nodes:read", "kv:rw:bench/"]
-#: For each change of a value, so many of nodes.
+#: Node changes per value change.
 _NODES_PER_VALUE = 0.1
 
 
@@ -22,11 +22,11 @@ def measure(
     Args:
         workers: mTLS workers with a session, a watch of values and one of nodes.
         rate: new values a second; a tenth as many workers join meanwhile.
-        seconds: how long there are changes.
+        seconds: how long to keep making changes.
         as_clients: watch on plain gRPC connections, without sessions.
 
     Raises:
-        CoreError: a server does not start, or takes no grants in time.
+        CoreError: a server does not start, or does not accept grants in time.
         LoadError: the workers can't enrol, connect or watch, or a change fails.
     """
     changes = changes_of(rate, seconds)
@@ -62,13 +62,13 @@ def measure(
 
 
 def changes_of(rate: float, seconds: float) -> dict[str, float]:
-    """Return the pace of the changes as the load takes it."""
+    """Return the rates of change in the load generator's format."""
     nodes_per_second = rate * _NODES_PER_VALUE
     return {"values_per_second": rate, "nodes_per_second": nodes_per_second, "seconds": seconds}
 
 
 def text(report: dict[str, Any]) -> str:
-    """Format the report for people."""
+    """Format the report as text."""
     rows = [("watching workers, servers", f"{report['watchers']}, {report['servers']}")]
     for name in ("values", "nodes"):
         seen = report[name]

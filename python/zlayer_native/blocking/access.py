@@ -71,7 +71,7 @@ class Client(ProcessBound):
     """
 
     def __init__(self, **options: Any) -> None:
-        """Take the arguments of `zlayer_native.Client`."""
+        """Accept the same arguments as `zlayer_native.Client`."""
         from zlayer_native.node.worker.client import Client as AsyncClient
 
         self._client = AsyncClient(**options)
@@ -103,10 +103,10 @@ class Client(ProcessBound):
 
 
 class LazyAccess:
-    """Access that begins with its first use, in a thread of its own.
+    """Blocking cluster access that starts its thread on first use.
 
     Args:
-        begin: makes the asynchronous access, on the thread's event loop.
+        begin: creates the asynchronous access, on the thread's event loop.
     """
 
     def __init__(self, begin: Callable[[], AsyncAccess]) -> None:
@@ -117,9 +117,10 @@ class LazyAccess:
         self._access: ClusterAccess | None = None
 
     def get(self) -> ClusterAccess:
-        """Return the access; raises what `begin` does."""
+        """Return the access, starting it if necessary; raises whatever `begin` raises."""
         in_child = "start a worker there, with an identity_dir of its own"
-        check_process(self._process, in_child)  # Another thread may have the lock for ever there.
+        # Check first: in a forked child, the lock may be held forever.
+        check_process(self._process, in_child)
         with self._lock:
             if self._access is None:
                 loop = EventLoopThread(in_child)
@@ -137,7 +138,7 @@ class LazyAccess:
             return self._access
 
     def end(self) -> None:
-        """End the thread, if there is one; what waits in it fails. Nothing in a forked child."""
+        """Stop the thread, if any, and fail its pending calls. Does nothing in a forked child."""
         if os.getpid() != self._process:
             return
         with self._lock:

@@ -25,7 +25,7 @@ async def _keep(
     opened: asyncio.Future[AsyncCluster],
     closing: asyncio.Event,
 ) -> None:
-    """Run the cluster until `closing` is set, or this is cancelled at any time."""
+    """Run the cluster until `closing` is set, or this task is cancelled."""
     try:
         async with AsyncCluster.open(config) as cluster:
             opened.set_result(cluster)

@@ -1,4 +1,4 @@
-"""Names of earlier releases. They stay for good, and are not documented."""
+"""Undocumented aliases from earlier releases, kept permanently."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Locks and elections, without asyncio: of a cluster, a worker or a client."""
+"""Locks and elections without asyncio, for a cluster, a worker or a client."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Acquire: TypeAlias = Callable[[AsyncLock], Coroutine[Any, Any, None]]
 
 
 class Grantor(Protocol):
-    """What grants locks: a cluster, or a worker's or client's access to one."""
+    """A source of locks: a cluster, or a worker's or client's access to one."""
 
     def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> AsyncLock: ...  # noqa: D102
     def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]: ...  # noqa: D102
@@ -84,14 +84,14 @@ class Lock(ProcessBound):
             self._loop.run(self._acquire(acquire))
         except ZLayerError:
             raise
-        except BaseException:  # What interrupts this thread may come after the grant.
+        except BaseException:  # An interrupt may arrive after the lock was granted.
             with contextlib.suppress(ZLayerError):
                 self.release()
             raise
 
     async def _acquire(self, acquire: Acquire) -> None:
         await acquire(self._lock)
-        # A new event: what ran under the lost holding may still look at the old one.
+        # Use a new event, as code from the lost acquisition may still check the old one.
         if self._lost.is_set():
             self._lost = threading.Event()
         self._watch = spawn(self._watch_end(), f"lock {self.name}")
@@ -101,7 +101,8 @@ class Lock(ProcessBound):
             if await self._lock.ended() is not None:
                 self._lost.set()
         except asyncio.CancelledError:
-            # The program ends, and has not left the block: others need not wait for the TTL.
+            # The program is exiting inside the block. Release, so that others need not wait for the
+            # TTL.
             with contextlib.suppress(LockLost):
                 await self._lock.release()
             raise
@@ -116,7 +117,7 @@ class Lock(ProcessBound):
             self._release_once()
         except ZLayerError:
             raise
-        except BaseException:  # An interrupt, perhaps before the request was on its way.
+        except BaseException:  # An interrupt, perhaps before the request was sent.
             with contextlib.suppress(ZLayerError):
                 self._release_once()
             raise
@@ -157,7 +158,7 @@ class Lock(ProcessBound):
         try:
             self.release()
         except ZLayerError:
-            if kind is None:  # Else what the block raises says more.
+            if kind is None:  # Otherwise the block's own exception is more useful.
                 raise
 
 
@@ -182,7 +183,7 @@ class Locks(ProcessBound):
 
         Only one process is the leader at a time. It resigns when the loop advances or exits.
         """
-        # Not used: it refuses by name where there is no vote.
+        # Called only for its error in a mode without consensus.
         self._grantor.elect(name, ttl)
         while True:
             term = self.lock(f"elect/{name}", ttl)
@@ -190,5 +191,5 @@ class Locks(ProcessBound):
             try:
                 yield term
             finally:
-                with contextlib.suppress(ZLayerError):  # Lost, or its lease ends by itself.
+                with contextlib.suppress(ZLayerError):  # It was lost, or its lease will expire.
                     term.release()

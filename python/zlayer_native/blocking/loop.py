@@ -1,4 +1,4 @@
-"""An event loop in a thread, and calls that wait for what it runs."""
+"""An event loop in a background thread, and blocking calls into it."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from zlayer_native.errors import Closed, ZLayerError
 from zlayer_native.system.process_bound import check_process, short_traceback
 from zlayer_native.system.supervision import start
 
-#: Seconds for what still runs when the interpreter ends. Chosen.
+#: Seconds to wait for running tasks when the interpreter exits.
 _EXIT_SECS = 2.0
-#: Seconds of one wait for a lock, or no limit: on Windows, Ctrl-C does not interrupt it.
+#: Timeout of each wait for a lock. Only Windows needs one, as Ctrl-C can't interrupt the wait.
 _WAIT_SECS = 0.2 if sys.platform == "win32" else -1
 
 _T = TypeVar("_T")
@@ -30,30 +30,30 @@ class _Call(Generic[_T]):
     def __init__(self, work: Coroutine[Any, Any, _T]) -> None:
         self._work = work
         self._task: asyncio.Task[_T] | None = None
-        #: Its result, or nothing yet.
+        #: Holds the result once there is one.
         self._results: list[_T] = []
         self._error: BaseException | None = None
         self.has_ended = False
-        # No `Condition`, nor a future that has one: an interrupt in the midst of its Python code
-        # can leave it locked, and the event loop would wait for that for ever.
+        # A plain lock, not a `Condition` or a future: an interrupt inside their Python code can
+        # leave them locked, and the event loop would then block forever.
         self._running = threading.Lock()
         self._running.acquire()
 
     def begin(self) -> None:
-        """Start it, on the loop."""
+        """Start the coroutine. Call this on the loop."""
         if not self.has_ended:
             self._task = start(self._work)
             self._task.add_done_callback(self._hand_over)
 
     def cancel(self, *, if_begun: bool) -> None:
-        """Cancel it, on the loop; one that has begun only `if_begun`."""
+        """Cancel the call on the loop; if it has already started, only with `if_begun`."""
         if self._task is None:
             self.refuse()
         elif if_begun:
             self._task.cancel()
 
     def refuse(self, error: ZLayerError | None = None) -> None:
-        """End it before it has begun."""
+        """Fail a call that has not started."""
         if not self.has_ended:
             self._work.close()
             self._end(error or Closed())
@@ -70,17 +70,17 @@ class _Call(Generic[_T]):
     def _end(self, error: BaseException | None) -> None:
         self._error = error
         self.has_ended = True
-        with contextlib.suppress(RuntimeError):  # Refused by two threads at once.
+        with contextlib.suppress(RuntimeError):  # Two threads may fail it concurrently.
             self._running.release()
 
     def wait(self) -> None:
-        """Wait for its end, in another thread."""
+        """Block until the call has ended. Call this from another thread."""
         if not self.has_ended:
             while not self._running.acquire(timeout=_WAIT_SECS):
                 pass
 
     def result(self) -> _T:
-        """Wait for its end; return its result, or raise its error."""
+        """Block until the call has ended; return its result, or raise its error."""
         self.wait()
         if self._error is not None:
             raise self._error
@@ -88,29 +88,30 @@ class _Call(Generic[_T]):
 
 
 class EventLoopThread:
-    """An event loop in a thread, for the process that made it.
+    """An event loop in a background thread, usable only by the process that created it.
 
     Args:
-        in_child: what a forked child is told to do instead of using it.
+        in_child: advice for a forked child that tries to use it.
     """
 
     def __init__(self, in_child: str) -> None:
         self._process = os.getpid()
         self._in_child = in_child
         self._ending = asyncio.Event()
-        #: Calls whose work may not have begun.
+        #: Calls whose coroutine may not have started yet.
         self._waiting: set[_Call[Any]] = set()
         self._is_started = threading.Event()
         self._refusal: ZLayerError | None = None
         self._is_over = False
 
     def start(self) -> None:
-        """Start the thread; `end` it also when this is interrupted.
+        """Start the thread. Call `end` even if this is interrupted.
 
         Raises:
-            ZLayerError: threads are green ones here, and another of them runs an event loop.
+            ZLayerError: threads are green threads, as under gevent, and another one runs an event
+                loop.
         """
-        # Signals wait until the thread runs: one in between would leave it half made.
+        # Block signals until the thread runs: an interrupt would leave it half initialised.
         signals = _block_signals(())
         try:
             _block_signals(signal.valid_signals())
@@ -120,7 +121,7 @@ class EventLoopThread:
             )
             self._thread.start()
             self._is_started.set()
-            # After that a daemon thread stands still, and whoever waits for it waits for ever.
+            # After the exit handlers, daemon threads are frozen, and any wait for them would hang.
             atexit.register(self.end, _EXIT_SECS)
         finally:
             _block_only(signals)
@@ -132,25 +133,25 @@ class EventLoopThread:
         return os.getpid() != self._process
 
     def check_process(self) -> None:
-        """Refuse to be used in a forked child.
+        """Check that this is not a forked child.
 
         Raises:
-            ForkedProcess: this is one.
+            ForkedProcess: this is a forked child.
         """
         check_process(self._process, self._in_child)
 
     def run(self, work: Coroutine[Any, Any, _T], *, goes_on: bool = False) -> _T:
         """Run `work` and return its result.
 
-        An interrupt of the waiting thread is raised when `work` has ended.
+        An interrupt of the waiting thread is raised only after `work` has ended.
 
         Args:
             work: the coroutine.
-            goes_on: an interrupt does not cancel it, once it has begun.
+            goes_on: whether `work` continues after an interrupt, once it has started.
 
         Raises:
             ForkedProcess: this is a forked child.
-            Closed: the thread has ended, or does meanwhile.
+            Closed: the thread has ended, or ends during the call.
         """
         call = _Call(work)
         try:
@@ -159,7 +160,7 @@ class EventLoopThread:
             self._schedule(call, lambda: self._begin(call))
             return call.result()
         except ZLayerError:
-            call.refuse()  # Nothing, but in a forked child.
+            call.refuse()  # Only has an effect in a forked child.
             raise
         except BaseException:
             if not call.has_ended:
@@ -170,7 +171,7 @@ class EventLoopThread:
             self._waiting.discard(call)
 
     def _begin(self, call: _Call[Any]) -> None:
-        if self._ending.is_set():  # Nobody would cancel it any more.
+        if self._ending.is_set():  # The shutdown would no longer cancel it.
             call.refuse()
         else:
             call.begin()
@@ -185,7 +186,7 @@ class EventLoopThread:
 
     @short_traceback
     def each(self, items: AsyncIterator[_T]) -> Iterator[_T]:
-        """Yield what an asynchronous iterator yields."""
+        """Iterate over an asynchronous iterator, blocking for each item."""
 
         async def step() -> _T:
             return await anext(items)
@@ -195,14 +196,14 @@ class EventLoopThread:
                 yield self.run(step())
 
     def end(self, timeout: float | None = None) -> None:
-        """Cancel what still runs, wait for its end, and end the thread. Nothing in a child.
+        """Cancel the running tasks, wait for them, and stop the thread. A no-op in a forked child.
 
         Args:
             timeout: longest wait in seconds; None waits for ever.
         """
         if self.is_inherited:
             for task in asyncio.all_tasks(self._loop):
-                # They go on in the parent: asyncio need not report them here as lost.
+                # The tasks keep running in the parent, so asyncio should not report them as lost.
                 task._log_destroy_pending = False  # type: ignore[attr-defined]
         elif self._is_started.is_set() and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._ending.set)
@@ -225,16 +226,17 @@ class EventLoopThread:
                 with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
                     runner.run(self._ending.wait())
             except RuntimeError:
-                # From Python 3.12 on an interpreter that ends gives asyncio no thread to wait in.
+                # Since Python 3.12, an exiting interpreter can't start the thread that asyncio
+                # waits in.
                 if threading.main_thread().is_alive():
                     raise
-        # What came too late for the loop.
+        # Fail the calls that arrived too late for the loop.
         for call in self._waiting.copy():
             call.refuse(self._refusal)
 
 
 def _block_signals(numbers: Iterable[int]) -> set[int]:
-    """Block further signals in this thread, where the system can; return those that were."""
+    """Block more signals in this thread, where supported; return the previous mask."""
     if sys.platform == "win32":
         return set()
     return signal.pthread_sigmask(signal.SIG_BLOCK, numbers)

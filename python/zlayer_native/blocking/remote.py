@@ -36,7 +36,7 @@ class RemoteConnection(Administration):
         self.close()
 
     def close(self) -> None:
-        """End what is under way, and close the connections. Safe to call more than once."""
+        """Cancel the calls in flight, and close the connections. Safe to call more than once."""
         self._loop.end()
         if not self._loop.is_inherited:
             self._cluster._remote.close()

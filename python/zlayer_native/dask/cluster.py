@@ -54,7 +54,8 @@ class ZlayerCluster(SpecCluster):
         job: further keys of the job file, such as `select`, `env` or `priority`.
         scheduler_job: keys that differ for the scheduler, such as `resources`.
         connect: arguments of `zlayer_native.connect`.
-        abandon_after: seconds without a connection to this process after which all ends.
+        abandon_after: seconds without a connection to this process after which the Dask cluster
+            shuts down.
         asynchronous: as in Dask: methods are awaited.
 
     Raises:
@@ -132,14 +133,14 @@ class ZlayerCluster(SpecCluster):
         joined = msg["workers"].values() if op == "add" else ()
         for worker in filter(None, (self.workers.get(one["name"]) for one in joined)):
             worker.has_joined = True
-        # `SpecCluster` would give up a worker that is only waiting for another node.
+        # `SpecCluster` would give up on a worker that is only waiting for another node.
         Cluster._update_worker_status(self, op, msg)
 
     async def _look_after_workers(self) -> None:
         while self.status == Status.running:
             await asyncio.sleep(_CHECK_SECS)
             with contextlib.suppress(OSError):
-                if self._watch_worker_status_task.done():  # Its server was lost.
+                if self._watch_worker_status_task.done():  # The watch ends when its server is lost.
                     self.scheduler_info.update(await self.scheduler_comm.identity(n_workers=-1))
                 for name in self.observed & self.workers.keys():
                     self.workers[name].has_joined = True

@@ -1,4 +1,4 @@
-"""Dask's scheduler and workers as jobs: one for each process, so that any of them can be ended."""
+"""Dask's scheduler and workers as jobs, one per process, so that each can be stopped separately."""
 
 from __future__ import annotations
 
@@ -37,11 +37,12 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
 _NAME = re.compile(r"zlayer-dask-[0-9a-f]{8}")
-#: Age from which a key without jobs counts as left behind: longer than an upload.
+#: Age at which a key without jobs is considered abandoned. It exceeds any upload's duration.
 _KEY_AGE_SECS = 6 * 3600
 #: Seconds that a job may wait before the reason is logged.
 _QUIET_SECS = 5.0
-#: A worker that ends sooner has ended early. It is given up after so many early ends in a row.
+#: A worker that exits sooner has exited early. It is not restarted after this many early exits in a
+#: row.
 _EARLY_SECS, _EARLY_ENDS_MAX = 60, 3
 #: The exit code of a task that has reached its time limit.
 _TIMED_OUT = 124
@@ -51,7 +52,7 @@ _log = get_logger("distributed.deploy.zlayer")
 
 
 class DaskJobs:
-    """What the jobs of one Dask cluster share: a name, a key, a program and a connection."""
+    """The state that the jobs of one Dask cluster share: a name, a key, a program, a connection."""
 
     def __init__(self, where: Mapping[str, Any], python: str, keys: Mapping[str, Any]) -> None:
         self.name = f"zlayer-dask-{secrets.token_hex(4)}"
@@ -75,7 +76,7 @@ class DaskJobs:
         return Job(name=f"{self.name}-{part}", exec=command, temporary=True, retries=0, **keys)
 
     async def open(self) -> None:
-        """Store the key and the settings; remove those that callers on lost machines have left."""
+        """Store the key and the settings, and remove those that vanished callers left behind."""
         for one in await self.cluster.secrets.list():
             age = cluster_clock.now() - one.updated.timestamp()
             if _NAME.fullmatch(one.name) and age > _KEY_AGE_SECS:
@@ -84,13 +85,13 @@ class DaskJobs:
         self._reaper = reaper.Reaper(self.name, self._where)
         tls = self.security.get_tls_config_for_role("worker")
         value = f"{self._settings}\n{tls['key']}{tls['cert']}".encode()
-        try:  # Whoever has the key can run code as the workers' account.
+        try:  # Anyone with the key can run code as the workers' account.
             await self.cluster._backend.put_secret(self.name, value, for_job=True)
         except (InvalidRequest, FeatureLevelTooLow):  # A server is older than 0.3.0.
             await self.cluster.secrets.put(self.name, value)
 
     async def close(self) -> None:
-        """Remove all. If that fails, it is tried again when this process ends."""
+        """Remove the jobs and the key. If that fails, it is retried when this process exits."""
         try:
             if (child := self._reaper) is not None:
                 self._reaper = None
@@ -138,7 +139,7 @@ class DaskJobs:
 
 
 class SchedulerJob(ProcessInterface):
-    """The scheduler, and the local ports that lead to it."""
+    """The scheduler's job, and the local ports that forward to it."""
 
     def __init__(self, jobs: DaskJobs, job: Job) -> None:
         super().__init__()
@@ -171,7 +172,7 @@ class SchedulerJob(ProcessInterface):
         return program.LISTENING in output
 
     async def _hold(self) -> None:
-        """Keep a call open. Unlike heartbeats, that lasts while this process holds the GIL."""
+        """Keep a call open to the scheduler. Unlike heartbeats, it lasts while the GIL is held."""
         while True:
             with contextlib.suppress(OSError):
                 comm = await dial(self.external_address, **self._tls)
@@ -199,12 +200,12 @@ class WorkerJob(ProcessInterface):
         super().__init__()
         self._jobs = jobs
         self._job = jobs.declare(str(name), {"scheduler": scheduler, "name": name, **options})
-        #: Why the worker will not come.
+        #: The error that keeps the worker from starting.
         self.failure: ZLayerError | None = None
-        #: Whether the scheduler has had the worker since its last end.
+        #: Whether the worker has joined the scheduler since its last exit.
         self.has_joined = False
         self._has_ever_joined, self._early_ends = False, 0
-        #: When the last run that was judged had ended.
+        #: End time of the last run that was assessed.
         self._judged_ms: int | None = None
 
     async def start(self) -> None:
@@ -213,7 +214,7 @@ class WorkerJob(ProcessInterface):
         await self.look_after()
 
     async def look_after(self) -> None:
-        """Run the job of a worker that the scheduler lacks, unless it is active or given up."""
+        """Start the job of a missing worker, unless it is active or has been given up."""
         if self.failure or self.status.name != "running":
             return
         try:
@@ -231,7 +232,7 @@ class WorkerJob(ProcessInterface):
                 self.failure = error
 
     def _is_given_up(self, job: JobView, run: JobRun) -> bool:
-        """Judge a run that has ended: a worker is replaced unless it seems unable to work."""
+        """Assess an ended run: the worker is restarted unless it seems unable to work."""
         if run.ended_ms == self._judged_ms:  # Its replacement could not be started last time.
             return False
         self._judged_ms = run.ended_ms

@@ -6,15 +6,15 @@ import re
 from collections.abc import Sequence
 from importlib import metadata
 
-#: What Dask itself compares between a client and its cluster.
+#: The packages whose versions Dask compares between a client and its cluster.
 _OF_DASK = ("dask", "distributed", "cloudpickle", "msgpack", "toolz", "tornado")
-#: What it uses at both ends if the client has it.
+#: Packages that Dask uses at both ends if the client has them.
 _IF_INSTALLED = ("lz4", "numpy", "pandas", "pyarrow", "joblib", "bokeh")
 _NAME = re.compile(r"([\w.-]*)(\[.*\])?")
 
 
 def like_here(requirements: Sequence[str]) -> list[str]:
-    """Add Dask's packages, and give each name without a version the one of this process."""
+    """Add Dask's packages, and pin each unversioned name to this process's version."""
     named = {_name(line) for line in requirements}
     added = [name for name in (*_OF_DASK, *_IF_INSTALLED) if name not in named and _version(name)]
     return [
@@ -29,7 +29,7 @@ def _name(line: str) -> str:
 
 def _version(line: str) -> str | None:
     try:
-        # No index has a local version such as 2.6.0+cpu under its name.
+        # Indexes don't serve local versions such as 2.6.0+cpu.
         return metadata.version(_name(line)).partition("+")[0]
     except (metadata.PackageNotFoundError, ValueError):
         return None

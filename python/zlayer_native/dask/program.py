@@ -22,7 +22,7 @@ LISTENING = "the scheduler is listening"
 
 
 def _take_settings() -> None:
-    """Have Dask read the caller's settings when it is imported. The job's own variables win."""
+    """Make Dask read the caller's settings on import. The job's own variables take precedence."""
     secret = Path(os.environ["REPLICA_FILES"], KEY_FILE).read_text("ascii")
     os.environ.setdefault("DASK_INTERNAL_INHERIT_CONFIG", secret.partition("\n")[0])
 

@@ -8,7 +8,7 @@ from zlayer_native.system.shared_key import new_shared_key
 
 
 def new_security() -> Security:
-    """Return what `Security.temporary` does, whose certificate begins at this machine's time."""
+    """Like `Security.temporary`, whose certificate is only valid from this machine's time on."""
     public, private = new_shared_key("dask-internal")
     roles = {
         f"tls_{role}_{part}": text

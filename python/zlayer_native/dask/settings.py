@@ -9,7 +9,7 @@ from typing import Any
 
 import dask.config
 
-#: Settings that describe the caller, or that the cluster makes itself.
+#: Settings that describe the caller, or that the cluster sets itself.
 _OF_CALLER = {
     ("config",),
     ("root-config",),
@@ -22,7 +22,7 @@ _OF_CALLER = {
 
 
 def changed_settings() -> str:
-    """Return the settings that differ from Dask's defaults, as `dask.config.serialize` has them."""
+    """Return the settings that differ from Dask's defaults, encoded by `dask.config.serialize`."""
     changed = _changed(dask.config.config, dask.config.merge(*dask.config.defaults), ())
     return str(dask.config.serialize(changed))
 

@@ -27,18 +27,20 @@ if TYPE_CHECKING:
     from zlayer_native.node.worker.client import Client
 
 SERVERS_MAX, WORKERS_MAX = 7, 50
-#: A lost worker is Unreachable within seconds, also after an election, but a busy one is not.
+#: Short enough that a lost worker is Unreachable within seconds, even after an election, and long
+#: enough for a busy one.
 _SHORT_LEASES = {
     "cluster.heartbeat_min_ttl": 2,
     "cluster.heartbeat_max_ttl": 7,
     "cluster.heartbeat_grace": 3,
     "cluster.failover_heartbeat_ttl": 10,
 }
-#: A busy machine causes no election. Only a paused leader takes this long to replace.
+#: Long enough that a busy machine causes no election. Only a paused leader takes this long to
+#: replace.
 _CALM_ELECTIONS = {"cluster.election_timeout": 4}
 _FOR_PEOPLE = {"log.format": "text"}
 _ALL_GRANTS = ("kv:rw:", "lock:", "elect:", "nodes:read", "services:read", "events:read")
-#: Lines of each log in a report, services in it, and seconds for each of its requests.
+#: For a report: lines per log, number of services, and seconds per request.
 _LOG_LINES, _LOG_SERVICES, _LOG_SECS = 100, 20, 20.0
 
 
@@ -76,7 +78,7 @@ class TemporaryCluster:
             raise ConfigError(f"settings: expected values by dotted key, got {settings!r}")
         self._servers, self._workers, self._timeout = servers, workers, timeout
         settings = settings or {}
-        # These four limit each other, so a test that sets one gets none of ours.
+        # These four constrain each other, so a test that sets one gets none of ours.
         leases = _SHORT_LEASES if _SHORT_LEASES.keys().isdisjoint(settings) else {}
         elections = _CALM_ELECTIONS if servers > 1 else {}
         self._settings = {**_FOR_PEOPLE, **leases, **elections, **settings}
@@ -101,7 +103,8 @@ class TemporaryCluster:
         daemons, self._running = self._running, None
         self._clients.clear()
         if daemons is not None:
-            for daemon in daemons.all.values():  # Nothing is kept, so no stop has to be orderly.
+            # Nothing is kept, so there is no need to stop gracefully.
+            for daemon in daemons.all.values():
                 daemon.kill()
             daemons.local.close()
 

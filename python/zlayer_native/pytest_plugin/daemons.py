@@ -1,4 +1,4 @@
-"""The servers and workers of a test's cluster by name, and its API at any server that answers."""
+"""A test cluster's servers and workers by name, and its API at any responding server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _NODES = "/api/v1/cluster/nodes"
 
 
 class Daemons:
-    """A started `LocalCluster` of which any daemon may be down; waits take `timeout` at most."""
+    """A started `LocalCluster` whose daemons may be down. Each wait is limited to `timeout`."""
 
     def __init__(self, local: LocalCluster, timeout: float) -> None:
         self.local = local
@@ -100,7 +100,7 @@ class Daemons:
         return list(page["items"])
 
     def incarnation(self, worker: str) -> int:
-        """Return the number of the worker's process that the cluster last heard of."""
+        """Return the incarnation of the worker's process that the cluster last saw."""
         return next(
             (int(node["incarnation"]) for node in self.nodes() if node["name"] == worker), 0
         )

@@ -26,7 +26,7 @@ def connected(api: Api) -> RemoteConnection:
 
 @contextlib.contextmanager
 def _api_errors() -> Iterator[None]:
-    """Raise a refusal as the `ApiError` that the connection has translated; tests expect that."""
+    """Re-raise the original `ApiError` that the connection translated; tests expect that."""
     try:
         yield
     except ZLayerError as error:
@@ -48,7 +48,7 @@ def apply(
 
 
 def is_application(path: str | os.PathLike[str]) -> bool:
-    """Whether a path has more than plain services, of which each waits for the one before it."""
+    """Whether a path has more than plain services that can be applied one after another."""
     try:
         sources = Sources([os.fspath(path)], {}, [])
     except ConfigError:
@@ -60,7 +60,7 @@ def is_application(path: str | os.PathLike[str]) -> bool:
 def deploy(
     daemons: Daemons, path: str | os.PathLike[str], *, wait: bool, **how: Any
 ) -> ServiceView | JobView:
-    """Apply an application; return its last service, or without any its last job."""
+    """Apply an application; return its last service, or its last job if it has no service."""
     with connected(daemons.api()) as cluster:
         with _api_errors():
             done = cluster.apply(path, **how)
@@ -95,7 +95,7 @@ def show(daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool
 def last_output(api: Api, name: str, lines_max: int) -> str:
     """Return the last lines of a service's output."""
     with connected(api) as cluster:
-        lines = [  # A replica that was rolled back has the cause.
+        lines = [  # Include previous replicas: one that was rolled back shows the cause.
             f"{line.replica} | {line.text}"
             for previous in (True, False)
             for line in cluster.services.logs(name, previous=previous, tail=lines_max)

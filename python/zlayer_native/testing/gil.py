@@ -15,5 +15,6 @@ def hold_gil(seconds: float) -> None:
     # PyDLL, unlike CDLL, keeps the GIL while the C function runs.
     poll = ctypes.PyDLL(None).poll
     deadline = time.monotonic() + seconds
-    while (left := deadline - time.monotonic()) > 0:  # Again only where a signal cut it short.
+    # Repeats only if a signal interrupted the call.
+    while (left := deadline - time.monotonic()) > 0:
         poll(None, ctypes.c_ulong(0), ctypes.c_int(max(1, int(left * 1000))))

@@ -79,7 +79,7 @@ class PlainLog:
 
 
 class PlainTrio:
-    """A leader's log, and two followers in threads that sync what they get over loopback."""
+    """A leader's log, and two follower threads that sync what they receive over loopback."""
 
     def __init__(self, folder: Path) -> None:
         self._log = PlainLog(folder / "1.log")

@@ -1,4 +1,4 @@
-"""Rounds that each need preparation that is not timed."""
+"""Benchmark rounds that each need untimed preparation."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ class SqliteLog:
 
     def __init__(self, path: Path) -> None:
         self._database = sqlite3.connect(path)
-        # A `RaftLog` has one opener too. This saves SQLite the locks of each transaction.
+        # A `RaftLog` is also opened exclusively. This saves SQLite the locks of each transaction.
         self._database.execute("PRAGMA locking_mode=EXCLUSIVE")
         self._database.execute("PRAGMA journal_mode=WAL")
         self._database.execute("PRAGMA synchronous=FULL")

@@ -1,7 +1,7 @@
 """The lease table from Python, compared with what a Python program would use: a dict and a heap.
 
-Every round of renewals is later than the one before and has another batch. A renewal that does not
-move its deadline writes nothing, and a repeated batch stays in the processor's cache.
+Each round renews a different batch at a later time. Otherwise a renewal would not move its deadline
+and would write nothing, and a repeated batch would stay in the CPU cache.
 """
 
 from __future__ import annotations

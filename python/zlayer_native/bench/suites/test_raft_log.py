@@ -1,4 +1,4 @@
-"""The Raft log from Python: durable puts of 100 bytes, each beside the plainest code that syncs.
+"""The Raft log from Python: durable puts of 100 bytes, next to the simplest code that syncs.
 
 `raftlog`, `sqlite` and `plain_bytes` store the same bytes, and `plain_file` also encodes a key and
 its value as JSON. The others go through a server, and include the event loop and applying the
@@ -50,7 +50,7 @@ DATA = bytes(100)
 VALUE = base64.b64encode(DATA).decode()
 BATCH = [(1, DATA)] * GROUP
 KEYS = [f"key-{number}" for number in range(ENTRIES)]
-#: Seconds for an election. Chosen: far beyond every one.
+#: Timeout in seconds for an election; far more than needed.
 _ELECTION_SECS = 60.0
 
 append = pytest.mark.benchmark(group="Raft log: append one entry")

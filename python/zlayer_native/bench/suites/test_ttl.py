@@ -1,4 +1,4 @@
-"""The adaptive TTL: one call from Python into Rust and back, beside the formula in Python."""
+"""The adaptive TTL: one call from Python into Rust, next to the same formula in Python."""
 
 from __future__ import annotations
 
