@@ -56,8 +56,11 @@ class DaskJobs:
 
     def __init__(self, where: Mapping[str, Any], python: str, keys: Mapping[str, Any]) -> None:
         self.name = f"zlayer-dask-{secrets.token_hex(4)}"
-        self.security, self._settings = new_security(), changed_settings()
-        self._where, self._python, self.keys = where, python, {**keys}
+        self.security = new_security()
+        self._settings = changed_settings()
+        self._where = where
+        self._python = python
+        self.keys = {**keys}
         self._reasons: set[str] = set()
         self.declare("scheduler", {})  # Report a wrong key before anything is made.
         self.cluster = connect(**where)
@@ -143,7 +146,9 @@ class SchedulerJob(ProcessInterface):
 
     def __init__(self, jobs: DaskJobs, job: Job) -> None:
         super().__init__()
-        self._jobs, self._job, self.name = jobs, job, job.name
+        self._jobs = jobs
+        self._job = job
+        self.name = job.name
         self._tls = jobs.security.get_connection_args("client")
         self.ports: dict[str, PortForward] = {}
         self._holding: asyncio.Task[None] | None = None
@@ -204,7 +209,8 @@ class WorkerJob(ProcessInterface):
         self.failure: ZLayerError | None = None
         #: Whether the worker has joined the scheduler since its last exit.
         self.has_joined = False
-        self._has_ever_joined, self._early_ends = False, 0
+        self._has_ever_joined = False
+        self._early_ends = 0
         #: End time of the last run that was assessed.
         self._judged_ms: int | None = None
 

@@ -76,7 +76,9 @@ class TemporaryCluster:
             raise ConfigError(f"timeout: expected seconds above 0 and up to 3600, got {timeout!r}")
         if not isinstance(settings, Mapping | None):
             raise ConfigError(f"settings: expected values by dotted key, got {settings!r}")
-        self._servers, self._workers, self._timeout = servers, workers, timeout
+        self._servers = servers
+        self._workers = workers
+        self._timeout = timeout
         settings = settings or {}
         # These four constrain each other, so a test that sets one gets none of ours.
         leases = _SHORT_LEASES if _SHORT_LEASES.keys().isdisjoint(settings) else {}
@@ -182,7 +184,8 @@ class TemporaryCluster:
         return self._options("worker", grants=grants)
 
     def _options(self, role: str, **token: object) -> dict[str, Any]:
-        local, name = self._daemons.local, f"_{role}-{next(self._numbers)}"
+        local = self._daemons.local
+        name = f"_{role}-{next(self._numbers)}"
         with self._daemons.api() as api:
             line = api.post("/api/v1/cluster/tokens", {"role": role, **token})["token"]
         return {
@@ -348,7 +351,8 @@ class TemporaryCluster:
     def restart(self, name: str) -> None:
         """Start a server or worker again with its data; one that still runs is killed first."""
         daemons = self._daemons
-        daemon, worker = daemons.named(name), daemons.local.workers.get(name)
+        daemon = daemons.named(name)
+        worker = daemons.local.workers.get(name)
         daemon.kill()
         if worker is not None and daemons.has_majority():
             worker.former = daemons.incarnation(name)

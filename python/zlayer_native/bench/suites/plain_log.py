@@ -45,7 +45,8 @@ def replay_bytes(path: Path) -> list[bytes]:
 
 def replay(path: Path) -> dict[str, str]:
     """Read and check the records of a file; return the last value of each key."""
-    data, at = path.read_bytes(), 0
+    data = path.read_bytes()
+    at = 0
     values: dict[str, str] = {}
     while True:
         size, checksum = _HEAD.unpack_from(data, at)
