@@ -16,7 +16,7 @@ _SERVICE = "/api/v1/services/bench"
 #: Timeouts in seconds for all workers to be ready, and to acknowledge; far more than needed.
 _READY_SECS, _ACKNOWLEDGE_SECS = 600.0, 300.0
 #: Seconds between polls: of all workers, which is costly for the server, and of one service.
-_READY_LOOK_SECS, _ACKNOWLEDGE_LOOK_SECS = 1.0, 0.1
+_READY_POLL_SECS, _ACKNOWLEDGE_POLL_SECS = 1.0, 0.1
 _SETTINGS = {"log.level": "warning"}
 
 
@@ -32,20 +32,20 @@ def measure_fleet(workers: int, assignments: int) -> dict[str, Any]:
         LoadError: the workers can't enrol or connect.
     """
     # Cap the replicas per node, so that every worker gets some.
-    most = -(-assignments // workers)
+    per_node = -(-assignments // workers)
     service = {
         "name": "bench",
         "exec": ["true"],
         "replicas": assignments,
-        "place": {"max_per_node": most},
+        "place": {"max_per_node": per_node},
     }
     with ThreadPoolExecutor(1) as pool, LocalCluster(_SETTINGS) as cluster:
-        over = cluster.folder / "over"
-        load = {"phase": "paced", "replicas": True, "until_file": str(over)}
+        stop_file = cluster.folder / "over"
+        load = {"phase": "paced", "replicas": True, "until_file": str(stop_file)}
         load |= {"seconds": _READY_SECS + _ACKNOWLEDGE_SECS}
         swarm = pool.submit(run_load, cluster.load_options(workers) | load)
         try:
-            _wait_room(cluster, swarm, workers)
+            _wait_inventories(cluster, swarm, workers)
             server = psutil.Process(cluster.server.pid)
             cpu_before, began_ns = _cpu_seconds(server), time.monotonic_ns()
             cluster.change("PUT", _SERVICE, service)
@@ -53,7 +53,7 @@ def measure_fleet(workers: int, assignments: int) -> dict[str, Any]:
             _wait_acknowledged(cluster, swarm, assignments)
             ended_ns, cpu_seconds = time.monotonic_ns(), _cpu_seconds(server) - cpu_before
         finally:
-            over.touch()
+            stop_file.touch()
         report = swarm.result()
 
     def since_ms(at_ns: int) -> float:
@@ -80,17 +80,19 @@ def _cpu_seconds(process: psutil.Process) -> float:
     return float(times.user + times.system)
 
 
-def _wait_room(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
+def _wait_inventories(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
     """Wait until every worker's inventory is in the log."""
     # Once a worker has an inventory, only the selector keeps this service off it.
     nowhere = {"name": "bench", "exec": ["true"], "select": "nowhere"}
 
-    def have_room() -> bool:
+    def have_inventories() -> bool:
         _check_load(swarm)
         reasons = cluster.change("PUT", _SERVICE, nowhere, dry_run=True)["reasons"]
         return any(reason["reason"] == "label" and reason["nodes"] == workers for reason in reasons)
 
-    wait_until(have_room, _READY_SECS, "every worker to have room for replicas", _READY_LOOK_SECS)
+    wait_until(
+        have_inventories, _READY_SECS, "every worker to have room for replicas", _READY_POLL_SECS
+    )
 
 
 def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: int) -> None:
@@ -100,7 +102,7 @@ def _wait_acknowledged(cluster: LocalCluster, swarm: Future[Any], assignments: i
         _check_load(swarm)
         return bool(cluster.get("/api/v1/services")["items"][0]["ready"] == assignments)
 
-    wait_until(are_ready, _ACKNOWLEDGE_SECS, "every acknowledgement", _ACKNOWLEDGE_LOOK_SECS)
+    wait_until(are_ready, _ACKNOWLEDGE_SECS, "every acknowledgement", _ACKNOWLEDGE_POLL_SECS)
 
 
 def _check_load(swarm: Future[Any]) -> None:

@@ -21,7 +21,7 @@ _SERVICE = "/api/v1/services/bench"
 _WORKER = "worker-1"
 #: Timeout of each wait in seconds; far more than needed.
 _WAIT_SECS = 120.0
-_LOOK_SECS = 0.01
+_POLL_SECS = 0.01
 #: Seconds to measure the idle guard, and seconds to wait before that for the last reports.
 _IDLE_SECS, _SETTLE_SECS = 2.0, 1.0
 
@@ -51,11 +51,11 @@ class OneWorker:
         """
         began_ns = time.monotonic_ns()
         # The process may run before the response arrives.
-        answer = self._pool.submit(self._cluster.change, "POST", f"{_SERVICE}/scale", change)
+        response = self._pool.submit(self._cluster.change, "POST", f"{_SERVICE}/scale", change)
         if not count:
-            answer.result()
+            response.result()
         ran_ns = self._bytes.wait(count)
-        answer.result()
+        response.result()
         return (ran_ns - began_ns) / 1e6
 
     def wait_ready(self, count: int) -> None:
@@ -66,14 +66,14 @@ class OneWorker:
         """
         deadline = time.monotonic() + _WAIT_SECS
         while True:
-            shown = self._cluster.get("/api/v1/services")["items"][0]
-            if shown["ready"] == shown["running"] == count:
+            service = self._cluster.get("/api/v1/services")["items"][0]
+            if service["ready"] == service["running"] == count:
                 return
             if time.monotonic() > deadline:
                 raise CoreError(
-                    f"only {shown['ready']} of {count} replicas are ready after {_WAIT_SECS:g} s"
+                    f"only {service['ready']} of {count} replicas are ready after {_WAIT_SECS:g} s"
                 )
-            time.sleep(_LOOK_SECS)
+            time.sleep(_POLL_SECS)
 
 
 def measure_processes(scales: int, replicas: int) -> dict[str, Any]:

@@ -51,10 +51,10 @@ class RaftServer:
             line = b""
         if not line:
             raise LoadError(f"server {self.node_id} has exited:\n{self.child.log_tail()}")
-        answer: dict[str, Any] = json.loads(line)
-        if "error" in answer:
-            raise LoadError(f"server {self.node_id}: {answer['error']}")
-        return answer
+        response: dict[str, Any] = json.loads(line)
+        if "error" in response:
+            raise LoadError(f"server {self.node_id}: {response['error']}")
+        return response
 
     def stop(self) -> None:
         """Stop the process and close the pipes."""
@@ -107,8 +107,8 @@ class RaftCluster:
         return leader
 
     def _agreed(self) -> RaftServer | None:
-        said = {server.request("status")["leader"] for server in self.servers}
-        return next((server for server in self.servers if said == {server.node_id}), None)
+        leaders = {server.request("status")["leader"] for server in self.servers}
+        return next((server for server in self.servers if leaders == {server.node_id}), None)
 
     def _all_have(self, index: int) -> bool:
         views = (server.request("status") for server in self.servers)
@@ -128,11 +128,15 @@ class RaftCluster:
         killed_ns = time.monotonic_ns()
         leader.child.kill()
 
-        def taken() -> int | None:
-            stamps = (stamp for s in survivors for stamp in s.request("status")["took_over_ns"])
-            return min((stamp for stamp in stamps if stamp > killed_ns), default=None)
+        def takeover_ns() -> int | None:
+            timestamps = (
+                timestamp for s in survivors for timestamp in s.request("status")["took_over_ns"]
+            )
+            return min(
+                (timestamp for timestamp in timestamps if timestamp > killed_ns), default=None
+            )
 
-        took_ns = _wait(taken, what="a survivor to commit") - killed_ns
+        took_ns = _wait(takeover_ns, what="a survivor to commit") - killed_ns
         leader.stop()
         leader.start()
         leader.request("write")

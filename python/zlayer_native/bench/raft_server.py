@@ -44,10 +44,10 @@ class LineProtocol:
         """Answer requests until `requests` ends."""
         for line in requests:
             try:
-                answer = self._answer(json.loads(line))
+                response = self._answer(json.loads(line))
             except ZLayerError as error:
-                answer = {"error": str(error)}
-            print(json.dumps(answer), file=answers, flush=True)
+                response = {"error": str(error)}
+            print(json.dumps(response), file=answers, flush=True)
 
     def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
         match request.pop("do"):

@@ -28,7 +28,7 @@ def server_options(root: Path, raft_ports: Sequence[int] = ()) -> list[ServerOpt
         {"id": node_id, "raft_addr": f"127.0.0.1:{port}"}
         for node_id, port in enumerate(raft_ports, start=1)
     ]
-    found: list[ServerOptions] = []
+    all_options: list[ServerOptions] = []
     for node_id in range(1, max(1, len(members)) + 1):
         folder = root / str(node_id)
         folder.mkdir(mode=0o700)
@@ -46,5 +46,5 @@ def server_options(root: Path, raft_ports: Sequence[int] = ()) -> list[ServerOpt
         }
         if members:
             options["raft"] = {"listen": members[node_id - 1]["raft_addr"], "members": members}
-        found.append(options)
-    return found
+        all_options.append(options)
+    return all_options

@@ -77,7 +77,7 @@ def text(report: dict[str, Any]) -> str:
             ("  to each watcher, p50 and p99", f"{_ms(seen['p50_ms'])} and {_ms(seen['p99_ms'])}"),
             ("  lost, repeated", f"{seen['lost']}, {seen['repeated']}"),
         ]
-    cpu, load = (report[f"{whose}_cpu_seconds"] for whose in ("server", "load"))
+    cpu, load = (report[f"{side}_cpu_seconds"] for side in ("server", "load"))
     rows += [
         ("CPU of the servers, of the workers", f"{cpu:.2f}, {load:.2f} s"),
         ("in", f"{report['seconds']:.1f} s"),

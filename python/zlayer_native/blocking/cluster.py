@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from zlayer_native.node.cluster.base import Configured
 
 
-async def _keep(
+async def _run_until_closed(
     config: Configured,
     opened: asyncio.Future[AsyncCluster],
     closing: asyncio.Event,
@@ -46,7 +46,7 @@ class ClusterOpening(ProcessBound):
     def __init__(self, config: Configured) -> None:
         self._config = config
         self._loop: EventLoopThread | None = None
-        self._keeping: list[asyncio.Task[None]] = []
+        self._tasks: list[asyncio.Task[None]] = []
         self._closing = asyncio.Event()
 
     def _describe(self) -> str:
@@ -67,9 +67,9 @@ class ClusterOpening(ProcessBound):
 
     async def _begin(self) -> AsyncCluster:
         opened = asyncio.get_running_loop().create_future()
-        self._keeping.append(start(_keep(self._config, opened, self._closing), "cluster"))
-        found: AsyncCluster = await opened
-        return found
+        self._tasks.append(start(_run_until_closed(self._config, opened, self._closing), "cluster"))
+        cluster: AsyncCluster = await opened
+        return cluster
 
     def __exit__(
         self,
@@ -86,8 +86,8 @@ class ClusterOpening(ProcessBound):
 
     async def _finish(self) -> None:
         self._closing.set()
-        await asyncio.wait(self._keeping)
-        self._keeping[0].result()
+        await asyncio.wait(self._tasks)
+        self._tasks[0].result()
 
 
 @public_blocking

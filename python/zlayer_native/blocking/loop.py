@@ -43,7 +43,7 @@ class _Call(Generic[_T]):
         """Start the coroutine. Call this on the loop."""
         if not self.has_ended:
             self._task = start(self._work)
-            self._task.add_done_callback(self._hand_over)
+            self._task.add_done_callback(self._on_done)
 
     def cancel(self, *, if_begun: bool) -> None:
         """Cancel the call on the loop; if it has already started, only with `if_begun`."""
@@ -58,7 +58,7 @@ class _Call(Generic[_T]):
             self._work.close()
             self._end(error or Closed())
 
-    def _hand_over(self, task: asyncio.Task[_T]) -> None:
+    def _on_done(self, task: asyncio.Task[_T]) -> None:
         if task.cancelled():
             self._end(Closed(is_meanwhile=True))
         elif (error := task.exception()) is not None:
@@ -124,7 +124,7 @@ class EventLoopThread:
             # After the exit handlers, daemon threads are frozen, and any wait for them would hang.
             atexit.register(self.end, _EXIT_SECS)
         finally:
-            _block_only(signals)
+            _set_signal_mask(signals)
         self.run(asyncio.sleep(0))
 
     @property
@@ -213,7 +213,7 @@ class EventLoopThread:
 
     def _serve(self, signals: set[int]) -> None:
         self._is_started.wait()
-        _block_only(signals)
+        _set_signal_mask(signals)
         if _has_running_loop():
             self._refusal = ZLayerError(
                 "an event loop is already running in this thread, because asyncio sees all of "
@@ -242,7 +242,7 @@ def _block_signals(numbers: Iterable[int]) -> set[int]:
     return signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
 
 
-def _block_only(numbers: Iterable[int]) -> None:
+def _set_signal_mask(numbers: Iterable[int]) -> None:
     if sys.platform != "win32":
         signal.pthread_sigmask(signal.SIG_SETMASK, numbers)
 

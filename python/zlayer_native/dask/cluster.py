@@ -18,7 +18,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.system.supervision import spawn, start
 
 #: Keys of the job file that the manager sets itself.
-_OWN_KEYS = {
+_RESERVED_KEYS = {
     "name",
     "exec",
     "count",
@@ -80,8 +80,10 @@ class ZlayerCluster(SpecCluster):
         asynchronous: bool = False,
     ) -> None:
         job, scheduler_job = job or {}, scheduler_job or {}
-        if taken := _OWN_KEYS & {*job, *(scheduler_job.keys() - {"resources"})}:
-            raise ConfigError(f"ZlayerCluster sets {', '.join(sorted(taken))} itself: leave it out")
+        if reserved := _RESERVED_KEYS & {*job, *(scheduler_job.keys() - {"resources"})}:
+            raise ConfigError(
+                f"ZlayerCluster sets {', '.join(sorted(reserved))} itself: leave it out"
+            )
         if not isinstance(cores, int) or cores < 1:
             raise ConfigError(f"cores: expected a whole number of threads, got {cores!r}")
         if requirements is not None and not isinstance(requirements, str):
@@ -97,9 +99,9 @@ class ZlayerCluster(SpecCluster):
             },
         }
         self._jobs = jobs = DaskJobs(connect or {}, python, {**keys, **job})
-        own = {"resources": {}, "ports": {"dask": "auto", "dashboard": "auto"}}
+        scheduler_keys = {"resources": {}, "ports": {"dask": "auto", "dashboard": "auto"}}
         scheduler = jobs.declare(
-            "scheduler", {"abandon_after": abandon_after}, **{**own, **scheduler_job}
+            "scheduler", {"abandon_after": abandon_after}, **{**scheduler_keys, **scheduler_job}
         )
         options = {"nthreads": cores, "memory_limit": limit, "resources": {"GPU": gpus}}
         worker = {"cls": WorkerJob, "options": {"jobs": jobs, "death_timeout": 60, **options}}
@@ -126,17 +128,17 @@ class ZlayerCluster(SpecCluster):
     async def _start(self) -> None:
         self._task = asyncio.current_task()
         await super()._start()
-        self._task = spawn(self._look_after_workers(), "zlayer-dask-workers")
+        self._task = spawn(self._supervise_workers(), "zlayer-dask-workers")
 
     def _update_worker_status(self, op: str, msg: Any) -> None:
         # A worker may come and go between two checks.
         joined = msg["workers"].values() if op == "add" else ()
-        for worker in filter(None, (self.workers.get(one["name"]) for one in joined)):
+        for worker in filter(None, (self.workers.get(info["name"]) for info in joined)):
             worker.has_joined = True
         # `SpecCluster` would give up on a worker that is only waiting for another node.
         Cluster._update_worker_status(self, op, msg)
 
-    async def _look_after_workers(self) -> None:
+    async def _supervise_workers(self) -> None:
         while self.status == Status.running:
             await asyncio.sleep(_CHECK_SECS)
             with contextlib.suppress(OSError):
@@ -147,7 +149,7 @@ class ZlayerCluster(SpecCluster):
                 for name in self.plan - self.observed:
                     async with self._lock:
                         if worker := self.workers.get(name):
-                            await worker.look_after()
+                            await worker.ensure_running()
 
     async def _wait_for_workers(self, n_workers: int = 0, timeout: float | None = None) -> None:
         """Wait as Dask does, but not for workers that have failed."""

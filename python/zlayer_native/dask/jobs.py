@@ -58,7 +58,7 @@ class DaskJobs:
         self.name = f"zlayer-dask-{secrets.token_hex(4)}"
         self.security = new_security()
         self._settings = changed_settings()
-        self._where = where
+        self._connect_options = where
         self._python = python
         self.keys = {**keys}
         self._reasons: set[str] = set()
@@ -80,12 +80,12 @@ class DaskJobs:
 
     async def open(self) -> None:
         """Store the key and the settings, and remove those that vanished callers left behind."""
-        for one in await self.cluster.secrets.list():
-            age = cluster_clock.now() - one.updated.timestamp()
-            if _NAME.fullmatch(one.name) and age > _KEY_AGE_SECS:
+        for secret in await self.cluster.secrets.list():
+            age = cluster_clock.now() - secret.updated.timestamp()
+            if _NAME.fullmatch(secret.name) and age > _KEY_AGE_SECS:
                 with contextlib.suppress(Refused):  # It is in use, or gone.
-                    await self.cluster.secrets.remove(one.name)
-        self._reaper = reaper.Reaper(self.name, self._where)
+                    await self.cluster.secrets.remove(secret.name)
+        self._reaper = reaper.Reaper(self.name, self._connect_options)
         tls = self.security.get_tls_config_for_role("worker")
         value = f"{self._settings}\n{tls['key']}{tls['cert']}".encode()
         try:  # Anyone with the key can run code as the workers' account.
@@ -125,15 +125,13 @@ class DaskJobs:
 
     async def show(self, name: str) -> JobView:
         """Return a job, and log why it waits."""
-        shown = await self.cluster._backend.show("jobs", name, max_lanes=1)
-        job = JobView.of(shown)
+        view = await self.cluster._backend.show("jobs", name, max_lanes=1)
+        job = JobView.of(view)
         if (run := job.run) is None or run.ended_ms is not None:
             return job
         is_late = cluster_clock.now() - run.created_ms / 1000 > _QUIET_SECS
         # A task counts as running while its node tries again and again to prepare it.
-        faults = (
-            lane["detail"] for lane in shown["lanes"] if lane["detail"].startswith(NODE_FAULT)
-        )
+        faults = (lane["detail"] for lane in view["lanes"] if lane["detail"].startswith(NODE_FAULT))
         reason = next(faults, None) if run.running else run.message
         if is_late and reason and (kind := re.sub(r"[\d.]+", "", reason)) not in self._reasons:
             self._reasons.add(kind)
@@ -217,9 +215,9 @@ class WorkerJob(ProcessInterface):
     async def start(self) -> None:
         """Submit the job; it may wait in the queue."""
         await super().start()
-        await self.look_after()
+        await self.ensure_running()
 
-    async def look_after(self) -> None:
+    async def ensure_running(self) -> None:
         """Start the job of a missing worker, unless it is active or has been given up."""
         if self.failure or self.status.name != "running":
             return

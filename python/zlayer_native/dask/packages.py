@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from importlib import metadata
 
 #: The packages whose versions Dask compares between a client and its cluster.
-_OF_DASK = ("dask", "distributed", "cloudpickle", "msgpack", "toolz", "tornado")
+_DASK_PACKAGES = ("dask", "distributed", "cloudpickle", "msgpack", "toolz", "tornado")
 #: Packages that Dask uses at both ends if the client has them.
 _IF_INSTALLED = ("lz4", "numpy", "pandas", "pyarrow", "joblib", "bokeh")
 _NAME = re.compile(r"([\w.-]*)(\[.*\])?")
@@ -16,7 +16,9 @@ _NAME = re.compile(r"([\w.-]*)(\[.*\])?")
 def like_here(requirements: Sequence[str]) -> list[str]:
     """Add Dask's packages, and pin each unversioned name to this process's version."""
     named = {_name(line) for line in requirements}
-    added = [name for name in (*_OF_DASK, *_IF_INSTALLED) if name not in named and _version(name)]
+    added = [
+        name for name in (*_DASK_PACKAGES, *_IF_INSTALLED) if name not in named and _version(name)
+    ]
     return [
         f"{line}=={version}" if _NAME.fullmatch(line) and (version := _version(line)) else line
         for line in (*requirements, *added)

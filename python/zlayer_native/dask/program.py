@@ -21,13 +21,13 @@ HOLD = "zlayer_hold"
 LISTENING = "the scheduler is listening"
 
 
-def _take_settings() -> None:
+def _inherit_settings() -> None:
     """Make Dask read the caller's settings on import. The job's own variables take precedence."""
     secret = Path(os.environ["REPLICA_FILES"], KEY_FILE).read_text("ascii")
     os.environ.setdefault("DASK_INTERNAL_INHERIT_CONFIG", secret.partition("\n")[0])
 
 
-def _common() -> dict[str, Any]:
+def _common_options() -> dict[str, Any]:
     from distributed import Security
 
     pem = str(Path(os.environ["REPLICA_FILES"], KEY_FILE))
@@ -52,16 +52,16 @@ async def _scheduler(abandon_after: float) -> None:
         port=int(os.environ["PORT_DASK"]),
         dashboard=importlib.util.find_spec("bokeh") is not None,
         dashboard_address=f"127.0.0.1:{os.environ['PORT_DASHBOARD']}",
-        **_common(),
+        **_common_options(),
     )
     scheduler.handlers[HOLD] = hold
     async with scheduler:
         print(LISTENING, flush=True)
-        held = time.monotonic()
-        while scheduler.status.name == "running" and time.monotonic() - held < abandon_after:
+        last_held = time.monotonic()
+        while scheduler.status.name == "running" and time.monotonic() - last_held < abandon_after:
             await asyncio.sleep(0.5)
             if holders:
-                held = time.monotonic()
+                last_held = time.monotonic()
 
 
 async def _worker(scheduler: str, **options: Any) -> None:
@@ -69,7 +69,9 @@ async def _worker(scheduler: str, **options: Any) -> None:
     from distributed import Nanny
 
     stop = asyncio.Event()
-    async with Nanny(scheduler, dashboard_address="127.0.0.1:0", **_common(), **options) as nanny:
+    async with Nanny(
+        scheduler, dashboard_address="127.0.0.1:0", **_common_options(), **options
+    ) as nanny:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
         ends = map(asyncio.ensure_future, (stop.wait(), nanny.finished()))
         await asyncio.wait([*ends], return_when=asyncio.FIRST_COMPLETED)
@@ -80,6 +82,6 @@ async def _worker(scheduler: str, **options: Any) -> None:
 
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())  # The caller's folder.
-    _take_settings()
+    _inherit_settings()
     given = json.loads(os.environ.pop("DASK_JOB_OPTIONS"))
     asyncio.run(_worker(**given) if "scheduler" in given else _scheduler(**given))

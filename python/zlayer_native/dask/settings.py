@@ -10,7 +10,7 @@ from typing import Any
 import dask.config
 
 #: Settings that describe the caller, or that the cluster sets itself.
-_OF_CALLER = {
+_CALLER_SETTINGS = {
     ("config",),
     ("root-config",),
     ("internal-inherit-config",),
@@ -28,22 +28,22 @@ def changed_settings() -> str:
 
 
 def _changed(
-    own: Mapping[str, Any], defaults: Mapping[str, Any], above: tuple[str, ...]
+    settings: Mapping[str, Any], defaults: Mapping[str, Any], parent: tuple[str, ...]
 ) -> dict[str, Any]:
-    found = {}
-    for key, value in own.items():
-        path = (*above, str(key).replace("_", "-"))
-        if path in _OF_CALLER:
+    changed = {}
+    for key, value in settings.items():
+        path = (*parent, str(key).replace("_", "-"))
+        if path in _CALLER_SETTINGS:
             continue
         if isinstance(value, Mapping):
-            usual = defaults.get(key)
-            if below := _changed(value, usual if isinstance(usual, Mapping) else {}, path):
-                found[key] = below
+            default = defaults.get(key)
+            if nested := _changed(value, default if isinstance(default, Mapping) else {}, path):
+                changed[key] = nested
             continue
         try:
             if json.dumps(value) != json.dumps(defaults.get(key)) or key not in defaults:
-                found[key] = value
+                changed[key] = value
         except (TypeError, ValueError):
             reason = f"the setting {'.'.join(path)} is not JSON data, so the workers do not get it"
             warnings.warn(reason, stacklevel=2)
-    return found
+    return changed

@@ -38,7 +38,7 @@ _SHORT_LEASES = {
 #: Long enough that a busy machine causes no election. Only a paused leader takes this long to
 #: replace.
 _CALM_ELECTIONS = {"cluster.election_timeout": 4}
-_FOR_PEOPLE = {"log.format": "text"}
+_TEXT_LOGS = {"log.format": "text"}
 _ALL_GRANTS = ("kv:rw:", "lock:", "elect:", "nodes:read", "services:read", "events:read")
 #: For a report: lines per log, number of services, and seconds per request.
 _LOG_LINES, _LOG_SERVICES, _LOG_SECS = 100, 20, 20.0
@@ -83,7 +83,7 @@ class TemporaryCluster:
         # These four constrain each other, so a test that sets one gets none of ours.
         leases = _SHORT_LEASES if _SHORT_LEASES.keys().isdisjoint(settings) else {}
         elections = _CALM_ELECTIONS if servers > 1 else {}
-        self._settings = {**_FOR_PEOPLE, **leases, **elections, **settings}
+        self._settings = {**_TEXT_LOGS, **leases, **elections, **settings}
         self._running: Daemons | None = None
         self._clients: dict[tuple[str, ...], dict[str, Any]] = {}
         self._numbers = itertools.count(1)
@@ -227,7 +227,7 @@ class TemporaryCluster:
             _check_count("workers", len(self.workers) + 1, 0, WORKERS_MAX)
             if name is None:
                 numbered = (f"worker-{number}" for number in itertools.count(1))
-                name = next(one for one in numbered if one not in daemons.all)
+                name = next(candidate for candidate in numbered if candidate not in daemons.all)
             if not is_name(name):
                 raise ConfigError(f"worker {name!r}: a name must be {NAME_EXPECTED}")
             if name in daemons.all or (self.folder / name).exists():
@@ -235,7 +235,7 @@ class TemporaryCluster:
                     f"worker {name!r}: the name is taken; use restart() to start that worker again"
                 )
             token = self._options("worker", labels=dict(labels))["token_file"]
-            daemons.local.start_worker(name, Path(token), {**_FOR_PEOPLE, **settings})
+            daemons.local.start_worker(name, Path(token), {**_TEXT_LOGS, **settings})
         return name
 
     def apply(
@@ -382,19 +382,23 @@ class TemporaryCluster:
 
         if (daemons := self._running) is None:
             return {}
-        found = {}
+        logs = {}
         # A report must not fail because the cluster did.
         for name, daemon in daemons.all.items():
             with contextlib.suppress(OSError):
-                found[name] = daemon.log_tail(_LOG_LINES)
+                logs[name] = daemon.log_tail(_LOG_LINES)
         with contextlib.suppress(ApiError, OSError):
             if daemons.has_majority():
                 with daemons.api(timeout=_LOG_SECS) as api:
-                    for one in api.get(SERVICES, {"limit": _LOG_SERVICES})["items"]:
-                        found[f"service {one['name']}"] = last_output(api, one["name"], _LOG_LINES)
-        return found
+                    for service in api.get(SERVICES, {"limit": _LOG_SERVICES})["items"]:
+                        logs[f"service {service['name']}"] = last_output(
+                            api, service["name"], _LOG_LINES
+                        )
+        return logs
 
 
-def _check_count(what: str, count: object, least: int, most: int) -> None:
-    if type(count) is not int or not least <= count <= most:
-        raise ConfigError(f"{what}: expected {least} to {most} in a test cluster, got {count!r}")
+def _check_count(what: str, count: object, minimum: int, maximum: int) -> None:
+    if type(count) is not int or not minimum <= count <= maximum:
+        raise ConfigError(
+            f"{what}: expected {minimum} to {maximum} in a test cluster, got {count!r}"
+        )

@@ -14,7 +14,7 @@ from zlayer_native.node.temporary.local_cluster import LocalCluster
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer
 from zlayer_native.node.temporary.waiting import WaitTimeout, polls
 
-_Found = TypeVar("_Found")
+_Result = TypeVar("_Result")
 
 #: The query of a read that includes every acknowledged change, also at a follower.
 FRESH = {"consistency": "linearizable"}
@@ -35,12 +35,12 @@ class Daemons:
 
     def named(self, name: str, *, is_worker: bool = False) -> Daemon:
         """Return a server or worker, or raise `ConfigError`."""
-        among, kind = (self.local.workers, "worker") if is_worker else (self.all, "daemon")
-        if name not in among:
+        candidates, kind = (self.local.workers, "worker") if is_worker else (self.all, "daemon")
+        if name not in candidates:
             raise ConfigError(
-                f"there is no {kind} {name!r}; known names: {', '.join(among) or 'none'}"
+                f"there is no {kind} {name!r}; known names: {', '.join(candidates) or 'none'}"
             )
-        return among[name]
+        return candidates[name]
 
     def answering(self) -> list[LocalServer]:
         """Return the servers that are neither down nor paused."""
@@ -75,23 +75,23 @@ class Daemons:
         secret = Secret(server.admin_token.read_text().strip(), str(server.admin_token))
         return Api([parse_address(server.url)], secret, timeout=timeout or self.timeout)
 
-    def wait(self, check: Callable[[], _Found | None], what: str) -> _Found:
+    def wait(self, check: Callable[[], _Result | None], what: str) -> _Result:
         """Call `check` until its result is true, also through an election.
 
         Raises:
             TimeoutError: it takes too long.
         """
-        trouble = ""
+        last_error = ""
         for _ in polls(self.timeout):
             try:
-                if found := check():
-                    return found
-                trouble = ""
+                if result := check():
+                    return result
+                last_error = ""
             except ApiError as error:
                 if not is_passing(error) or not self.answering():
                     raise
-                trouble = f": {error}"
-        raise WaitTimeout.after(self.timeout, what + trouble)
+                last_error = f": {error}"
+        raise WaitTimeout.after(self.timeout, what + last_error)
 
     def nodes(self) -> list[dict[str, Any]]:
         """Return the nodes as the API lists them."""

@@ -39,12 +39,12 @@ def apply(
     daemons: Daemons, given: Service | Mapping[str, Any] | str | os.PathLike[str], *, wait: bool
 ) -> ServiceView:
     """Apply services one after another, once all have been checked; return the last one."""
-    is_one = isinstance(given, Service | Mapping)
-    for service in [given] if is_one else read_services(str(given)):
+    is_single = isinstance(given, Service | Mapping)
+    for service in [given] if is_single else read_services(str(given)):
         with connected(daemons.api()) as cluster, _api_errors():
             change = cluster.services.apply(service)
-        found = show(daemons, change, wait=wait)
-    return found
+        view = show(daemons, change, wait=wait)
+    return view
 
 
 def is_application(path: str | os.PathLike[str]) -> bool:
@@ -53,8 +53,10 @@ def is_application(path: str | os.PathLike[str]) -> bool:
         sources = Sources([os.fspath(path)], {}, [])
     except ConfigError:
         return False
-    found = (document.data for document in sources.documents)
-    return bool(sources.skipped) or any(one.get("kind") == "job" or "needs" in one for one in found)
+    documents = (document.data for document in sources.documents)
+    return bool(sources.skipped) or any(
+        data.get("kind") == "job" or "needs" in data for data in documents
+    )
 
 
 def deploy(
@@ -63,16 +65,16 @@ def deploy(
     """Apply an application; return its last service, or its last job if it has no service."""
     with connected(daemons.api()) as cluster:
         with _api_errors():
-            done = cluster.apply(path, **how)
-        for one in done if wait else ():
-            if one.kind == "service":
-                show(daemons, one, wait=True)
-            elif one.run is not None:
-                _check_workers(cluster, one.name)
-                cluster.jobs.wait(one, daemons.timeout)
-        if services := [one.name for one in done if one.kind == "service"]:
+            results = cluster.apply(path, **how)
+        for applied in results if wait else ():
+            if applied.kind == "service":
+                show(daemons, applied, wait=True)
+            elif applied.run is not None:
+                _check_workers(cluster, applied.name)
+                cluster.jobs.wait(applied, daemons.timeout)
+        if services := [applied.name for applied in results if applied.kind == "service"]:
             return cluster.services.get(services[-1])
-        return cluster.jobs.get(done[-1].name)
+        return cluster.jobs.get(results[-1].name)
 
 
 def _check_workers(cluster: RemoteConnection, name: str) -> None:
@@ -86,10 +88,10 @@ def show(daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool
     """Return a service, with `wait` once its rollout is done."""
     name = service if isinstance(service, str) else service.name
     with connected(daemons.api()) as cluster:
-        found = cluster.services.get(name)
-        if wait and found.pending:
+        view = cluster.services.get(name)
+        if wait and view.pending:
             _check_workers(cluster, name)
-        return cluster.services.wait(service, daemons.timeout) if wait else found
+        return cluster.services.wait(service, daemons.timeout) if wait else view
 
 
 def last_output(api: Api, name: str, lines_max: int) -> str:

@@ -46,12 +46,12 @@ def replay_bytes(path: Path) -> list[bytes]:
 def replay(path: Path) -> dict[str, str]:
     """Read and check the records of a file; return the last value of each key."""
     data = path.read_bytes()
-    at = 0
+    offset = 0
     values: dict[str, str] = {}
     while True:
-        size, checksum = _HEAD.unpack_from(data, at)
-        at += _HEAD.size + size
-        if not size or zlib.crc32(body := data[at - size : at]) != checksum:
+        size, checksum = _HEAD.unpack_from(data, offset)
+        offset += _HEAD.size + size
+        if not size or zlib.crc32(body := data[offset - size : offset]) != checksum:
             return values
         key, value = json.loads(body)
         values[key] = value
@@ -64,14 +64,14 @@ class PlainLog:
         self._file = path.open("wb", buffering=0)
         self._file.write(bytes(_FILE_BYTES))
         os.fsync(self._file.fileno())
-        self._at = 0
+        self._offset = 0
 
     def append(self, records: Iterable[bytes]) -> None:
         """Make records durable with one write and one fdatasync."""
         data = b"".join(records)
-        if self._at + len(data) + _HEAD.size > _FILE_BYTES:
-            self._at = 0
-        self._at += os.pwrite(self._file.fileno(), data, self._at)
+        if self._offset + len(data) + _HEAD.size > _FILE_BYTES:
+            self._offset = 0
+        self._offset += os.pwrite(self._file.fileno(), data, self._offset)
         os.fdatasync(self._file.fileno())
 
     def close(self) -> None:

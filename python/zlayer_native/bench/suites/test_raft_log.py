@@ -66,12 +66,12 @@ class Servers:
         self.loop = asyncio.new_event_loop()
         self._running: list[Server] = []
 
-    def start(self, each: Sequence[ServerOptions]) -> Server:
+    def start(self, all_options: Sequence[ServerOptions]) -> Server:
         """Start servers; return their leader once it has applied its log."""
-        return self.loop.run_until_complete(self._start(each))
+        return self.loop.run_until_complete(self._start(all_options))
 
-    async def _start(self, each: Sequence[ServerOptions]) -> Server:
-        for options in each:
+    async def _start(self, all_options: Sequence[ServerOptions]) -> Server:
+        for options in all_options:
             self._running.append(await Server.start(options))
         async with time_limit(_ELECTION_SECS):
             while True:
