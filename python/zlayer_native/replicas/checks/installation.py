@@ -47,7 +47,7 @@ def check_installation(user: str) -> Check:
         )
         return passed("installation", f"{user} can run {sys.prefix}")
     detail = f"the account {user} can't run the installation in {sys.prefix}"
-    ways = (Path(sys.executable), Path(sys.executable).resolve(), _PACKAGE / "errors.py")
+    ways = (Path(sys.executable), Path(sys.executable).resolve(), _PACKAGE / "__init__.py")
     outside = (one for way in ways for one in way.parents if not one.is_relative_to(sys.prefix))
     if closed := next((one for one in outside if not one.stat().st_mode & stat.S_IXOTH), None):
         return failed(

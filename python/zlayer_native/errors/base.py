@@ -1,0 +1,27 @@
+"""The base class, and the errors of configuration and unsupported operations."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from zlayer_native.advice import Advice
+
+
+class ZLayerError(Exception):
+    """Base class of all zlayer-native errors. `advice` has the commands that the core suggests."""
+
+    advice: tuple[Advice, ...] = ()
+
+
+class ConfigError(ZLayerError, ValueError):
+    """A configuration can't be used. `problems` holds a line for each problem."""
+
+    def __init__(self, message: str, *, problems: Sequence[str] = ()) -> None:
+        super().__init__(message)
+        self.problems = tuple(problems)
+
+
+class NotSupported(ZLayerError):
+    """This version does not support the mode or operation, or a required package is missing."""
