@@ -37,7 +37,7 @@ def _common_options() -> dict[str, Any]:
 
 
 async def _scheduler(abandon_after: float) -> None:
-    """Run the scheduler until it is closed, or nobody has held it for so many seconds."""
+    """Run the scheduler until it is closed, or unheld for `abandon_after` seconds."""
     from distributed import Scheduler
 
     holders = set()
