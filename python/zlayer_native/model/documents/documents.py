@@ -117,9 +117,7 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
     text = _text(path, name)
     parse = read_json if path.lower().endswith(".json") else _yaml_reader()
     for document, lines_before in _documents(text, name):
-        builder = Builder(
-            lambda line, lines_before=lines_before: Origin("file", name, line + lines_before)
-        )  # type: ignore[misc]
+        builder = Builder(lambda line, skip=lines_before: Origin("file", name, line + skip))  # type: ignore[misc]
         try:
             parse(document, builder)
         except SyntaxProblem as problem:

@@ -22,7 +22,7 @@ _PERIOD_SECS = 10.0
 #: Minimum core-seconds between two samples to compute CPU usage; the kernel counts in hundredths.
 _CORE_SECS_MIN = 0.2
 #: Seconds to wait for a disk reading. A healthy disk responds in about 20 µs.
-_READ_WAIT_SECS = 0.005
+_QUICK_SECS = 0.005
 #: Seconds to wait for the first disk reading, which has no earlier value to fall back on.
 _FIRST_SECS = 1.0
 
@@ -64,7 +64,7 @@ class _BackgroundReading:
     def value(self) -> tuple[int, int]:
         """Start a new reading, wait briefly, and return the latest values; initially zeros."""
         if self._thread is None or not self._thread.is_alive():
-            secs = _FIRST_SECS if self._thread is None else _READ_WAIT_SECS
+            secs = _FIRST_SECS if self._thread is None else _QUICK_SECS
             self._thread = threading.Thread(target=self._update, name="zlayer-disk", daemon=True)
             with contextlib.suppress(RuntimeError):  # A replica may have used up all threads.
                 self._thread.start()
