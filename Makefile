@@ -254,6 +254,7 @@ lint-built: build $(VENV)/.dev-installed
 	  '$(BIN)/python tools/gen_protos.py --check' \
 	  '$(BIN)/python tools/gen_bridge.py --check' \
 	  '$(BIN)/python tools/gen_openapi.py --check' \
+	  '$(BIN)/python tools/gen_client.py --check' \
 	  '$(BIN)/python tools/gen_tables.py --check' \
 	  '$(BIN)/python -m mypy.stubtest zlayer_native._native'
 
@@ -276,8 +277,9 @@ bridge: build $(VENV)/.dev-installed ## Regenerate Python's types and constants 
 	$(BIN)/python tools/gen_keys.py
 
 .PHONY: openapi
-openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API, and the manual's tables of keys and limits
+openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API, its typed client, and the manual's tables of keys and limits
 	$(BIN)/python tools/gen_openapi.py
+	$(BIN)/python tools/gen_client.py
 	$(BIN)/python tools/gen_tables.py
 
 .PHONY: guides

@@ -20,7 +20,7 @@ from tests.patience import LONG_PATIENCE
 from tests.programs.shop import DOWNLOADS, FILES, Shop, commands
 from tests.programs.shop_images import push_shop
 from tests.requirements import require
-from zlayer_native.client.http.paths import NODES
+from zlayer_native.client.generated.paths import NODES
 
 _SET_UP = "test-application-setup"
 _PROGRAMS = ("busybox", "crun", "docker-compose", "docker-registry", "podman", "traefik")

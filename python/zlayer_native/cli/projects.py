@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
 
 import typer
 
@@ -23,6 +23,7 @@ AllProjects = Annotated[
     ),
 ]
 
+_Item = TypeVar("_Item", bound=Mapping[str, Any])
 _Suggests = TypeVar("_Suggests", bound=Callable[..., Any])
 #: The completions of arguments that name something in a project.
 _IN_PROJECT: set[Callable[..., Any]] = set()
@@ -67,11 +68,6 @@ def split_names(remote: Remote, given: Mapping[str, Any]) -> tuple[Remote, dict[
     return replace(remote, project=projects.pop()), names
 
 
-def query(all_projects: bool) -> dict[str, str]:
-    """Return the parameter for a list that otherwise covers `default` alone."""
-    return {"all_projects": "true"} if all_projects else {}
-
-
 def note_limit(api: Api, all_projects: bool, *, unless_named: bool = False) -> None:
     """Say that the last answer covers one project, if the token may see others.
 
@@ -86,12 +82,16 @@ def note_limit(api: Api, all_projects: bool, *, unless_named: bool = False) -> N
         output.note(f"this covers only the project {project}; there {others}: add -A for all")
 
 
-def across(listing: Listing, api: Api, all_projects: bool) -> Listing:
+def across(listing: Listing[_Item], api: Api, all_projects: bool) -> Listing[_Item]:
     """Return a listing whose rows name their projects, or that says which one it is limited to."""
     if not all_projects:
         return replace(listing, afterwards=lambda: note_limit(api, all_projects))
+
+    def row(item: _Item, wide: bool) -> list[output.Cell]:
+        return listing.row(cast("_Item", {**item, "name": api.shown(item["name"])}), wide)
+
     return replace(
         listing,
-        row=lambda item, wide: listing.row({**item, "name": api.shown(item["name"])}, wide),
+        row=row,
         empty=listing.empty.replace(" in this project", "").replace(" of this project", ""),
     )

@@ -6,25 +6,20 @@ A server that does not answer at once has no suggestions, and nothing is said ab
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, TypeVar
 
 import typer
 
 from zlayer_native.cli.projects import in_project
-from zlayer_native.client.http.paths import (
-    API_TOKENS,
-    APPLICATIONS,
-    JOBS,
-    PROJECTS,
-    SECRETS,
-    SERVICES,
-    VALUES,
-    VOLUMES,
-)
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.views.verdicts import ready_of
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ClientView, Node
+    from zlayer_native.client.http.client import Api
+
+_Item = TypeVar("_Item")
 #: A word, and what is said beside it by shells that can.
 _Word = tuple[str, str]
 
@@ -36,9 +31,8 @@ _WORDS_MAX = 1000
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the nodes: by name, or by id where digits were typed."""
-    from zlayer_native.client.http.paths import NODES
-
-    return _identities(_items(ctx, NODES, {"limit": _WORDS_MAX}), incomplete)
+    items = _items(ctx, lambda api: api.nodes_index(limit=_WORDS_MAX)["items"])
+    return _identities(items, incomplete)
 
 
 def states(incomplete: str) -> list[str]:
@@ -51,9 +45,8 @@ def states(incomplete: str) -> list[str]:
 
 def clients(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the clients, as `nodes`."""
-    from zlayer_native.client.http.node_lookup import CLIENTS
-
-    return _identities(_items(ctx, CLIENTS, {"limit": _WORDS_MAX}), incomplete)
+    items = _items(ctx, lambda api: api.nodes_clients(limit=_WORDS_MAX)["items"])
+    return _identities(items, incomplete)
 
 
 def nodes_and_clients(ctx: typer.Context, incomplete: str) -> list[_Word]:
@@ -63,53 +56,55 @@ def nodes_and_clients(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def tokens(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the ids of tokens."""
-    from zlayer_native.client.admin.join_tokens import TOKENS
-
-    items = _items(ctx, TOKENS, {"limit": _WORDS_MAX})
+    items = _items(ctx, lambda api: api.tokens_index(limit=_WORDS_MAX)["items"])
     return [(item["jti"], item["name"]) for item in items]
 
 
 def api_tokens(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of API tokens, but not the servers' own."""
-    items = _items(ctx, API_TOKENS, {})
+    items = _items(ctx, lambda api: api.api_tokens_index()["items"])
     return [(item["name"], item["scope"]) for item in items if item["server_id"] is None]
 
 
 def projects(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of projects."""
-    return [(item["name"], f"weight {item['weight']}") for item in _items(ctx, PROJECTS, {})]
+    items = _items(ctx, lambda api: api.projects_index()["items"])
+    return [(item["name"], f"weight {item['weight']}") for item in items]
 
 
 @in_project
 def services(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of services."""
-    items = _items(ctx, SERVICES, {"limit": _WORDS_MAX})
+    items = _items(ctx, lambda api: api.services_index(limit=_WORDS_MAX)["items"])
     return [(item["name"], f"{ready_of(item)}/{item['wanted']} ready") for item in items]
 
 
 @in_project
 def jobs(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of jobs."""
-    items = _items(ctx, JOBS, {"limit": _WORDS_MAX})
+    items = _items(ctx, lambda api: api.jobs_index(limit=_WORDS_MAX)["items"])
     return [(item["name"], item["run"]["state"] if item["run"] else "scheduled") for item in items]
 
 
 @in_project
 def secrets(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of secrets."""
-    return [(item["name"], f"version {item['version']}") for item in _items(ctx, SECRETS, {})]
+    items = _items(ctx, lambda api: api.secrets_index()["items"])
+    return [(item["name"], f"version {item['version']}") for item in items]
 
 
 @in_project
 def applications(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of applications."""
-    return [(item["name"], item["verdict"]["health"]) for item in _items(ctx, APPLICATIONS, {})]
+    items = _items(ctx, lambda api: api.applications_index()["items"])
+    return [(item["name"], item["verdict"]["health"]) for item in items]
 
 
 @in_project
 def volumes(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the names of volumes."""
-    return [(item["name"], item["state"]) for item in _items(ctx, VOLUMES, {})]
+    items = _items(ctx, lambda api: api.volumes_index()["items"])
+    return [(item["name"], item["state"]) for item in items]
 
 
 @in_project
@@ -120,12 +115,14 @@ def scales(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def keys(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the keys of values."""
-    return [(item["key"], "") for item in _items(ctx, VALUES, {"prefix": incomplete})]
+    items = _items(ctx, lambda api: api.values_index(prefix=incomplete)["items"])
+    return [(item["key"], "") for item in items]
 
 
 def servers(ctx: typer.Context, incomplete: str) -> list[_Word]:
     """Suggest the ids of servers."""
-    return [(str(item["id"]), item["api_addr"]) for item in _items(ctx, "/api/v1/raft/peers", {})]
+    items = _items(ctx, lambda api: api.servers_index()["items"])
+    return [(str(item["id"]), item["api_addr"]) for item in items]
 
 
 def configuration_keys() -> list[str]:
@@ -142,7 +139,7 @@ def pages() -> list[str]:
     return [*(name for name, _, _ in VERBS), "conf"]
 
 
-def _identities(items: Iterable[dict[str, Any]], incomplete: str) -> list[_Word]:
+def _identities(items: Iterable[Node | ClientView], incomplete: str) -> list[_Word]:
     before, last = _list_end(incomplete)
     if last.isdigit():
         return [(f"{before}{item['id']}", item["name"]) for item in items]
@@ -155,7 +152,7 @@ def _list_end(incomplete: str) -> tuple[str, str]:
     return before + comma, last
 
 
-def _items(ctx: typer.Context, path: str, query: dict[str, str | int]) -> list[dict[str, Any]]:
+def _items(ctx: typer.Context, read: Callable[[Api], list[_Item]]) -> list[_Item]:
     """Read a page of the API at the address that was typed, or is set; empty if that fails."""
     from zlayer_native.cli.connection_options import remote_of
 
@@ -163,6 +160,5 @@ def _items(ctx: typer.Context, path: str, query: dict[str, str | int]) -> list[d
     if str(remote.token_file) == "-":  # Standard input is the shell's.
         return []
     with contextlib.suppress(ZLayerError, OSError), remote.connect() as api:
-        items: list[dict[str, Any]] = api.get(path, query)["items"]
-        return items
+        return read(api)
     return []

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from zlayer_native.client.http.paths import LOCKS, SERVICES, lock_path
+from zlayer_native.client.generated.paths import LOCKS, SERVICES, lock_path
 from zlayer_native.errors import ApiError, Closed, ConfigError
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.node.temporary.leftovers import end_guards

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from zlayer_native.client.following.backend import is_passing
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paging import read_list
+from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.http.target import Secret, parse_address
 from zlayer_native.errors import ApiError, ConfigError, CoreError, Unreachable
 from zlayer_native.node.temporary.local_cluster import LocalCluster
@@ -18,7 +18,6 @@ _Result = TypeVar("_Result")
 
 #: The query of a read that includes every acknowledged change, also at a follower.
 FRESH = {"consistency": "linearizable"}
-_NODES = "/api/v1/cluster/nodes"
 
 
 class Daemons:
@@ -96,8 +95,8 @@ class Daemons:
     def nodes(self) -> list[dict[str, Any]]:
         """Return the nodes as the API lists them."""
         with self.api() as api:
-            page = read_list(api, _NODES, FRESH, first=0, id_of=lambda node: int(node["id"]))
-        return list(page["items"])
+            page = list_nodes(api, fresh=True)
+        return [{**node} for node in page["items"]]
 
     def incarnation(self, worker: str) -> int:
         """Return the incarnation of the worker's process that the cluster last saw."""

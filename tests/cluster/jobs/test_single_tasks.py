@@ -132,7 +132,12 @@ def test_a_page_that_is_cut_for_its_size_goes_on(running: Cluster, jobs: Any) ->
     query = {"names": "wide-a,wide-b", "tasks": "true"}
     assert "after=wide-a" in running.client.get(JOBS, params=query).headers["link"]
     api: Any = Pages()
-    listed = read_list(api, JOBS, query, first="", id_of=lambda item: str(item["name"]))
+    listed = read_list(
+        JOBS,
+        lambda after, size: api.get(JOBS, {"after": after, "limit": size, **query}),
+        first="",
+        last_id=lambda page: page["items"][-1]["name"],
+    )
     assert [len(item["tasks"]) for item in listed["items"]] == [8000, 1]
 
 

@@ -12,8 +12,8 @@ import pytest
 from tests.patience import LONG_PATIENCE
 from tests.programs.slurm.debian import debians_slurm
 from tests.programs.slurm.installed import Shell
+from zlayer_native.client.generated.paths import value_path
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import value_path
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]

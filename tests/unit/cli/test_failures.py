@@ -249,7 +249,7 @@ def test_a_proxy_for_the_outside_is_not_asked_for_loopback(zlayerd: Zlayerd) -> 
         zlayerd.monkeypatch.setenv(name, "http://127.0.0.1:1")
     with scripted([said({"items": [], "revision": 1})]) as server:
         zlayerd("token", "ls", "--addr", _at(server.port))
-    assert server.targets == ["/api/v1/cluster/tokens?after=&limit=1000"]
+    assert server.targets == ["/api/v1/cluster/tokens?limit=1000"]
     assert f"authorization: bearer {SECRET}" in server.heads[0].lower()
 
 
@@ -290,3 +290,8 @@ def _at(port: int) -> str:
 
 def test_the_limit_of_an_answer_is_the_cores():
     assert client._ANSWER_BYTES_MAX == ANSWER_BYTES_MAX
+
+
+def test_volume_rm_rejects_an_empty_node(zlayerd: Zlayerd) -> None:
+    done = zlayerd("volume", "rm", "db.0.data", "--node", "", "--yes", code=2)
+    assert "expected the ID or name of a node" in done.err

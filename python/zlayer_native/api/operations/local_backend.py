@@ -25,7 +25,7 @@ from zlayer_native.api.operations.secrets import SecretOperations
 from zlayer_native.api.operations.services import ServiceOperations
 from zlayer_native.api.operations.volumes import VolumeOperations
 from zlayer_native.client.coordination.lock import owner
-from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.client.following.backend import Kind
 from zlayer_native.client.inside.usage import measure
 from zlayer_native.client.library.events import EventsPart
 from zlayer_native.errors import ArtifactError, NodeNotFound, Refused
@@ -67,7 +67,7 @@ class LocalBackend:
     def note(self, text: str) -> None:
         pass
 
-    async def show(self, kind: Kind, name: str, **query: Any) -> Document:
+    async def show(self, kind: Kind, name: str, **query: Any) -> Any:
         if kind == "jobs":
             query.pop("max_lanes", None)
             job = await read_job(self._core, name, **query)
@@ -182,16 +182,16 @@ class LocalBackend:
     async def put_secrets(self, values: Mapping[str, bytes]) -> Any:
         return await SecretOperations(self._core, self._key, owner()).put_many(values)
 
-    async def health(self) -> Mapping[str, Any]:
+    async def health(self) -> Any:
         return await self._core.admin_request({"health": {}})
 
-    async def node(self, node_id: int) -> Document:
+    async def node(self, node_id: int) -> Any:
         await self._core.read_barrier()
         if (content := self._core.node(node_id)) is None:
             raise NodeNotFound(f"node {node_id} was removed", code="node_not_found")
         return dict(json.loads(content))
 
-    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
+    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Any:
         # Reading a page takes milliseconds; other tasks run before the next one.
         await (asyncio.sleep(0) if stale or after else self._core.read_barrier())
         if stale:
@@ -233,7 +233,7 @@ class LocalBackend:
         request: Any = {"preview_drain": query}
         return await self._core.admin_request(request)
 
-    async def events(self, after: int, limit: int) -> Document:
+    async def events(self, after: int, limit: int) -> Any:
         await self._core.read_barrier()
         return dict(json.loads(self._core.events(after, limit)))
 

@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
 
+if TYPE_CHECKING:
+    from zlayer_native.client.http.paging import Page
+
+_Item = TypeVar("_Item")
+
 
 @dataclass(frozen=True)
-class Listing:
+class Listing(Generic[_Item]):
     """How the items of one kind are printed.
 
     Attributes:
         headers: titles of the columns.
         wide_headers: those that `-o wide` adds.
         row: makes the cells of an item; its second argument says whether all columns are wanted.
-        name: key of an item's id or name.
+        name: returns an item's id or name.
         empty: what is said where there is no item.
         gives_way: columns that a narrow terminal does without, the first ones first.
         afterwards: prints a remark after a page, in any format.
@@ -27,23 +32,23 @@ class Listing:
     """
 
     headers: Sequence[str]
-    row: Callable[[Any, bool], list[Cell]]
-    name: str
+    row: Callable[[_Item, bool], list[Cell]]
+    name: Callable[[_Item], object]
     empty: str
     wide_headers: Sequence[str] = ()
     gives_way: Sequence[str] = ()
     afterwards: Callable[[], None] | None = None
     optional: Sequence[str] = ()
-    order: Callable[[Any], Any] | None = None
+    order: Callable[[_Item], Any] | None = None
 
-    def show(self, form: Format, page: Mapping[str, Any]) -> None:
+    def show(self, form: Format, page: Page[_Item]) -> None:
         """Print a page of the API in the wanted format."""
-        names = (item[self.name] for item in page["items"])
+        names = map(self.name, page["items"])
         output.show(form, page, names, lambda wide: self.draw(page["items"], wide))
         if self.afterwards:
             self.afterwards()
 
-    def draw(self, items: Sequence[Any], wide: bool) -> None:
+    def draw(self, items: Sequence[_Item], wide: bool) -> None:
         """Print the table; `wide` adds columns, and none gives way."""
         headers = [*self.headers, *(self.wide_headers if wide else ())]
         ordered = sorted(items, key=self.order) if self.order else items

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
+from zlayer_native.client.generated.paths import STATUS
 from zlayer_native.model.text.text_table import aligned
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Status
 
 app = options.new_app(group=True)
 
@@ -95,7 +99,7 @@ def heartbeats(
                 "connect_as_enrolled": phase == "paced",
             }
         )
-        report["server"] = _server_view(cluster.get("/api/v1/status"), cluster.metrics())
+        report["server"] = _server_view(cluster.get(STATUS), cluster.metrics())
     _show(report, form, as_json, lambda: _text(report))
 
 
@@ -285,7 +289,7 @@ def _depths(text: str) -> list[int]:
     )
 
 
-def _server_view(status: dict[str, Any], metrics: dict[str, float]) -> dict[str, Any]:
+def _server_view(status: Status, metrics: dict[str, float]) -> dict[str, Any]:
     """Select the figures that the server itself counted."""
     return {
         "workers": status["workers"],

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.client.admin.clocks import read_clocks
+from zlayer_native.client.admin.clocks import ClockReading, Clocks, read_clocks
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
 
@@ -31,7 +29,7 @@ def clock(remote: Remote, form: options.Output = Format.TABLE) -> None:
     output.show(form, found, (each["id"] for each in found["servers"]), lambda _: _print(found))
 
 
-def _print(found: dict[str, Any]) -> None:
+def _print(found: Clocks) -> None:
     output.table(_HEADERS, [_row(each) for each in found["servers"]])
     output.note(f"the cluster's time is {text.local_time(found['time_ms'])}")
     for line in found["advice"]:
@@ -43,7 +41,7 @@ def signed_span(skew_ms: int) -> str:
     return f"{'+' if skew_ms > 0 else '-' if skew_ms < 0 else ''}{text.span(abs(skew_ms))}"
 
 
-def _row(server: dict[str, Any]) -> list[Cell]:
+def _row(server: ClockReading) -> list[Cell]:
     skew_ms = server["skew_ms"]
     return [
         Cell(server["id"]),

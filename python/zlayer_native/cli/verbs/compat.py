@@ -5,18 +5,26 @@ These are the checks of those releases. Finding nothing makes the health `unknow
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable
 from http import HTTPStatus
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
 from zlayer_native.cli import output
 from zlayer_native.client.admin.clocks import wrong_clocks
 from zlayer_native.client.following.backend import is_passing
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
-from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import JOBS, SERVICES
+from zlayer_native.client.http.paging import list_jobs, list_services
 from zlayer_native.errors import ApiError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ClusterHealth,
+        JobSummary,
+        ServerList,
+        ServiceSummary,
+        Status,
+    )
 
 #: Milliseconds after which a silent server counts as not answering.
 _SILENT_MS = 2000
@@ -26,7 +34,7 @@ _NAMED_MAX = 5
 _JOBS_LEVEL = 4
 
 
-def health_of_older(api: Api, found: dict[str, Any], servers: dict[str, Any]) -> dict[str, Any]:
+def health_of_older(api: Api, found: Status, servers: ServerList) -> ClusterHealth:
     """Return the part of `/api/v1/cluster/health` that `status` shows.
 
     Raises:
@@ -36,21 +44,22 @@ def health_of_older(api: Api, found: dict[str, Any], servers: dict[str, Any]) ->
     if servers["items"] and servers["leader"] is None:
         health, alarms = "down", ["there is no leader", *alarms]
     else:
-        alarms += _of_work(api, "service", SERVICES)
-        if found.get("feature_level", {}).get("level", 0) >= _JOBS_LEVEL:
-            alarms += _of_work(api, "job", JOBS)
+        alarms += _of_work("service", lambda: _service_problems(api))
+        if "feature_level" in found and found["feature_level"]["level"] >= _JOBS_LEVEL:
+            alarms += _of_work("job", lambda: _job_problems(api))
         health = "degraded" if alarms else "unknown"
     reason = ", ".join(alarms) or "a release before 0.2.0 leads; its own checks find nothing wrong"
-    return {
+    partial_health = {
         "verdict": {"health": health, "reason": reason, "alarm": bool(alarms)},
         "alarms": alarms,
         "findings": [],
         "servers": [{"id": one, "verdict": {"health": "down"}} for one in _silent(servers)],
         "by_leader": False,
     }
+    return cast("ClusterHealth", partial_health)
 
 
-def _silent(servers: dict[str, Any]) -> list[int]:
+def _silent(servers: ServerList) -> list[int]:
     leader = servers["leader"]
     others = [each for each in servers["items"] if leader not in (None, each["id"])]
     return [
@@ -60,13 +69,15 @@ def _silent(servers: dict[str, Any]) -> list[int]:
     ]
 
 
-def _of_cluster(found: dict[str, Any], servers: dict[str, Any]) -> list[str]:
+def _of_cluster(found: Status, servers: ServerList) -> list[str]:
     workers = found["workers"]
     reasons = [f"{workers[name]} {name}" for name in ("Suspect", "Unreachable") if workers[name]]
     if found["expiry_held"]:
         reasons.append("expiry is held: more leases came due at once than is plausible")
     if found.get("other_leaders"):
-        listed = " and ".join(map(str, sorted([servers["leader"], *found["other_leaders"]])))
+        listed = " and ".join(
+            map(str, sorted(filter(None, [servers["leader"], *found["other_leaders"]])))
+        )
         reasons.append(f"the network is partitioned: nodes {listed} each lead a partition")
     if servers.get("peer_lists"):
         reasons.append("a change of cluster.peers is under way")
@@ -79,9 +90,9 @@ def _of_cluster(found: dict[str, Any], servers: dict[str, Any]) -> list[str]:
     ]
 
 
-def _of_work(api: Api, kind: str, path: str) -> list[str]:
+def _of_work(kind: str, read_problems: Callable[[], list[str]]) -> list[str]:
     try:
-        items = read_list(api, path, {}, first="", id_of=lambda one: str(one["name"]))["items"]
+        reasons = [f"{kind} {problem}" for problem in read_problems()]
     except ApiError as error:
         if error.code == "not_allowed":
             output.note(f"{kind}s are not checked: this API token may not read them")
@@ -90,15 +101,26 @@ def _of_work(api: Api, kind: str, path: str) -> list[str]:
         elif not isinstance(error, OlderServer) and error.status != HTTPStatus.NOT_FOUND:
             raise
         return []
-    trouble = _of_service if kind == "service" else _of_job
-    items.sort(key=lambda one: one.get("ready", 0) > 0)  # Those that are down come first.
-    reasons = [f"{kind} {one['name']} {told}" for one in items if (told := trouble(one))]
     if len(reasons) > _NAMED_MAX:
         reasons[_NAMED_MAX:] = [f"{len(reasons) - _NAMED_MAX} more in `zlayerd {kind} ls`"]
     return reasons
 
 
-def _of_service(service: Mapping[str, Any]) -> str | None:
+def _service_problems(api: Api) -> list[str]:
+    down_first = sorted(list_services(api)["items"], key=lambda service: service["ready"] > 0)
+    return [
+        f"{service['name']} {problem}"
+        for service in down_first
+        if (problem := _of_service(service))
+    ]
+
+
+def _job_problems(api: Api) -> list[str]:
+    jobs = list_jobs(api)["items"]
+    return [f"{job['name']} {problem}" for job in jobs if (problem := _of_job(job))]
+
+
+def _of_service(service: ServiceSummary) -> str | None:
     if service["intent"] != "run":
         return None
     ready, wanted = service["ready"], service["wanted"]
@@ -111,7 +133,7 @@ def _of_service(service: Mapping[str, Any]) -> str | None:
     return "has a failed update that is held" if service["phase"] == "held" else None
 
 
-def _of_job(job: Mapping[str, Any]) -> str | None:
+def _of_job(job: JobSummary) -> str | None:
     if not job["schedule"]:
         return None
     if job["last_result"] == "failed":

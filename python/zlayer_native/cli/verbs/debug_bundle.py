@@ -20,12 +20,13 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.cli.verbs.events import EventFilter, newest
-from zlayer_native.cli.verbs.service.lookup import list_services, path_of
 from zlayer_native.cli.verbs.version import versions
 from zlayer_native.client.admin.join_tokens import list_tokens
+from zlayer_native.client.generated.paths import METRICS
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import list_clients, list_nodes
+from zlayer_native.client.http.paging import list_services
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.reporting.redaction import redacted
 from zlayer_native.model.workload.private_parts import HIDDEN, env_values, without_private_parts
@@ -81,17 +82,17 @@ class Bundle:
             self.problems["cluster"] = redacted(str(error))
             return
         with api:
-            self._add("cluster/status.json", lambda: api.get("/api/v1/status"))
+            self._add("cluster/status.json", api.overview_status)
             if "cluster/status.json" in self.problems:
                 return  # Each of the others would wait as long.
             self._add("cluster/services.json", lambda: self._noted(_services(api)))
             self._add("cluster/ready.json", lambda: {"is_ready": api.is_ready()})
-            self._add("cluster/servers.json", lambda: api.get("/api/v1/raft/peers"))
-            self._add("cluster/feature-level.json", lambda: api.get("/api/v1/raft/feature-level"))
+            self._add("cluster/servers.json", api.servers_index)
+            self._add("cluster/feature-level.json", api.servers_feature_level)
             self._add("cluster/nodes.json", lambda: list_nodes(api))
             self._add("cluster/clients.json", lambda: list_clients(api))
             self._add("cluster/tokens.json", lambda: list_tokens(api))
-            self._add("cluster/locks.json", lambda: api.get("/api/v1/locks"))
+            self._add("cluster/locks.json", api.locks_index)
             self._add("cluster/events.json", lambda: newest(api, EventFilter(), _EVENTS_MAX))
             self._add("cluster/metrics.txt", lambda: _metrics(api))
 
@@ -148,11 +149,11 @@ def _without_secrets(content: Any, values: Sequence[str], *, is_message: bool = 
 
 def _services(api: Api) -> dict[str, Any]:
     names = [one["name"] for one in list_services(api)["items"]]
-    return {"items": [api.get(path_of(name), {"why": "true"}) for name in names]}
+    return {"items": [api.services_show(name, why=True) for name in names]}
 
 
 def _metrics(api: Api) -> str:
-    with api.stream("/metrics", {}) as response:
+    with api.stream(METRICS, {}) as response:
         return b"".join(response.iter_bytes()).decode(errors="replace")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -16,10 +16,13 @@ from zlayer_native.cli.verbs.node.choice import listed
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.event_stream import EVENTS, LOST, follow
+from zlayer_native.client.http.event_stream import LOST, follow
 from zlayer_native.errors import ApiError
 from zlayer_native.model.scalars.projects import shown as shown_name
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Event, EventsAnswer, Lost
 
 app = options.new_app()
 
@@ -112,7 +115,7 @@ class EventFilter:
     kinds: Collection[str] = ()
     nodes: Collection[str] = ()
 
-    def takes(self, event: dict[str, Any]) -> bool:
+    def takes(self, event: Event) -> bool:
         """Whether an event of these classes is wanted."""
         if self.kinds and event["kind"] not in self.kinds:
             return False
@@ -231,17 +234,17 @@ def events(
     projects.note_limit(api, all_projects, unless_named=True)
 
 
-def newest(api: Api, wanted: EventFilter, most: int) -> dict[str, Any]:
+def newest(api: Api, wanted: EventFilter, most: int) -> EventsAnswer:
     """Read the last events that are wanted, as a page of the API, from the log's end."""
     before = _REVISION_MAX
-    page: dict[str, Any] | None = None
-    items: list[dict[str, Any]] = []
+    page: EventsAnswer | None = None
+    items: list[Event] = []
     while True:
         size = (
             _PAGE_MAX if wanted.kinds or wanted.nodes else min(max(most - len(items), 1), _PAGE_MAX)
         )
         try:
-            read = api.get(EVENTS, {"before": before, "limit": size, "class": [*wanted.classes]})
+            read = api.events_index(before=before, limit=size, class_=wanted.classes)
         except OlderServer:  # It reads forwards alone.
             read = oldest(api, 0, wanted, _REVISION_MAX)
             return {**read, "items": _last(read["items"], most), "lost": None}
@@ -253,23 +256,23 @@ def newest(api: Api, wanted: EventFilter, most: int) -> dict[str, Any]:
         before = int(read["items"][0]["revision"])
 
 
-def _last(items: list[dict[str, Any]], most: int) -> list[dict[str, Any]]:
+def _last(items: list[Event], most: int) -> list[Event]:
     return items[len(items) - min(most, len(items)) :]
 
 
-def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> dict[str, Any]:
+def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> EventsAnswer:
     """Read the first events that are wanted above a revision, as a page of the API.
 
     `lost` is that of the first page: what a reader at `after` can't be given any more.
     """
 
-    def read(after: int) -> dict[str, Any]:
-        return api.get(EVENTS, {"after": after, "limit": _PAGE_MAX, "class": [*wanted.classes]})
+    def read(after: int) -> EventsAnswer:
+        return api.events_index(after=after, limit=_PAGE_MAX, class_=wanted.classes)
 
     first = page = read(after)
     if first["lost"] is not None and int(first["lost"]["resumes_after"]) < after:
         page = read(int(first["lost"]["resumes_after"]))
-    items: list[dict[str, Any]] = []
+    items: list[Event] = []
     while True:
         items += [item for item in page["items"] if wanted.takes(item)]
         if not page["items"] or len(items) >= most:
@@ -302,16 +305,16 @@ def _follow(
         _print(form, item)
     for frame in follow(api, after, classes=wanted.classes, on_break=_print_reconnect):
         if frame.kind == LOST:
-            _print_gap(frame.document)
-        elif wanted.takes(frame.document):
-            _print(form, frame.document)
+            _print_gap(cast("Lost", frame.document))
+        elif wanted.takes(event := cast("Event", frame.document)):
+            _print(form, event)
 
 
-def _print(form: Format, item: dict[str, Any]) -> None:
+def _print(form: Format, item: Event) -> None:
     output.item(form, item, item["revision"], lambda: output.fixed(_row(item), (*_WIDTHS, 0)))
 
 
-def _row(item: dict[str, Any], _wide: bool = False) -> list[Cell]:
+def _row(item: Event, _wide: bool = False) -> list[Cell]:
     about = f"{item['node_id']} {item['node_name']}".rstrip() if item["node_id"] else ""
     return [
         Cell(item["revision"]),
@@ -324,23 +327,23 @@ def _row(item: dict[str, Any], _wide: bool = False) -> list[Cell]:
     ]
 
 
-_EVENTS = Listing(
+_EVENTS: Listing[Event] = Listing(
     headers=("REVISION", "TIME", "TYPE", "NODE", "REASON", "ACTOR", "DETAIL"),
     row=_row,
-    name="revision",
+    name=lambda event: event["revision"],
     empty="no events",
     gives_way=("ACTOR", "REVISION"),
 )
 
 
-def _detail(item: dict[str, Any]) -> str:
+def _detail(item: Event) -> str:
     detail, folded = str(item.get("text") or item["detail"]), int(item.get("folded", 0))
     if not folded:
         return detail
     return "; ".join(filter(None, (detail, f"{folded} earlier changes are not listed")))
 
 
-def _print_gap(lost: dict[str, Any] | None) -> None:
+def _print_gap(lost: Lost | None) -> None:
     if lost is None:
         return
     if lost.get("why") == "ahead_of_the_log":

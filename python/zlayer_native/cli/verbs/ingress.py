@@ -169,7 +169,7 @@ def _can_try(remote: Remote, select: str | None) -> bool:
 def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str, int]:
     """Return the URLs that Traefik polls, their CAs, and the feature level; 0 if unknown."""
     with remote.connect() as api:
-        found = api.get("/api/v1/discovery/servers")
+        found = api.traefik_servers()
         addresses = parse_addresses(",".join(given or found["urls"] or [api.url]))
     check_secrecy(addresses)
     if all(one.is_loopback for one in addresses):

@@ -31,5 +31,5 @@ def log_level(
         zlayerd log-level info,zlayer_raft=debug
     """
     with remote.connect() as api:
-        changed = api.put("/api/v1/log-level", {"level": level})
+        changed = api.log_level_put({"level": level})
     output.outcome(form, changed, changed["level"], f"log level: {changed['level']}")

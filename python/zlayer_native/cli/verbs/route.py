@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
-from zlayer_native.cli import options, output, projects
+from zlayer_native.cli import options, projects
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import ROUTES
 from zlayer_native.model.scalars.projects import qualify
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import RouteSummary
 
 app = options.new_app("List the hosts and paths that lead to services.", group=True)
 
@@ -32,9 +34,9 @@ def list_command(
         zlayerd route ls
     """
     with remote.connect(all_projects=all_projects) as api:
-        page = api.get(ROUTES, projects.query(all_projects))
+        page = api.traefik_index(all_projects=all_projects)
 
-    def row(item: dict[str, Any], wide: bool) -> list[Cell]:
+    def row(item: RouteSummary, wide: bool) -> list[Cell]:
         name, missing = item["service"], item["missing_middlewares"]
         service = api.shown(qualify(item["project"], name)) if all_projects else name
         middlewares = (f"{one} (missing)" if one in missing else one for one in item["middlewares"])
@@ -42,13 +44,12 @@ def list_command(
         more = [", ".join(map(str, item["versions"]))] if wide else []
         return [*map(Cell, (*cells, ", ".join(middlewares) or "-", *more))]
 
-    listing = Listing(
+    listing: Listing[RouteSummary] = Listing(
         headers=("HOST", "PATH", "SERVICE", "PORT", "ENDPOINTS", "MIDDLEWARES"),
         wide_headers=("VERSIONS",),
         row=row,
-        name="host",
+        name=lambda route: route["host"] + route["path"],
         empty="no routes",
     )
-    names = (item["host"] + item["path"] for item in page["items"])
-    output.show(form, page, names, lambda wide: listing.draw(page["items"], wide))
+    listing.show(form, page)
     projects.note_limit(api, all_projects)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -19,8 +19,27 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
-from zlayer_native.model.views.verdicts import verdict_text
+from zlayer_native.model.views.verdicts import verdict_of, verdict_text
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ClusterHealth,
+        Finding,
+        Member,
+        ServerList,
+        Status,
+        Verdict,
+    )
+
+    class _Report(Status):
+        """The document that the command prints."""
+
+        servers: ServerList
+        verdict: Verdict
+        health: ClusterHealth
+        degraded: list[str]
+
 
 app = options.new_app()
 
@@ -31,7 +50,7 @@ _LOOK_SECS = 0.1
 
 #: Words that programs have always found in `degraded` of the JSON document, by those for people.
 _FOR_PROGRAMS = {"there is no leader": "no server leads"}
-_STATES = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
+_STATES: Final = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
 
 
 @app.command()
@@ -69,7 +88,7 @@ def status(
         limit = options.seconds(wait, "--wait")
         _wait_until_ready(remote, limit)
 
-    def show(found: dict[str, Any]) -> None:
+    def show(found: _Report) -> None:
         output.show(form, found, [found["cluster_id"]], lambda _: _print(found))
         projects.note_limit(api, all_projects, unless_named=True)
 
@@ -112,18 +131,16 @@ def _wait_until_ready(remote: Remote, limit: int) -> None:
 
 def _leader_answers(api: Api) -> bool:
     """Whether the leader serves requests. In mode static, a node is ready before that."""
-    from zlayer_native.cli.verbs.service.lookup import list_services
-
     try:
-        list_services(api, limit=1)
+        api.services_index(limit=1)
     except ApiError as error:
         return not is_passing(error)
     return True
 
 
-def _fetch(api: Api) -> dict[str, Any]:
+def _fetch(api: Api) -> _Report:
     """Read the status, the servers and the cluster's health, as one document."""
-    found, servers = api.get("/api/v1/status"), api.get("/api/v1/raft/peers")
+    found, servers = api.overview_status(), api.servers_index()
     if (health := _health(api)) is None:
         from zlayer_native.cli.verbs.compat import health_of_older
 
@@ -131,7 +148,7 @@ def _fetch(api: Api) -> dict[str, Any]:
     further = []
     if not health["alarms"] and _out_of_contact(found):
         # A node has connected between the two reads, or a large cluster has reused its verdict.
-        found = api.get("/api/v1/status")
+        found = api.overview_status()
         further += _out_of_contact(found)
     if not api.is_ready():
         further.append("the server is not ready")
@@ -144,26 +161,26 @@ def _fetch(api: Api) -> dict[str, Any]:
     return {**found, "servers": servers, "verdict": verdict, "health": health, "degraded": alarms}
 
 
-def _out_of_contact(status: dict[str, Any]) -> list[str]:
+def _out_of_contact(status: Status) -> list[str]:
     counts = status["workers"]
     return [f"{counts[state]} {state}" for state in ("Suspect", "Unreachable") if counts[state]]
 
 
-def _health(api: Api) -> dict[str, Any] | None:
+def _health(api: Api) -> ClusterHealth | None:
     """Return the cluster's health; None if the server or its leader is too old to give it."""
     try:
-        health = api.get("/api/v1/cluster/health")
+        health = api.overview_cluster_health()
     except OlderServer:
         return None
     return None if health["is_leader_older"] else health
 
 
-def _clocks(found: dict[str, Any]) -> Cell:
+def _clocks(found: _Report) -> Cell:
     """Describe the servers' clocks: the largest skew, or each one that is wrong."""
     clock = found["clock"]
     wrong = wrong_clocks(clock)
     if wrong:
-        listed = [f"server {each['id']} by {signed_span(each['skew_ms'])}" for each in wrong]
+        listed = [f"server {each['id']} by {signed_span(each['skew_ms'] or 0)}" for each in wrong]
         return Cell(f"wrong: {', '.join(listed)}", "yellow")
     if not clock["agreed"]:
         if lacks_measurements(clock, found["servers"]["items"]):
@@ -173,7 +190,7 @@ def _clocks(found: dict[str, Any]) -> Cell:
     return Cell(f"within {text.span(skew_ms)} of each other", "green")
 
 
-def _quorum(servers: dict[str, Any], down: set[int]) -> Cell:
+def _quorum(servers: ServerList, down: set[int | None]) -> Cell:
     """Describe how many voters answer, and how many a quorum needs; or who leads without a vote."""
     voters = [each for each in servers["items"] if each["voter"]]
     if not voters:
@@ -191,7 +208,7 @@ def _quorum(servers: dict[str, Any], down: set[int]) -> Cell:
     return Cell(said, "yellow" if silent else "green")
 
 
-def _nodes(servers: dict[str, Any], down: set[int]) -> Cell:
+def _nodes(servers: ServerList, down: set[int | None]) -> Cell:
     """Describe the nodes of mode `static`, as the asked one sees them."""
     silent = [each["id"] for each in servers["items"] if each["id"] in down]
     answer = len(servers["items"]) - len(silent)
@@ -199,10 +216,10 @@ def _nodes(servers: dict[str, Any], down: set[int]) -> Cell:
     return Cell(said, "yellow" if silent else "green")
 
 
-def _print(found: dict[str, Any]) -> None:
+def _print(found: _Report) -> None:
     servers, health = found["servers"], found["health"]
-    judged = (each for each in (*servers["items"], *health["servers"]) if "verdict" in each)
-    down = {each["id"] for each in judged if each["verdict"]["health"] == "down"}
+    judged: list[Member | Finding] = [*servers["items"], *health["servers"]]
+    down = {server["id"] for server in judged if verdict_of(server)["health"] == "down"}
     workers, log, gpus = found["workers"], found["log"], found.get("gpus")
     by_state = ", ".join(f"{workers[name]} {name}" for name in _STATES if workers[name])
     # The leader alone knows of the sessions and heartbeats of all workers.
@@ -237,7 +254,7 @@ def _print(found: dict[str, Any]) -> None:
     )
 
 
-def _finding(finding: dict[str, Any]) -> tuple[str, Cell]:
+def _finding(finding: Finding) -> tuple[str, Cell]:
     cell = verdict_cell(finding)
     name = shown(finding["name"]) if finding["kind"] in ("service", "job") else finding["name"]
     told = f"{finding['kind']} {name or finding['id']}: {cell.text}"

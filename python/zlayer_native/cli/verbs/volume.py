@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -13,9 +13,17 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs import volume_transfers
 from zlayer_native.cli.verbs.volume_transfers import Name, node_option
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import VOLUME_ADOPTION, VOLUMES, volume_path
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        FoundVolume,
+        VolumeAdopted,
+        VolumeSkipped,
+        VolumeSummary,
+    )
+    from zlayer_native.client.http.paging import Page
 
 app = options.new_app("List, copy, move and remove the named volumes of services.", group=True)
 
@@ -36,35 +44,39 @@ def list_command(
         zlayerd volume ls
     """
     with remote.connect(all_projects=all_projects) as api:
-        listed = api.get(VOLUMES, {"sizes": "true"})
-    found = listed.pop("found", [])
-    _VOLUMES.show(form, {**listed, "items": [*listed["items"], *found]})
+        listed = api.volumes_index(sizes=True)
+    page = {key: value for key, value in listed.items() if key != "found"}
+    page["items"] = [*listed["items"], *listed.get("found", ())]
+    _VOLUMES.show(form, cast("Page[VolumeSummary | FoundVolume]", page))
     projects.note_limit(api, all_projects, unless_named=True)
 
 
-def _node(item: dict[str, Any]) -> str:
+def _node(item: VolumeSummary | FoundVolume) -> str:
     removed = " (removed)" if item["node"] is None else ""
     return f"{item['node'] or item['node_id']}{removed}"
 
 
-def _size(item: dict[str, Any]) -> str:
+def _size(item: VolumeSummary | FoundVolume) -> str:
     return "unknown" if item["size_bytes"] is None else text.size(item["size_bytes"])
 
 
-def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
-    state = "missing" if item.get("is_missing") else item["state"]
+def _row(item: VolumeSummary | FoundVolume, wide: bool) -> list[Cell]:
+    state: str = item["state"]
+    created = users = "-"
+    if item["state"] != "found":
+        state = "missing" if item.get("is_missing") else state
+        created = text.since(item["created_ms"])
+        users = ",".join(item.get("users", ()))
     cells = [item["name"], item["project"], _node(item), _size(item), state]
-    created = text.since(item["created_ms"]) if "created_ms" in item else "-"
-    users = ",".join(item.get("users", ()))
     more = [item["path"] or "-", item["detail"] or "-", users or "-"] if wide else []
     return [*map(Cell, (*cells, created, *more))]
 
 
-_VOLUMES = Listing(
+_VOLUMES: Listing[VolumeSummary | FoundVolume] = Listing(
     headers=("NAME", "PROJECT", "NODE", "SIZE", "STATE", "CREATED"),
     wide_headers=("PATH", "DETAIL", "USERS"),
     row=_row,
-    name="name",
+    name=lambda volume: volume["name"],
     empty="no volumes",
 )
 
@@ -77,7 +89,7 @@ def inspect(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> 
         zlayerd volume inspect db.0.data
     """
     with remote.connect() as api:
-        item = api.get(volume_path(name))
+        item = api.volumes_show(name)
     titles = map(str.lower, (*_VOLUMES.headers, *_VOLUMES.wide_headers))
     facts = [*zip(titles, _row(item, True), strict=True)]
     output.item(form, item, name, lambda: output.facts(facts))
@@ -120,10 +132,10 @@ def adopt(
         raise typer.BadParameter("expected either a volume, optionally with --node, or --all")
     with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
         if name is not None:
-            done = api.post(f"{volume_path(name)}/adopt", {} if node is None else {"node": node})
-            output.outcome(form, done, done["name"], _adopted(done))
+            adopted = api.volumes_adopt(name, {} if node is None else {"node": node})
+            output.outcome(form, adopted, adopted["name"], _adopted(adopted))
             return
-        done = api.post(VOLUME_ADOPTION, {})
+        done = api.volumes_adopt_all()
 
     def draw(_: bool) -> None:
         for one in done["adopted"]:
@@ -138,13 +150,13 @@ def adopt(
         output.note("no volumes were found; a worker reports its own once it is connected")
 
 
-def _shown(item: dict[str, Any]) -> str:
+def _shown(item: VolumeAdopted | VolumeSkipped) -> str:
     return str(
         item["name"] if item["project"] == "default" else f"{item['project']}/{item['name']}"
     )
 
 
-def _adopted(item: dict[str, Any]) -> str:
+def _adopted(item: VolumeAdopted) -> str:
     return f"{_shown(item)}: adopted on node {item['node']}"
 
 
@@ -172,16 +184,17 @@ def remove(
         zlayerd volume rm db.0.data
         zlayerd volume rm db.0.data --node worker-1
     """
+    if node == "":  # Left out of the request, it would select the volume itself.
+        raise typer.BadParameter("expected the ID or name of a node", param_hint="--node")
     check_can_ask(yes)
     if not yes and node is not None:
         confirm(f"Delete the data of {name} that was found on node {node} for good?")
     elif not yes:
         with remote.connect() as api:
-            item = api.get(volume_path(name))
+            item = api.volumes_show(name)
         facts = f"project {item['project']}, node {_node(item)}, size {_size(item)}"
         confirm(f"Delete volume {name} ({facts}) for good?")
-    query = ({"force": "true"} if force else {}) | ({} if node is None else {"node": node})
     with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
-        done = api.delete(volume_path(name), query or None)
+        done = api.volumes_remove(name, force=force, node=node)
     left = "forgotten; what that machine has of it stays, and is listed as `found`"
     output.outcome(form, done, name, f"{name}: {'removed' if done['data_deleted'] else left}")

@@ -16,12 +16,12 @@ from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.transfer import transfer_bar
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import volume_path
 from zlayer_native.errors import Refused, ZLayerError
 from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
     from zlayer_native.client.following.volumes import Tell
+    from zlayer_native.client.generated.documents import VolumeCopied
     from zlayer_native.client.http.volumes import HttpVolumes
 
 Name = Annotated[
@@ -199,7 +199,7 @@ def move(
     check_can_ask(yes)
     with remote.connect() as api:
         if not yes:
-            item = api.get(volume_path(name))
+            item = api.volumes_show(name)
             size = "size unknown" if item["size_bytes"] is None else text.size(item["size_bytes"])
             stop = f"{item['service']}.{item['slot']}"
             if item.get("shared"):
@@ -215,7 +215,7 @@ def move(
     output.outcome(form, done, name, _moved(done))
 
 
-def _moved(done: Mapping[str, Any]) -> str:
+def _moved(done: VolumeCopied) -> str:
     return f"{', '.join(done['names'])}: on node {done['node']}, {text.size(done['bytes'])} moved"
 
 

@@ -7,12 +7,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.generated.paths import RAFT_SNAPSHOT, artifact_path
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import ARTIFACTS
 from zlayer_native.errors import ApiError, ConfigError, ZLayerError
 from zlayer_native.model.text import text
-
-_BACKUP = "/api/v1/raft/snapshot"
 
 
 def check_new(file: Path) -> None:
@@ -25,7 +23,7 @@ def download(api: Api, file: Path, artifacts: Path | None, note: Callable[[str],
     """Download a backup, and its artifacts if they get a folder; return the backup's size."""
     # Listed before and after, since a service may change while the backup is made.
     used = _in_use(api) if artifacts else {}
-    size = api.download(_BACKUP, file)
+    size = api.download(RAFT_SNAPSHOT, file)
     try:
         _save_artifacts(api, used | _in_use(api), artifacts, note)
     except ZLayerError as error:
@@ -50,7 +48,7 @@ def verify_artifact(file: Path) -> None:
 def _in_use(api: Api) -> dict[str, int]:
     """Return the size of each artifact that a kept version uses, by hash."""
     try:
-        return {item["sha256"]: item["size"] for item in api.get(ARTIFACTS)["items"]}
+        return {item["sha256"]: item["size"] for item in api.artifacts_index()["items"]}
     except ApiError as error:
         if is_passing(error):
             raise
@@ -77,6 +75,6 @@ def _save_artifacts(
     for sha256 in artifacts:
         file = folder / sha256
         if not file.exists():
-            api.download(f"{ARTIFACTS}/{sha256}", file)
+            api.download(artifact_path(sha256), file)
         verify_artifact(file)
     note(f"{folder} has the backup's {amount}")

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import TYPE_CHECKING
 
+from zlayer_native.client.generated.paths import TOKENS, token_nodes_path
 from zlayer_native.client.http import compat
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import read_list
 from zlayer_native.errors import ApiError, TokenNotFound
 
-TOKENS = "/api/v1/cluster/tokens"
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import TokensPage
+
 
 _ID_DIGITS = 32
 ID_PREFIX = re.compile(rf"[0-9a-f]{{1,{_ID_DIGITS}}}")
@@ -18,23 +21,32 @@ ID_PREFIX = re.compile(rf"[0-9a-f]{{1,{_ID_DIGITS}}}")
 _LISTED_MAX = 10
 
 
-def list_tokens(api: Api, prefix: str = "") -> dict[str, Any]:
+def list_tokens(api: Api, prefix: str = "") -> TokensPage:
     """List the tokens whose ids begin with `prefix`, as the API's list."""
-    query = {"prefix": prefix} if prefix else {}
     try:
-        return read_list(api, TOKENS, query, first="", id_of=lambda token: str(token["jti"]))
+        return read_list(
+            TOKENS,
+            lambda after, size: api.tokens_index(after=after, limit=size, prefix=prefix),
+            first="",
+            last_id=lambda page: page["items"][-1]["jti"],
+        )
     except compat.OlderServer:  # It has no pages.
-        page = api.get(TOKENS)
+        page = api.tokens_index()
         return {**page, "items": [item for item in page["items"] if item["jti"].startswith(prefix)]}
 
 
 def list_admitted(api: Api, jti: str, limit: int | None = None) -> list[int]:
     """List the ids of the nodes or servers that a token admitted, or the first `limit` of them."""
-    path = f"{TOKENS}/{jti}/nodes"
     try:
-        return list(read_list(api, path, {}, first=0, id_of=int, limit=limit)["items"])
+        return read_list(
+            token_nodes_path(jti),
+            lambda after, size: api.tokens_nodes(jti, after=after, limit=size),
+            first=0,
+            last_id=lambda page: page["items"][-1],
+            limit=limit,
+        )["items"]
     except compat.OlderServer:
-        return sorted(set(api.get(f"{TOKENS}/{jti}")["uses"].values()))[:limit]
+        return sorted(set(api.tokens_show(jti)["uses"].values()))[:limit]
 
 
 def find_token(api: Api, prefix: str) -> str:
@@ -62,4 +74,4 @@ def find_token(api: Api, prefix: str) -> str:
             code="ambiguous",
             hint="give more digits",
         )
-    return str(items[0]["jti"])
+    return items[0]["jti"]

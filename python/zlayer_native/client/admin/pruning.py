@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.node_lookup import FRESH, State, cluster_time_ms
-from zlayer_native.client.http.paths import NODES, VOLUMES
+from zlayer_native.client.http.node_lookup import State, cluster_time_ms
 from zlayer_native.errors import ApiError
 
-Node = dict[str, Any]
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import FoundVolume, Node, VolumeSummary
+
 
 #: States of nodes that are not there.
 GONE = (State.LEFT.value, State.UNREACHABLE.value)
@@ -46,13 +47,14 @@ def data_on(api: Api, nodes: Sequence[Node]) -> tuple[list[tuple[Node, str]], li
     Each of the former comes with the names of its volumes.
     """
     try:
-        listed = api.everywhere().get(VOLUMES)
+        listed = api.everywhere().volumes_index()
     except ApiError as error:
         if error.code != "not_found":  # An earlier release has no volumes.
             raise
         return [], []
     names: dict[int, list[str]] = {}
-    for volume in (*listed["items"], *listed.get("found", ())):
+    volumes: list[VolumeSummary | FoundVolume] = [*listed["items"], *listed.get("found", ())]
+    for volume in volumes:
         project = "" if volume["project"] == "default" else f"{volume['project']}/"
         names.setdefault(volume["node_id"], []).append(project + volume["name"])
     unknown = {*listed.get("unreported", ())} - names.keys()
@@ -69,6 +71,6 @@ def is_lost_with_replicas(node: Node) -> bool:
 
 def state_if_changed(api: Api, node: Node) -> str | None:
     """Return a node's present state if it has changed since the node was listed."""
-    now = api.get(f"{NODES}/{int(node['id'])}", FRESH)
+    now = api.nodes_show(node["id"], consistency="linearizable")
     is_same = (now["state"], now["since_ms"]) == (node["state"], node["since_ms"])
-    return None if is_same else str(now["state"])
+    return None if is_same else now["state"]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from zlayer_native.client.http.paths import SECRETS
 from zlayer_native.errors import ApiError, InvalidRequest
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import SecretsStored, SecretSummary, ServiceShown
     from zlayer_native.client.http.client import Api
 
 #: Most secrets of one step, and most bytes of their values. The core has the same limits.
@@ -27,12 +27,12 @@ def check_amount(values: Mapping[str, bytes]) -> None:
         )
 
 
-def put_together(api: Api, values: Mapping[str, bytes]) -> dict[str, Any]:
+def put_together(api: Api, values: Mapping[str, bytes]) -> SecretsStored:
     """Store all of these secrets or none, and return the server's answer."""
     check_amount(values)
     encoded = {name: base64.b64encode(value).decode() for name, value in values.items()}
     try:
-        return dict(api.post(SECRETS, {"values": encoded}))
+        return api.secrets_put_many({"values": encoded})
     except ApiError as error:
         if error.status != 405:
             raise
@@ -41,7 +41,7 @@ def put_together(api: Api, values: Mapping[str, bytes]) -> dict[str, Any]:
 
 
 def users_of(
-    listed: Iterable[Mapping[str, Any]], names: Collection[str]
+    listed: Iterable[SecretSummary], names: Collection[str]
 ) -> tuple[list[str], list[str]]:
     """Return the services, and the jobs, that use any of these secrets."""
     own = [one for one in listed if one["name"] in names]
@@ -49,10 +49,10 @@ def users_of(
     return sorted({user for one in own for user in one["services"]} - jobs), sorted(jobs)
 
 
-def awaited_version(service: Mapping[str, Any], restarted: Collection[str]) -> int:
+def awaited_version(service: ServiceShown, restarted: Collection[str]) -> int:
     """Return the version of a service that has the values just put; 0 if it was given up.
 
     One that was not `restarted` had them already, even if its last update was rolled back.
     """
     is_given_up = service["name"] in restarted and service["phase"] not in ("rolling", "done")
-    return 0 if is_given_up else int(service["version"])
+    return 0 if is_given_up else service["version"]

@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, TypedDict
 
 from zlayer_native.client.http.client import Api
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import NewSignInCode
 
-def dashboard_link(api: Api, ttl_secs: int, *, read_only: bool) -> dict[str, Any]:
+
+class DashboardLink(TypedDict):
+    """A single-use URL, and when it expires."""
+
+    url: str
+    expires_ms: int
+
+
+def dashboard_link(api: Api, ttl_secs: int, *, read_only: bool) -> DashboardLink:
     """Return a `url` that works once, and when it expires as `expires_ms`."""
-    wanted = {"scope": "read" if read_only else "operate", "ttl_secs": ttl_secs}
-    made = api.post("/api/v1/sign-in/codes", wanted)
+    wanted: NewSignInCode = {"scope": "read" if read_only else "operate", "ttl_secs": ttl_secs}
+    made = api.sign_in_new_code(wanted)
     query = "".join(f"?{key}={name}" for key, name in api.project_query.items())
     return {"url": f"{api.url}/ui/{query}#code={made['code']}", "expires_ms": made["expires_ms"]}

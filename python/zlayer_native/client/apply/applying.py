@@ -6,19 +6,22 @@ They are only sent in the order of their needs. The cluster does the waiting.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native.client.apply import checks, choosing
-from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.diff import diff_lines
 from zlayer_native.client.apply.parts import How, Part, error_of
 from zlayer_native.client.apply.shipping import Shipper, local_folder
 from zlayer_native.client.apply.warnings import add_warnings
-from zlayer_native.client.following.backend import Document
+from zlayer_native.client.following.backend import Changed, find
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.views.applied import Action, Applied
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, ServiceShown
 
 #: Services and jobs that a message names.
 _NAMED_MAX = 10
@@ -30,7 +33,7 @@ class Outcome(NamedTuple):
     part: Part
     applied: Applied
     #: The cluster's answer, with the part's warnings among its notes.
-    answer: Document
+    answer: Changed
     #: The parts whose turn has not come yet.
     left: Sequence[Part]
 
@@ -64,7 +67,7 @@ async def apply_all(
         yield Outcome(part, applied, answer, left)
 
 
-async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
+async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Changed:
     """Apply a single part, and return the cluster's answer. A refusal is raised as it is.
 
     The change is atomic, so it needs no check beforehand.
@@ -80,7 +83,8 @@ async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Document:
     await add_warnings(backend, [part])
     await upload(backend, [part], how)
     answer = await _send(backend, part, how)
-    return {**answer, "notes": [*_packing_warnings(part), *answer["notes"], *part.warnings]}
+    answer["notes"] = [*_packing_warnings(part), *answer["notes"], *part.warnings]
+    return answer
 
 
 def not_applied(left: Sequence[Part]) -> str:
@@ -133,40 +137,44 @@ async def _store(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None
                 await (how.store(part.name, packed) if how.store else backend.store(packed))
 
 
-async def _send(backend: ApplyBackend, part: Part, how: How) -> Document:
-    answer: Document = await backend.apply(
+async def _send(backend: ApplyBackend, part: Part, how: How) -> Changed:
+    return await backend.apply(
         part.workload, how.dry_run, how.if_revision, part.note, force=how.force, only=part.only
     )
-    return answer
 
 
 async def _carry_out(
     backend: ApplyBackend, part: Part, how: How, *, follows: bool
-) -> tuple[Action, Document]:
+) -> tuple[Action, Changed]:
     """Apply a part. `follows`: a job that it needs has just got a run, or would get one."""
-    answer = part.planned
+    answer = part.planned.copy()
     if not (how.dry_run or (how.converges and answer.get("up_to_date") and not follows)):
         answer = await _send(backend, part, how)
     action = _action(part, answer, retries=how.converges)
     if action == "retried" and not how.dry_run:
         answer = await backend.change("jobs", part.name, "retry", run=answer["run"])
-    elif action == "unchanged" and how.dry_run and follows and answer.get("run") is not None:
+    elif (
+        action == "unchanged" and how.dry_run and follows and (run := answer.get("run")) is not None
+    ):
         # The servers can't know that its need would have run.
-        action, answer = "rerun", {**answer, "run": answer["run"] + 1}
+        action = "rerun"
+        answer["run"] = run + 1
         answer.pop("up_to_date", None)
-    return action, {**answer, "notes": [*answer["notes"], *part.warnings]}
+    answer["notes"] = [*answer["notes"], *part.warnings]
+    return action, answer
 
 
-def _action(part: Part, answer: Document, *, retries: bool) -> Action:
+def _action(part: Part, answer: Changed, *, retries: bool) -> Action:
     if (current := part.current) is None:
         return "created"
     if answer["version"] != current["version"]:
         return "updated"
     if isinstance(part.workload, Service):
-        is_scaled = part.workload.replicas not in (None, current["wanted"])
-        is_dropped = current.get("waiting", current)["version"] != answer["version"]
-        return "updated" if is_scaled or is_dropped or current["intent"] != "run" else "unchanged"
-    if answer["run"] is None or (last := current["run"]) is None:
+        service = cast("ServiceShown", current)
+        is_scaled = part.workload.replicas not in (None, service["wanted"])
+        is_dropped = "waiting" in service and service["waiting"]["version"] != answer["version"]
+        return "updated" if is_scaled or is_dropped or service["intent"] != "run" else "unchanged"
+    if answer["run"] is None or (last := cast("JobShown", current)["run"]) is None:
         return "unchanged"
     if answer["run"] != last["run"]:
         return "rerun"
@@ -175,15 +183,15 @@ def _action(part: Part, answer: Document, *, retries: bool) -> Action:
 
 
 async def described(
-    backend: ApplyBackend, part: Part, how: How, action: Action, answer: Document
+    backend: ApplyBackend, part: Part, how: How, action: Action, answer: Changed
 ) -> Applied:
     """Describe what was done to a part, by the cluster's answer."""
     notes, diff = [*_packing_warnings(part), *answer["notes"]], ""
     if how.dry_run:  # It was judged without the changes before it.
         notes = [note for note in notes if not _is_about_needs(note, part.workload.needs)]
     notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]
-    if action == "unchanged" and part.current and part.current.get("phase") == "held":
-        notes += [verdict["reason"]] if (verdict := part.current.get("verdict")) else ()
+    if action == "unchanged" and (service := part.current_service) and service["phase"] == "held":
+        notes += [verdict["reason"]] if (verdict := service.get("verdict")) else ()
     if how.dry_run and how.converges and action in ("created", "updated"):
         diff = "".join(f"{line}\n" for line in await diff_lines(backend, part, with_defaults=False))
     return Applied(

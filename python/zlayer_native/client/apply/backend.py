@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 
-from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
-from zlayer_native.errors import ZLayerError
+from zlayer_native.client.following.backend import Backend, Changed, Kind
 
 if TYPE_CHECKING:
     from zlayer_native.client.following.applications import ApplicationBackend
     from zlayer_native.client.following.volumes import VolumeBackend
+    from zlayer_native.client.generated.documents import JobChanged, ServiceChanged
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
@@ -36,10 +36,20 @@ class ApplyBackend(Backend, Protocol):
         *,
         force: bool = False,
         only: str | None = None,
-    ) -> Any:
+    ) -> Changed:
         """Create or update a service or job; `only` limits the run of a job to some tasks."""
 
-    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
+    @overload
+    async def change(
+        self, kind: Literal["services"], name: str, verb: str, **body: Any
+    ) -> ServiceChanged: ...
+
+    @overload
+    async def change(
+        self, kind: Literal["jobs"], name: str, verb: str, **body: Any
+    ) -> JobChanged: ...
+
+    async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Changed:
         """Change a service or job, such as by `scale` or `remove`."""
 
     async def admit(self, contents: Contents) -> None:
@@ -49,13 +59,3 @@ class ApplyBackend(Backend, Protocol):
         self, packed: Packed, on_progress: Callable[[int], None] = lambda _: None
     ) -> bool:
         """Make sure that the cluster has an artifact; return whether it had to be sent."""
-
-
-async def find(backend: Backend, kind: Kind, name: str) -> Document | None:
-    """Return a service or job; None if the cluster has none of that name."""
-    try:
-        return await backend.show(kind, name, **({"max_lanes": 0} if kind == "jobs" else {}))
-    except ZLayerError as error:
-        if code_of(error) not in ("service_not_found", "job_not_found"):
-            raise
-        return None

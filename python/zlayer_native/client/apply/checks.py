@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
-from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import How, Part, error_of
-from zlayer_native.client.following.backend import code_of, key_of
+from zlayer_native.client.following.backend import code_of, find, is_being_removed, key_of
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.documents.file_vars import suggestions
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
 from zlayer_native.model.services.route import Route
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ServiceChanged
 
 
 def check_routes(parts: Sequence[Part]) -> None:
@@ -41,7 +44,11 @@ async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> 
     declared = []
     for part in users.values():
         # Without `replicas`, a service keeps its number.
-        count = {"replicas": part.planned["wanted"]} if part.kind == "services" else {}
+        count = (
+            {"replicas": cast("ServiceChanged", part.planned)["wanted"]}
+            if part.kind == "services"
+            else {}
+        )
         declared.append(part.workload.model_copy(update=count))
     try:
         await backend.volumes.announce(declared)
@@ -66,10 +73,10 @@ async def in_order_of_needs(
     while wanted and len(missing) <= PROBLEMS_MAX:  # A report lists no more.
         name = wanted.pop()
         found = await find(backend, "services", name) or await find(backend, "jobs", name)
-        is_gone = found is None or found.get("removing") or found.get("intent") == "remove"
+        is_gone = found is None or is_being_removed(found)
         if is_gone and not allows_missing:
             missing |= {name} & named
-        needs[name] = found["spec"].get("needs", ()) if found else ()
+        needs[name] = tuple(found["spec"].get("needs", ())) if found else ()
         wanted.update(other for other in needs[name] if other not in needs)
     text = "there is no service or job {} in these files or in the cluster{}"
     in_files = (name for one in parts.values() for name in one.workload.needs)
@@ -136,7 +143,7 @@ def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, An
     own = getattr(part.workload, "route", None)
     if own is None or "route" in postponed:
         return False
-    routes = (one.current["spec"].get("route") for one in earlier if one.current)
+    routes = (one.current_service["spec"].get("route") for one in earlier if one.current_service)
     held = (
         Route.model_validate({"host": one["host"], "path": one["path"]}) for one in routes if one
     )

@@ -41,9 +41,9 @@ def limited(parts: Sequence[Part], only: str) -> list[Part]:
 
 
 def _is_meant(part: Part, only: str) -> bool:
-    if not (run := part.current and part.current["run"]):
+    if not (run := part.current_job and part.current_job["run"]):
         return False
     if only != FAILED:
-        return bool(run["count"] > 1)
+        return run["count"] > 1
     has_begun = run["started_ms"] or run["succeeded"]
     return bool(run["failed"] or (has_begun and run["state"] == "cancelled"))

@@ -6,9 +6,10 @@ import contextlib
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
-from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import Part
 from zlayer_native.client.apply.shipping import Shipper
+from zlayer_native.client.following.backend import find
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.diff import difference
 from zlayer_native.model.jobs.declaration import Job

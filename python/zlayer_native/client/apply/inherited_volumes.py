@@ -8,21 +8,24 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import Part
-from zlayer_native.client.following.backend import Document
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.projects import DEFAULT
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ReleaseView, VolumeSummary
 
 
 async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> None:
     """Add a warning for each volume that exists, and that a part did not declare before."""
     if not (added := [(part, key) for part in parts for key in _added_volumes(part)]):
         return
-    listed: list[Document] = []
-    releases: list[Document] = []
+    listed: list[VolumeSummary] = []
+    releases: list[ReleaseView] = []
     app = (parts[0].note or {}).get("application")
     # The application may be new, and a token may lack the right to read these.
     with contextlib.suppress(ZLayerError):
@@ -58,7 +61,9 @@ def _added_volumes(part: Part) -> list[tuple[str, str]]:
     ]
 
 
-async def _in_own_project(backend: ApplyBackend, volumes: Sequence[Document]) -> Document | None:
+async def _in_own_project(
+    backend: ApplyBackend, volumes: Sequence[VolumeSummary]
+) -> VolumeSummary | None:
     """Return the first volume in the project that the caller acts in.
 
     A caller without a project acts in `default`, but its list has the volumes of all projects.
@@ -73,11 +78,11 @@ async def _in_own_project(backend: ApplyBackend, volumes: Sequence[Document]) ->
     return volumes[0]
 
 
-def _names(release: Document) -> set[str]:
+def _names(release: ReleaseView) -> set[str]:
     return {part["name"] for part in release["parts"]}
 
 
-def _is_made_by(releases: Sequence[Document], part: Part, volume: Document) -> bool:
+def _is_made_by(releases: Sequence[ReleaseView], part: Part, volume: VolumeSummary) -> bool:
     """Whether a slot's volume was made while its service was in one of these, newest first."""
     current = next(
         (release for release in releases if release["at_ms"] <= volume["created_ms"]), None

@@ -7,9 +7,9 @@ import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.client.following.backend import Changed, Kind, Shown
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.origin import source_of
 from zlayer_native.model.applications.sources import Sources
@@ -24,6 +24,7 @@ from zlayer_native.model.services.reading import Declared, checked, declared_twi
 from zlayer_native.model.workload.workload import Workload
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, ServiceShown
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Packed
 
@@ -52,11 +53,11 @@ class Part:
     #: Of a job: the tasks to which its run is limited, as from `only_text`.
     only: str | None = None
     #: What the cluster has under its name; None if nothing.
-    current: Document | None = None
+    current: Shown | None = None
     #: This verb's own shipment, while `shipment` has the artifact as another verb has packed it.
     if_changed: Shipment | None = None
     #: The answer to its dry run.
-    planned: Document = field(default_factory=dict)
+    planned: Changed = field(init=False, repr=False, compare=False)
     warnings: list[str] = field(default_factory=list)
 
     @property
@@ -73,6 +74,16 @@ class Part:
     def kind(self) -> Kind:
         """Where the API has it."""
         return "jobs" if isinstance(self.workload, Job) else "services"
+
+    @property
+    def current_service(self) -> ServiceShown | None:
+        """`current`, if this part is a service."""
+        return cast("ServiceShown | None", self.current) if self.kind == "services" else None
+
+    @property
+    def current_job(self) -> JobShown | None:
+        """`current`, if this part is a job."""
+        return cast("JobShown | None", self.current) if self.kind == "jobs" else None
 
     @property
     def origin(self) -> Origin:

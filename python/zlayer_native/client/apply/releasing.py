@@ -8,16 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native.client.apply import applying
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import How, Part
-from zlayer_native.client.following.backend import Document, code_of
+from zlayer_native.client.following.backend import Changed, code_of
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.applications.limits import PARTS_MAX
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
-from zlayer_native.model.views.applied import Applied
+from zlayer_native.model.views.applied import Action, Applied
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ApplicationChanged
 
 
 class Released(NamedTuple):
@@ -26,7 +29,7 @@ class Released(NamedTuple):
     #: What it does to each part, in the order of their needs.
     applied: list[Applied]
     #: The cluster's answer.
-    answer: Document
+    answer: ApplicationChanged
 
 
 async def release(
@@ -64,8 +67,9 @@ async def release(
     )
     applied = []
     for part, done in zip(parts, answer["parts"], strict=True):
-        own = {**done, "notes": [*part.planned["notes"], *part.warnings]}
+        own = cast("Changed", {**done, "notes": [*part.planned["notes"], *part.warnings]})
+        action = cast("Action", done["action"])  # Only the removal of an application has `removed`.
         # The remarks are those of a dry run in any case; only a real dry run has a diff.
         as_planned = replace(how, dry_run=True, converges=how.dry_run)
-        applied.append(await applying.described(backend, part, as_planned, done["action"], own))
+        applied.append(await applying.described(backend, part, as_planned, action, own))
     return Released(applied, answer)

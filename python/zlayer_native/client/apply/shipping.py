@@ -52,7 +52,8 @@ class Shipper:
 
     def _shipments(self, part: Part) -> tuple[Shipment, Shipment | None]:
         own = self._shipment(part, part.left_out, self._admit)
-        stored = part.current["spec"].get("artifact") if part.current else None
+        declared = part.current["spec"].get("artifact") if part.current else None
+        stored = declared if isinstance(declared, dict) else None
         folder = local_folder(part)
         if not (stored and folder and own.artifact) or stored["sha256"] == own.artifact.sha256:
             return own, None

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from zlayer_native.client.apply.backend import ApplyBackend, find
+from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.inherited_volumes import warn_of_inherited
 from zlayer_native.client.apply.parts import Part
+from zlayer_native.client.following.backend import find
 from zlayer_native.model.workload.image_health import CHECK_NOT_RUN
 from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
 from zlayer_native.model.workload.network import swapped_warnings, unreachable_warning
@@ -54,7 +55,7 @@ def _image_warnings(part: Part) -> list[str]:
     own, current = part.workload, part.current
     if not (own.image and current and current["spec"].get("image") == own.image):
         return []
-    replicas = current.get("replicas", ())
+    replicas = part.current_service["replicas"] if part.current_service else []
     details = {one["detail"] for one in replicas if one["version"] == current["version"]}
     is_unchecked = not getattr(own, "health", None) and any(CHECK_NOT_RUN in one for one in details)
     paths = {path for detail in details for path in warned_paths(detail)}

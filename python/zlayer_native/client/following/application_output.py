@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from zlayer_native.client.following.backend import Backend, Document
+from zlayer_native.client.following.backend import Backend
 from zlayer_native.client.following.output import merged, run_output, service_output
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.output.lines import Piece
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.output.service_reader import OutputReader
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.applications import ApplicationView
 
 
 class ApplicationOutput:
@@ -21,7 +24,13 @@ class ApplicationOutput:
     """
 
     def __init__(
-        self, backend: Backend, app: Document, *, follow: bool, since_ms: int, tail: int | None
+        self,
+        backend: Backend,
+        app: ApplicationView,
+        *,
+        follow: bool,
+        since_ms: int,
+        tail: int | None,
     ) -> None:
         self.readers: list[tuple[str, OutputReader | RunOutputReader]] = []
         self._flows: list[AsyncGenerator[Any]] = []

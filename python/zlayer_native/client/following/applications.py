@@ -3,14 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from collections.abc import AsyncGenerator, Sequence
+from typing import TYPE_CHECKING, Protocol
 
-from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
+from zlayer_native.client.following.backend import (
+    Backend,
+    Kind,
+    find,
+    is_being_removed,
+)
 from zlayer_native.client.following.waits import polled
-from zlayer_native.errors import ZLayerError
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ApplicationChanged,
+        ApplicationsPage,
+        PartChanged,
+        ReleaseView,
+        SourcesPage,
+    )
+    from zlayer_native.model.generated.applications import ApplicationView
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.workload.workload import Workload
 
@@ -21,10 +33,10 @@ _PAUSE_SECS = 0.3
 class ApplicationBackend(Protocol):
     """The applications of a project. Documents are those of the HTTP API."""
 
-    async def listing(self, *, all_projects: bool = False) -> Any:
+    async def listing(self, *, all_projects: bool = False) -> ApplicationsPage:
         """Return the applications."""
 
-    async def show(self, name: str) -> Any:
+    async def show(self, name: str) -> ApplicationView:
         """Return an application with its releases and members."""
 
     async def release(
@@ -36,35 +48,37 @@ class ApplicationBackend(Protocol):
         prune: bool = False,
         force: bool = False,
         dry_run: bool = False,
-    ) -> Any:
+    ) -> ApplicationChanged:
         """Make a release of services and jobs, which are in the order of their needs."""
 
-    async def roll_back(self, name: str, to: int | None, *, force: bool = False) -> Any:
+    async def roll_back(
+        self, name: str, to: int | None, *, force: bool = False
+    ) -> ApplicationChanged:
         """Make a release with the declarations of an earlier one."""
 
-    async def remove(self, name: str, *, force: bool = False) -> Any:
+    async def remove(self, name: str, *, force: bool = False) -> ApplicationChanged:
         """Remove an application with its services and jobs."""
 
-    async def sources(self, folder: str) -> Any:
+    async def sources(self, folder: str) -> SourcesPage:
         """Return the services and jobs that were applied from the files of a folder."""
 
 
 def application_states(
     backend: Backend, applications: ApplicationBackend, name: str, timeout: float | None
-) -> AsyncGenerator[Document]:
+) -> AsyncGenerator[ApplicationView]:
     """Yield an application again and again."""
     return polled(
         backend, timeout, lambda _: applications.show(name), lambda _: asyncio.sleep(_PAUSE_SECS)
     )
 
 
-def ended_release(found: Mapping[str, Any], number: int) -> Document | None:
+def ended_release(found: ApplicationView, number: int) -> ReleaseView | None:
     """Return a release once it has ended, and its pruning or its return has too.
 
     Raises:
         LookupError: the application does not have it any more.
     """
-    releases: list[Document] = [one for one in found["releases"] if one["number"] == number]
+    releases = [one for one in found["releases"] if one["number"] == number]
     if not releases:
         raise LookupError(f"{found['name']}: release {number} is no longer kept")
     release = releases[0]
@@ -74,7 +88,7 @@ def ended_release(found: Mapping[str, Any], number: int) -> Document | None:
     return release if release["state"] != "rolling" and is_over else None
 
 
-def failure_of(name: str, release: Mapping[str, Any]) -> str | None:
+def failure_of(name: str, release: ReleaseView) -> str | None:
     """Say what became of a release that has ended; None if it has succeeded."""
     what = f"{name}: release {release['number']}"
     if release["state"] != "failed":
@@ -85,23 +99,17 @@ def failure_of(name: str, release: Mapping[str, Any]) -> str | None:
 
 
 def remaining_parts(
-    backend: Backend, parts: Sequence[Mapping[str, Any]], timeout: float | None
-) -> AsyncGenerator[list[Mapping[str, Any]]]:
+    backend: Backend, parts: Sequence[PartChanged], timeout: float | None
+) -> AsyncGenerator[list[PartChanged]]:
     """Yield those of the removed services and jobs that have yet to stop, again and again."""
 
-    async def is_left(part: Mapping[str, Any]) -> bool:
+    async def is_left(part: PartChanged) -> bool:
         kind: Kind = "jobs" if part["kind"] == "job" else "services"
-        query = {"max_lanes": 0} if kind == "jobs" else {}
-        try:
-            found = await backend.show(kind, part["name"], **query)
-        except ZLayerError as error:
-            if code_of(error) != f"{part['kind']}_not_found":
-                raise
-            return False
+        found = await find(backend, kind, part["name"])
         # Otherwise somebody has applied the name again.
-        return bool(found.get("removing") or found.get("intent") == "remove")
+        return found is not None and is_being_removed(found)
 
-    async def look(left: list[Mapping[str, Any]] | None) -> list[Mapping[str, Any]]:
+    async def look(left: list[PartChanged] | None) -> list[PartChanged]:
         return [part for part in (parts if left is None else left) if await is_left(part)]
 
     return polled(backend, timeout, look, lambda _: asyncio.sleep(_PAUSE_SECS))

@@ -3,20 +3,43 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Protocol, TypeAlias, TypeVar
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    BinaryIO,
+    Literal,
+    Protocol,
+    TypeAlias,
+    TypeVar,
+    cast,
+    overload,
+)
 
 from zlayer_native.errors import PASSING, ApiError, Unreachable, ZLayerError
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        JobChanged,
+        JobShown,
+        JobSummary,
+        Node,
+        RunSummary,
+        ServiceChanged,
+        ServiceShown,
+        ServiceSummary,
+    )
     from zlayer_native.model.generated.services import ServicesNews
     from zlayer_native.model.streams.stream import Stream
 
 Kind: TypeAlias = Literal["services", "jobs"]
-Document: TypeAlias = dict[str, Any]
+#: A service or a job, and the response to a change of one.
+Shown: TypeAlias = "ServiceShown | JobShown"
+Changed: TypeAlias = "ServiceChanged | JobChanged"
 _T = TypeVar("_T")
 
 #: Seconds between two tries while no server can answer.
 RETRY_SECS = 0.2
+_NOT_FOUND = ("service_not_found", "job_not_found")
 
 
 class Backend(Protocol):
@@ -25,15 +48,33 @@ class Backend(Protocol):
     #: Seconds that an answer may take although a wait is over.
     least_secs: float
 
-    async def show(self, kind: Kind, name: str, **query: Any) -> Document:
+    @overload
+    async def show(
+        self, kind: Literal["services"], name: str, *, why: bool = ...
+    ) -> ServiceShown: ...
+
+    @overload
+    async def show(self, kind: Literal["jobs"], name: str, **query: int | None) -> JobShown: ...
+
+    async def show(self, kind: Kind, name: str, **query: Any) -> Shown:
         """Return a service or a job."""
+
+    @overload
+    async def listing(
+        self, kind: Literal["services"], after: str, limit: int, *, all_projects: bool = ...
+    ) -> Sequence[ServiceSummary]: ...
+
+    @overload
+    async def listing(
+        self, kind: Literal["jobs"], after: str, limit: int, *, all_projects: bool = ...
+    ) -> Sequence[JobSummary]: ...
 
     async def listing(
         self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
-    ) -> Sequence[Document]:
+    ) -> Sequence[ServiceSummary | JobSummary]:
         """Return a page of the services or jobs, of one project or of all."""
 
-    async def node(self, node_id: int) -> Document:
+    async def node(self, node_id: int) -> Node:
         """Return a node, with all acknowledged changes."""
 
     def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
@@ -53,6 +94,47 @@ class Backend(Protocol):
 
     def note(self, text: str) -> None:
         """Tell a person who waits, for example that the servers are away."""
+
+
+async def find_service(backend: Backend, name: str) -> ServiceShown | None:
+    """Return a service; None if it does not exist."""
+    try:
+        return await backend.show("services", name)
+    except ZLayerError as error:
+        if code_of(error) not in _NOT_FOUND:
+            raise
+        return None
+
+
+async def find_job(backend: Backend, name: str, **query: int | None) -> JobShown | None:
+    """Return a job; None if it does not exist."""
+    try:
+        return await backend.show("jobs", name, **query)
+    except ZLayerError as error:
+        if code_of(error) not in _NOT_FOUND:
+            raise
+        return None
+
+
+async def find(backend: Backend, kind: Kind, name: str) -> Shown | None:
+    """Return a service, or a job without its lanes; None if it does not exist."""
+    if kind == "jobs":
+        return await find_job(backend, name, max_lanes=0)
+    return await find_service(backend, name)
+
+
+def run_of(job: JobShown | JobSummary) -> RunSummary:
+    """Return the run that a job's response describes, where the caller knows that it has one."""
+    if (run := job["run"]) is None:
+        raise ApiError(f"{job['name']} has not run yet", code="no_run")
+    return run
+
+
+def is_being_removed(workload: Shown) -> bool:
+    """Whether a service or job will be deleted once its replicas have stopped."""
+    if "removing" in workload:
+        return cast("JobShown", workload)["removing"]
+    return workload["intent"] == "remove"
 
 
 def is_passing(error: ZLayerError) -> bool:

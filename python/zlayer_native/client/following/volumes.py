@@ -10,6 +10,14 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.threads import in_thread
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        VolumeAdopted,
+        VolumeCopied,
+        VolumeRemoved,
+        VolumesAdopted,
+        VolumesAnswer,
+        VolumeSummary,
+    )
     from zlayer_native.model.workload.workload import Workload
 
 #: Takes a `note` for people, or the bytes `done` with the `whole`, which is an estimate or None.
@@ -20,25 +28,25 @@ Write: TypeAlias = Callable[[bytes], Awaitable[None]]
 class VolumeBackend(Protocol):
     """Parameters and documents are those of the HTTP API. A node is its id or its name."""
 
-    async def listing(self, *, sizes: bool) -> Any:
+    async def listing(self, *, sizes: bool) -> VolumesAnswer:
         """Return the recorded volumes as `items`, and the others as `found`."""
 
-    async def show(self, name: str) -> Any:
+    async def show(self, name: str) -> VolumeSummary:
         """Return a recorded volume, with its path and size."""
 
-    async def on_node(self, node_id: int) -> Any:
+    async def on_node(self, node_id: int) -> Sequence[VolumeSummary]:
         """Return the volumes of one node, of all projects that the caller may see."""
 
-    async def remove(self, name: str, *, force: bool, node: int | str | None) -> Any:
+    async def remove(self, name: str, *, force: bool, node: int | str | None) -> VolumeRemoved:
         """Delete a volume, or with `node` what was found of it there."""
 
-    async def adopt(self, name: str, node: int | str | None) -> Any:
+    async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
         """Make found data a volume's own."""
 
-    async def adopt_all(self) -> Any:
+    async def adopt_all(self) -> VolumesAdopted:
         """Adopt all found data about which there is no doubt."""
 
-    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> Any:
+    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
         """Write a volume's archive."""
 
     async def import_(
@@ -49,12 +57,12 @@ class VolumeBackend(Protocol):
         *,
         node: int | str | None,
         size: int | None,
-    ) -> Any:
+    ) -> VolumeCopied:
         """Replace a volume's data by an archive."""
 
     async def move(
         self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
-    ) -> Any:
+    ) -> VolumeCopied:
         """Move the volumes of a slot, and those that have to be on the same node."""
 
     async def announce(self, users: Sequence[Workload]) -> None:
@@ -75,7 +83,7 @@ def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell
 
 async def move_off(
     volumes: VolumeBackend, node_id: int, tell_of: Callable[[str], Tell]
-) -> AsyncGenerator[tuple[Mapping[str, Any], Any]]:
+) -> AsyncGenerator[tuple[VolumeSummary, VolumeCopied | ZLayerError]]:
     """Move slot after slot off a node. Yield a volume of each, with the result or the error."""
     slots = {
         (one["project"], one["service"] or one["name"], one["slot"], one.get("shared")): one
@@ -89,10 +97,11 @@ async def move_off(
             done = await volumes.move(
                 one["name"], tell_of(one["name"]), to=None, project=one["project"]
             )
-            moved.update((one["project"], name) for name in done["names"])
         except ZLayerError as error:
-            done = error
-        yield one, done
+            yield one, error
+        else:
+            moved.update((one["project"], name) for name in done["names"])
+            yield one, done
 
 
 async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:

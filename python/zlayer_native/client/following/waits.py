@@ -7,14 +7,17 @@ import contextlib
 import math
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Backend, Document, Trouble
+from zlayer_native.client.following.backend import RETRY_SECS, Backend, Trouble
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.services import rollout
 from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import TimeLimit, time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, Node, ServiceShown
 
 #: Longest wait of one request for a job. Why a run waits may change without a new revision.
 _JOB_MS = 2000
@@ -69,7 +72,7 @@ async def polled(
 
 async def service_states(
     backend: Backend, name: str, timeout: float | None
-) -> AsyncGenerator[Document]:
+) -> AsyncGenerator[ServiceShown]:
     """Yield a service now and after each change."""
     changed = asyncio.Event()
     watching: list[asyncio.Task[None]] = []
@@ -82,11 +85,11 @@ async def service_states(
                         changed.set()
         changed.set()
 
-    async def look(_: object) -> Document:
+    async def look(_: object) -> ServiceShown:
         changed.clear()
         return await backend.show("services", name)
 
-    async def pause(found: Document) -> None:
+    async def pause(found: ServiceShown) -> None:
         if not watching:
             watching.append(start(watch()))
         least, most = rollout.pause(found)
@@ -110,17 +113,17 @@ def job_states(
     timeout: float | None,
     seen: int | None = None,
     **query: Any,
-) -> AsyncGenerator[Document]:
+) -> AsyncGenerator[JobShown]:
     """Yield a job with one run, by default the one that is newest now, and after each change.
 
     With `seen`, a revision that is of no interest, the first read waits for a change too.
     """
 
-    async def look(last: Document | None) -> Document:
-        asked = {"max_lanes": 0, "run": run, **query}
+    async def look(last: JobShown | None) -> JobShown:
+        asked: dict[str, int | None] = {"max_lanes": 0, "run": run, **query}
         if last is not None:
             asked |= {"after_revision": last["revision"], "wait_ms": _JOB_MS}
-            asked["run"] = None if last["removing"] else last["run"] and last["run"]["run"]
+            asked["run"] = last["run"]["run"] if last["run"] and not last["removing"] else None
         elif seen is not None:
             asked |= {"after_revision": seen, "wait_ms": _JOB_MS}
         return await backend.show("jobs", name, **asked)
@@ -130,10 +133,10 @@ def job_states(
 
 def busy_nodes(
     backend: Backend, node_ids: Sequence[int], timeout: float | None
-) -> AsyncGenerator[list[Document]]:
+) -> AsyncGenerator[list[Node]]:
     """Yield those of the nodes that have replicas, again and again."""
 
-    async def look(_: object) -> list[Document]:
+    async def look(_: object) -> list[Node]:
         nodes = [await backend.node(node_id) for node_id in node_ids]
         return [node for node in nodes if node["replicas"]]
 

@@ -5,13 +5,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from zlayer_native.client.http.backend import HttpBackend, query_of
+from zlayer_native.client.http.backend import HttpBackend
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
-from zlayer_native.client.http.paths import APPLICATIONS, SOURCES, workload_path
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ApplicationChanged,
+        ApplicationsPage,
+        ApplicationView,
+        EarlierRelease,
+        NewRelease,
+        SourcesPage,
+    )
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.workload.workload import Workload
 
@@ -22,12 +30,13 @@ class HttpApplications:
     def __init__(self, backend: HttpBackend) -> None:
         self._backend = backend
 
-    async def listing(self, *, all_projects: bool = False) -> Any:
-        backend = self._backend.everywhere() if all_projects else self._backend
-        return await backend.get(APPLICATIONS, all_projects=all_projects)
+    async def listing(self, *, all_projects: bool = False) -> ApplicationsPage:
+        return await self._backend.across(all_projects).read(
+            Api.applications_index, all_projects=all_projects
+        )
 
-    async def show(self, name: str) -> Any:
-        return await self._backend.get(self._path(name))
+    async def show(self, name: str) -> ApplicationView:
+        return await self._backend.read(Api.applications_show, name)
 
     async def release(
         self,
@@ -38,31 +47,35 @@ class HttpApplications:
         prune: bool = False,
         force: bool = False,
         dry_run: bool = False,
-    ) -> Any:
+    ) -> ApplicationChanged:
         # What is not set is left to the server, which may be of another version.
-        documents = [
+        declarations = [
             one.model_dump(mode="json", exclude_unset=True) | one.model_dump(include={"kind"})
             for one in declared
         ]
-        body = {"declarations": documents, "prune": prune, "force": force, "dry_run": dry_run}
-        path = f"{self._path(name)}/releases"
-        return await self._backend.call(self._backend.api.post, path, {**body, **note})
+        body: NewRelease = {
+            "declarations": declarations,
+            "prune": prune,
+            "force": force,
+            "dry_run": dry_run,
+            "message": note.get("message", ""),
+            "commit": note.get("commit", ""),
+        }
+        return await self._backend.send(Api.applications_release, name, body)
 
-    async def roll_back(self, name: str, to: int | None, *, force: bool = False) -> Any:
-        path = f"{self._path(name)}/rollback"
-        body = {"force": force, **({} if to is None else {"to": to})}
-        return await self._backend.call(self._backend.api.post, path, body)
+    async def roll_back(
+        self, name: str, to: int | None, *, force: bool = False
+    ) -> ApplicationChanged:
+        body: EarlierRelease = {"force": force}
+        if to is not None:
+            body["to"] = to
+        return await self._backend.send(Api.applications_roll_back, name, body)
 
-    async def remove(self, name: str, *, force: bool = False) -> Any:
-        query = query_of({"force": force})
-        return await self._backend.call(self._backend.api.delete, self._path(name), query)
+    async def remove(self, name: str, *, force: bool = False) -> ApplicationChanged:
+        return await self._backend.send(Api.applications_remove, name, force=force)
 
-    async def sources(self, folder: str) -> Any:
+    async def sources(self, folder: str) -> SourcesPage:
         try:
-            return await self._backend.get(f"{SOURCES}/{folder}")
+            return await self._backend.read(Api.applications_sources, folder)
         except OlderServer:
             return {"items": []}
-
-    def _path(self, name: str) -> str:
-        with self._backend.errors():
-            return workload_path("applications", name)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.generated.paths import artifact_path
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import ARTIFACTS
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
@@ -47,7 +47,7 @@ def admit(api: Api, contents: Contents) -> None:
     from zlayer_native.model.packing.packing import NO_SHA256
 
     try:
-        api.post(f"{ARTIFACTS}/{NO_SHA256}/offer", {"size": contents.size})
+        api.artifacts_offer(NO_SHA256, {"size": contents.size})
     except ApiError as error:
         if error.code == "artifact_too_large":
             error.args = (f"{error}; {contents.largest(text.size)}",)
@@ -69,14 +69,17 @@ def upload(api: Api, packed: Packed, on_progress: Callable[[int], None]) -> bool
         ApiError: it was refused, or failed on every try.
         ConfigError: its files can't be read.
     """
-    path, tries, was_sent = f"{ARTIFACTS}/{packed.sha256}", 0, False
+    tries = 0
+    was_sent = False
     while True:
         try:
-            if api.post(f"{path}/offer", {"size": packed.size})["is_stored"]:
+            if api.artifacts_offer(packed.sha256, {"size": packed.size})["is_stored"]:
                 return was_sent
             was_sent = True
             timeout = api.timeout + packed.size / _COPY_RATE
-            api.upload(path, packed.size, _Body(packed, on_progress), timeout)
+            api.upload(
+                artifact_path(packed.sha256), packed.size, _Body(packed, on_progress), timeout
+            )
         except ApiError as error:
             tries += 1
             # Without a code, no server took the connection.

@@ -6,29 +6,35 @@ import asyncio
 import contextlib
 import copy
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, Self, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Concatenate, ParamSpec, Self, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Document, Kind, is_passing
-from zlayer_native.client.http.client import Api, Query
+from zlayer_native.client.following.backend import RETRY_SECS, Kind, is_passing
+from zlayer_native.client.generated.paths import (
+    SERVICES,
+    artifact_path,
+    job_logs_path,
+    service_logs_path,
+)
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import TIMEOUT_SECS
-from zlayer_native.client.http.paths import ARTIFACTS, NODES, SERVICES, workload_path
+from zlayer_native.client.request_parts import Query, query_of
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.jobs import runs
 from zlayer_native.system.threads import in_thread
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Node
     from zlayer_native.client.http.socket import Socket
 
 #: Seconds between two reads of a service's output where there is no WebSocket.
 POLL_SECS = 0.5
+#: The OpenAPI document can't describe routes that are only WebSockets.
+_STREAMS = "/api/v1/streams"
+#: Parameters of logs that only the WebSocket accepts.
+_SOCKET_PARAMETERS = ("tail", "raw", "hold")
 
+_P = ParamSpec("_P")
 _T = TypeVar("_T")
-
-
-def query_of(values: Mapping[str, Any]) -> Query:
-    """Return the parameters that are set. An older server refuses those that it does not know."""
-    given = ((key, value) for key, value in values.items() if value not in (None, ""))
-    return {key: "true" if value is True else value for key, value in given if value is not False}
 
 
 class HttpBackend:
@@ -49,28 +55,39 @@ class HttpBackend:
         """Return the context of every request, in which a subclass may translate errors."""
         return contextlib.nullcontext()
 
-    async def call(self, request: Callable[..., _T], *arguments: Any, **options: Any) -> _T:
-        """Make a request."""
+    async def call(self, request: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Run a blocking request in a thread."""
         with self.errors():
-            return await in_thread(lambda: request(*arguments, **options))
+            return await in_thread(lambda: request(*args, **kwargs))
 
-    async def get(self, path: str, **query: Any) -> Document:
-        """Get a document. The API's own timeout may be that of a change, which is long."""
-        return await self.call(self.api.get, path, query_of(query), within=TIMEOUT_SECS)
+    async def send(
+        self, operation: Callable[Concatenate[Api, _P], _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> _T:
+        """Call a method of `Api`, such as `Api.jobs_trigger`, with the connection's timeout."""
+        return await self.call(operation, self.api, *args, **kwargs)
 
-    async def show(self, kind: Kind, name: str, **query: Any) -> Document:  # noqa: D102
-        with self.errors():
-            return await self.get(workload_path(kind, name), **query)
+    async def read(
+        self, operation: Callable[Concatenate[Api, _P], _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> _T:
+        """Like `send`, with the shorter timeout of a read."""
+        return await self.call(operation, self.api.within(TIMEOUT_SECS), *args, **kwargs)
+
+    async def show(self, kind: Kind, name: str, **query: Any) -> Any:  # noqa: D102 - see Backend
+        if kind == "jobs":
+            return await self.read(Api.jobs_show, name, **query)
+        return await self.read(Api.services_show, name, **query)
 
     async def listing(  # noqa: D102 - see Backend
         self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
-    ) -> Sequence[Document]:
-        return await self.items(f"/api/v1/{kind}", all_projects, after=after, limit=limit)
+    ) -> Sequence[Any]:
+        index: Callable[..., Any] = Api.jobs_index if kind == "jobs" else Api.services_index
+        backend = self.across(all_projects)
+        page = await backend.read(index, after=after, limit=limit, all_projects=all_projects)
+        return [*page["items"]]
 
-    async def items(self, path: str, all_projects: bool, **query: Any) -> Sequence[Document]:
-        """Get the items of a list that covers `default` unless told more."""
-        backend = self.everywhere() if all_projects else self
-        return [*(await backend.get(path, all_projects=all_projects, **query))["items"]]
+    def across(self, all_projects: bool) -> Self:
+        """Return the backend for a list of all projects, or of the chosen project."""
+        return self.everywhere() if all_projects else self
 
     def everywhere(self) -> Self:
         """Return a backend for one call, whose requests name no project."""
@@ -79,20 +96,20 @@ class HttpBackend:
         whole.api = self.api.everywhere()
         return whole
 
-    async def node(self, node_id: int) -> Document:  # noqa: D102 - see Backend
-        return await self.everywhere().get(f"{NODES}/{int(node_id)}", consistency="linearizable")
+    async def node(self, node_id: int) -> Node:  # noqa: D102 - see Backend
+        return await self.everywhere().read(
+            Api.nodes_show, int(node_id), consistency="linearizable"
+        )
 
     async def download(self, sha256: str, file: BinaryIO) -> None:  # noqa: D102 - see Backend
-        await self.call(self.api.copy, f"{ARTIFACTS}/{sha256}", file.write)
+        await self.call(self.api.copy, artifact_path(sha256), file.write)
 
     async def note_fetched(self, name: str, run: int) -> None:  # noqa: D102 - see Backend
-        await self.call(self.api.post, f"{workload_path('jobs', name)}/fetched", {"run": run})
+        await self.send(Api.jobs_fetched, name, {"run": run})
 
     async def open_stream(self, node_id: int, kind: str, replica: str) -> Socket:  # noqa: D102 - see Backend
         with self.errors():
-            return await self._open(
-                f"/api/v1/streams/{kind}", {"node": node_id, "replica": replica}
-            )
+            return await self._open(f"{_STREAMS}/{kind}", {"node": node_id, "replica": replica})
 
     async def open_socket(self, path: str, query: Mapping[str, Any]) -> Socket:
         """Open a WebSocket."""
@@ -101,7 +118,8 @@ class HttpBackend:
     async def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Yield the parts from a WebSocket, or else by polling."""
         with self.errors():
-            path, asked = f"{workload_path(kind, name)}/logs", dict(query)
+            path = job_logs_path(name) if kind == "jobs" else service_logs_path(name)
+            asked = dict(query)
             while True:
                 try:
                     socket = await self._open(path, asked)
@@ -112,7 +130,7 @@ class HttpBackend:
                     is_lasting = not is_passing(error)
                 # A plain request also finds a server with a leader, and tells what is wrong.
                 while True:
-                    yield (part := await self._poll(path, asked))
+                    yield (part := await self._poll(kind, name, asked))
                     if not is_lasting:
                         break
                     if kind == "jobs" and not part["more"]:
@@ -124,9 +142,11 @@ class HttpBackend:
                     yield await socket.receive_part()
                     self.check()
 
-    async def _poll(self, path: str, asked: Document) -> Document:
+    async def _poll(self, kind: Kind, name: str, asked: dict[str, Any]) -> Any:
         """Get a part, and move `asked` past it."""
-        part = await self.get(path, **{**asked, "tail": None, "raw": None, "hold": None})
+        logs: Callable[..., Any] = Api.jobs_logs if kind == "jobs" else Api.service_logs_show
+        query = {key: value for key, value in asked.items() if key not in _SOCKET_PARAMETERS}
+        part = await self.read(logs, name, **query)
         asked["cursors"] = part["cursors"]
         if "revision" in part:
             asked |= {"after_revision": part["revision"], "run": part["run"] and part["run"]["run"]}

@@ -16,10 +16,13 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from zlayer_native.client.generated import paths
+from zlayer_native.client.generated.operations import Operations
 from zlayer_native.client.http import compat
 from zlayer_native.client.http.dialling import Dialler
 from zlayer_native.client.http.target import Address, Secret
 from zlayer_native.client.http.transport import Response, Transport, TransportError
+from zlayer_native.client.request_parts import Query
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
 from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS
 from zlayer_native.model.scalars.projects import DEFAULT, OTHER_PROJECTS_HEADER, shown
@@ -47,8 +50,6 @@ _LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 #: OpenSSL's codes for a certificate of another host name, and of another address.
 _OTHER_NAME = (62, 64)
 
-Query = Mapping[str, str | int | list[str]]
-
 
 class Way(NamedTuple):
     """How a server is reached."""
@@ -58,7 +59,7 @@ class Way(NamedTuple):
     dialler: Dialler
 
 
-class Api:
+class Api(Operations):
     """Client of a cluster's API. A context manager; `timeout` is in seconds.
 
     It calls the first server, and goes on to the next one where nobody takes the connection, a
@@ -82,6 +83,8 @@ class Api:
         self.other_projects = 0
         self._secret = secret
         self._timeout = timeout
+        self._is_repeatable = False
+        self._patience: float | None = None
         self._ca = ca
         self._addresses = deque(addresses)
         self._headers = {
@@ -107,6 +110,23 @@ class Api:
         other.project, other.project_query = project, {"project": project}
         return other
 
+    def within(self, seconds: float) -> Api:
+        """Return a client on the same connections whose timeout is at most `seconds`."""
+        hurried = copy.copy(self)
+        hurried._timeout = min(self._timeout, max(seconds, _ANSWER_SECS_MIN))
+        return hurried
+
+    def repeatable(self, patience: float | None = None) -> Api:
+        """Return a client for idempotent writes, which fail over to the next server as reads do.
+
+        Args:
+            patience: seconds for each server, if there are several and the timeout is longer.
+        """
+        retrying = copy.copy(self)
+        retrying._is_repeatable = True
+        retrying._patience = patience
+        return retrying
+
     def shown(self, qualified: str) -> str:
         """Return a name from an answer about all projects as people read it, and may type it."""
         # With another project chosen, a bare name would lead there.
@@ -115,7 +135,7 @@ class Api:
 
     def now(self) -> float:
         """Ask for the cluster's time, in Unix seconds; this machine's if the server is older."""
-        self.get("/api/v1/whoami")
+        self.sign_in_whoami()
         return cluster_clock.now()
 
     @property
@@ -153,58 +173,29 @@ class Api:
         for client in [*self._clients.values()]:
             client.close()
 
-    def get(
-        self, path: str, query: Query | None = None, *, within: float | None = None
-    ) -> dict[str, Any]:
-        """Get a document.
-
-        Args:
-            path: path of the document.
-            query: parameters.
-            within: seconds that are left for the answer, where that is less than the timeout.
+    def get(self, path: str, query: Query | None = None) -> dict[str, Any]:
+        """Send a GET request, and return the JSON object of its response.
 
         Raises:
-            ApiError: the server said no, or did not answer like one of ours.
-            Unreachable: nothing answered.
+            ApiError: the server rejected the request, or is not a zlayer server.
+            Unreachable: no server responded.
         """
-        timeout = self._timeout
-        if within is not None:
-            timeout = min(timeout, max(within, _ANSWER_SECS_MIN))
-        return self._call("GET", path, query=query, timeout=timeout)
+        return self._call("GET", path, query=query)
 
     def post(
-        self,
-        path: str,
-        body: Mapping[str, Any],
-        query: Query | None = None,
-        *,
-        within: float | None = None,
+        self, path: str, body: Mapping[str, Any], query: Query | None = None
     ) -> dict[str, Any]:
-        """Create something; raises as `get`."""
-        return self._call("POST", path, query=query, body=body, timeout=within)
+        """Send a POST request; raises as `get`."""
+        return self._call("POST", path, query=query, body=body)
 
     def put(self, path: str, body: Mapping[str, Any], query: Query | None = None) -> dict[str, Any]:
-        """Change something; raises as `get`."""
-        return self._call("PUT", path, query=query, body=body, timeout=self._time_for(body))
-
-    def _time_for(self, body: Mapping[str, Any]) -> float:
-        """The answer to a declaration with an image waits for a registry."""
-        return self._timeout + (IMAGE_LOOKUP_SECS if body.get("image") else 0)
-
-    def put_repeatable(
-        self, path: str, body: Mapping[str, Any], *, patience: float | None = None
-    ) -> dict[str, Any]:
-        """Make a change that may be made twice: like a read, it goes on past a silent server.
-
-        Args:
-            path: path of the document.
-            body: the change.
-            patience: seconds for each server, where there are several and the timeout is longer.
-        """
-        timeout = self._time_for(body)
-        if patience is not None and len(self._addresses) > 1:
-            timeout = min(timeout, max(patience, _ANSWER_SECS_MIN))
-        return self._call("PUT", path, body=body, timeout=timeout, is_repeatable=True)
+        """Send a PUT request; raises as `get`."""
+        timeout = self._timeout
+        if body.get("image"):  # The server first looks up the image's tag in a registry.
+            timeout += IMAGE_LOOKUP_SECS
+        if self._patience is not None and len(self._addresses) > 1:
+            timeout = min(timeout, max(self._patience, _ANSWER_SECS_MIN))
+        return self._call("PUT", path, query=query, body=body, timeout=timeout)
 
     def delete(self, path: str, query: Query | None = None) -> dict[str, Any]:
         """Remove something; raises as `get`."""
@@ -246,7 +237,7 @@ class Api:
 
     def is_ready(self) -> bool:
         """Ask whether workers can enrol and report; raises as `get`."""
-        with self._mapped_errors(is_write=False), self._sent("GET", "/readyz") as response:
+        with self._mapped_errors(is_write=False), self._sent("GET", paths.READYZ) as response:
             content = _content(response)
             if response.is_success:
                 return True
@@ -285,7 +276,6 @@ class Api:
         query: Query | None = None,
         body: Mapping[str, Any] | None = None,
         timeout: float | None = None,
-        is_repeatable: bool = False,
         **options: Any,
     ) -> dict[str, Any]:
         timeout = timeout or self._timeout
@@ -293,7 +283,7 @@ class Api:
         asked = time.time()
         with (
             self._mapped_errors(is_write=method != "GET", timeout=timeout),
-            self._sent(method, path, is_repeatable, **options) as response,
+            self._sent(method, path, **options) as response,
         ):
             cluster_clock.correct(response.header(cluster_clock.TIME_HEADER), asked)
             content = _content(response)
@@ -308,9 +298,7 @@ class Api:
             return document
 
     @contextmanager
-    def _sent(
-        self, method: str, path: str, is_repeatable: bool = False, **options: Any
-    ) -> Iterator[Response]:
+    def _sent(self, method: str, path: str, **options: Any) -> Iterator[Response]:
         """Send a request to one server after another, while it can't be done twice by that."""
         options.setdefault("timeout", self._timeout)
         refusal = None
@@ -323,7 +311,7 @@ class Api:
                     response = stack.enter_context(client.request(method, path, **options))
                 except TransportError as error:
                     # Nothing was sent without a connection, and a read changes nothing.
-                    is_harmless = error.is_late and (method == "GET" or is_repeatable)
+                    is_harmless = error.is_late and (method == "GET" or self._is_repeatable)
                     if error.is_connected and not is_harmless:
                         raise
                     if not others:

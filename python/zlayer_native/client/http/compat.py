@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from zlayer_native.client.generated.paths import NODES, TOKENS
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
-_NODES = re.compile(r"/api/v1/cluster/nodes(/[0-9]+)?")
-_TOKENS = re.compile(r"/api/v1/cluster/tokens(/[0-9a-f]+)?")
+_NODES = re.compile(rf"{NODES}(/[0-9]+)?")
+_TOKENS = re.compile(rf"{TOKENS}(/[0-9a-f]+)?")
 #: How release 274068e refuses a path that it does not serve.
 _NO_PATH = "there is nothing at this path"
 #: How a server refuses a parameter or a field that it does not know.

@@ -5,35 +5,40 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
 from zlayer_native.client.following.backend import Trouble, is_passing
+from zlayer_native.client.generated.paths import service_endpoints_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import frames
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import EndpointsShown
+
 #: Seconds until a stream that ended is opened again. Chosen: well below a usual `unready_first`.
 _RETRY_SECS = 0.25
 
 
-def follow_endpoints(api: Api, path: str, port: str | None) -> Iterator[dict[str, Any]]:
-    """Yield the document at `path`, and again whenever its endpoints differ.
+def follow_endpoints(api: Api, service: str, port: str | None) -> Iterator[EndpointsShown]:
+    """Yield a service's endpoints, and again whenever they change.
 
     While no server answers, nothing is yielded: the last endpoints are the best guess.
 
     Raises:
         ApiError: the first request failed, or the server refuses for good.
     """
-    told = api.get(path, {"port": port or ""})
+    told = api.discovery_endpoints(service, port=port)
     yield told
     port, trouble = told["port"], Trouble(text.note)
     while True:
         try:
-            with api.stream(path, {"port": port or ""}) as response:
+            with api.stream(service_endpoints_path(service), {"port": port or ""}) as response:
                 for frame in frames(response.iter_bytes()):
-                    if frame.document["items"] != told["items"]:
-                        told = frame.document
+                    endpoints = cast("EndpointsShown", frame.document)
+                    if endpoints["items"] != told["items"]:
+                        told = endpoints
                         yield told
         except ApiError as error:
             if not is_passing(error):
@@ -42,17 +47,17 @@ def follow_endpoints(api: Api, path: str, port: str | None) -> Iterator[dict[str
         found = None
         while found is None:
             time.sleep(_RETRY_SECS)
-            found = trouble.attempt(partial(_get, api, path, {**told, "port": port}))
+            found = trouble.attempt(partial(_get, api, service, {**told, "port": port}))
         port = found["port"]
         if found["items"] != told["items"]:
             told = found
             yield told
 
 
-def _get(api: Api, path: str, last: dict[str, Any]) -> dict[str, Any]:
+def _get(api: Api, service: str, last: EndpointsShown) -> EndpointsShown:
     """Get the document again. A service that was removed has no endpoints, and may come back."""
     try:
-        return api.get(path, {"port": last["port"] or ""})
+        return api.discovery_endpoints(service, port=last["port"])
     except ApiError as error:
         if error.code != "service_not_found":
             raise

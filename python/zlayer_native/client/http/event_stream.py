@@ -11,10 +11,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from zlayer_native.client.following.backend import is_passing
-from zlayer_native.client.http.client import Api, Query
+from zlayer_native.client.generated.paths import EVENTS
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.request_parts import Query
 from zlayer_native.errors import ApiError
 
-EVENTS = "/api/v1/cluster/events"
 #: Kind of the frame that reports a gap.
 LOST = "lost"
 #: Kind of the frame that has only an id.

@@ -6,12 +6,14 @@ import contextlib
 import secrets
 import threading
 import time
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from zlayer_native.client.following.backend import is_passing
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import lock_path
 from zlayer_native.errors import ApiError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import WantedLock
 
 #: The lock is renewed after this share of its TTL.
 _RENEW_SHARE = 1 / 3
@@ -63,13 +65,12 @@ class HeldLock:
         self._thread.start()
 
     def _renew(self) -> None:
+        api = self._api.repeatable(patience=self._ttl * _ANSWER_SHARE)
         pause = self._until_renewal()
         while not self._ended.wait(pause):
             sent = _now()
             try:
-                answer = self._api.put_repeatable(
-                    lock_path(self.name), {"fence": self.fence}, patience=self._ttl * _ANSWER_SHARE
-                )
+                answer = api.locks_renew(self.name, {"fence": self.fence})
             except ApiError as error:
                 self.why, pause = str(error), _RETRY_SECS
                 continue
@@ -104,7 +105,7 @@ class HeldLock:
 
 def _leave(api: Api, name: str, fence: int) -> None:
     """Release a lock, or leave its queue."""
-    api.delete(lock_path(name), {"fence": fence})
+    api.locks_release(name, fence=fence)
 
 
 def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
@@ -116,7 +117,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
     """
     from zlayer_native.client.coordination.lock import owner  # Loads the core.
 
-    body = {
+    body: WantedLock = {
         "holder": secrets.token_hex(16),
         "owner": owner(),
         "ttl_ms": ttl * 1000,
@@ -125,7 +126,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
     end = None if wait is None else time.monotonic() + wait
     sent = _now()
     try:
-        found = api.post(lock_path(name), body)
+        found = api.locks_acquire(name, body)
     except ApiError as error:
         if error.code == "lock_held":
             raise LockTaken(str(error)) from None
@@ -133,7 +134,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
     except BaseException:
         # Told to end before the answer came: one that asks again is told of the place that it has.
         with contextlib.suppress(ApiError):
-            _leave(api, name, api.post(lock_path(name), body)["fence"])
+            _leave(api, name, api.locks_acquire(name, body)["fence"])
         raise
     fence = found["fence"]
     try:
@@ -144,7 +145,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
             wait_ms = round(min(ttl * _WAIT_SHARE, _WAIT_MAX, remaining) * 1000)
             asked = _now()
             try:
-                found = api.put_repeatable(lock_path(name), {"fence": fence, "wait_ms": wait_ms})
+                found = api.repeatable().locks_renew(name, {"fence": fence, "wait_ms": wait_ms})
                 sent = asked
             except ApiError as error:
                 if not is_passing(error):

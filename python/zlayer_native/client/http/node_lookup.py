@@ -7,16 +7,17 @@ import functools
 import time
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
-from typing import Any
+from typing import TYPE_CHECKING, TypeVar
 
+from zlayer_native.client.generated.paths import CLIENTS, NODES
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.errors import ApiError
 
-CLIENTS = "/api/v1/cluster/clients"
-#: Query of a read that waits until the asked server knows all that was acknowledged before.
-FRESH = {"consistency": "linearizable"}
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ClientsPage, ClientView, Node, NodesListed
+
+_Identity = TypeVar("_Identity", bound="Node | ClientView")
 
 #: Nodes that an error message lists.
 _LISTED_MAX = 10
@@ -40,7 +41,7 @@ def list_nodes(
     states: Sequence[str] = (),
     limit: int | None = None,
     fresh: bool = False,
-) -> dict[str, Any]:
+) -> NodesListed:
     """List nodes in order of id, as the API's list.
 
     Args:
@@ -51,26 +52,37 @@ def list_nodes(
         limit: the most nodes; None for all pages.
         fresh: wait until the asked server knows all that was acknowledged before.
     """
-    query: dict[str, str | int | list[str]] = dict(FRESH) if fresh else {}
-    if selector:
-        query["selector"] = selector
-    if labels:
-        query["label"] = [f"{key}={value}" for key, value in labels.items()]
-    if states:
-        query["state"] = list(states)
-    return read_list(api, NODES, query, first=0, id_of=lambda node: int(node["id"]), limit=limit)
+
+    def read_page(after: int, size: int) -> NodesListed:
+        return api.nodes_index(
+            after=after,
+            limit=size,
+            consistency="linearizable" if fresh else None,
+            selector=selector,
+            label=[f"{key}={value}" for key, value in (labels or {}).items()],
+            state=states,
+        )
+
+    return read_list(
+        NODES, read_page, first=0, last_id=lambda page: page["items"][-1]["id"], limit=limit
+    )
 
 
 def cluster_time_ms(api: Api) -> float:
     """Return the cluster's time, which the times of nodes are of, in Unix milliseconds."""
-    clock = api.get("/api/v1/status").get("clock")
+    clock = api.overview_status().get("clock")
     # A server of an earlier release does not tell it.
     return time.time() * 1000 if clock is None else float(clock["time_ms"])
 
 
-def list_clients(api: Api) -> dict[str, Any]:
+def list_clients(api: Api) -> ClientsPage:
     """List all clients in order of id, as the API's list."""
-    return read_list(api, CLIENTS, {}, first=0, id_of=lambda client: int(client["id"]))
+    return read_list(
+        CLIENTS,
+        lambda after, size: api.nodes_clients(after=after, limit=size),
+        first=0,
+        last_id=lambda page: page["items"][-1]["id"],
+    )
 
 
 class Directory:
@@ -83,32 +95,31 @@ class Directory:
     def __init__(self, api: Api) -> None:
         self._api = api
 
-    def node(self, wanted: str) -> dict[str, Any]:
+    def node(self, wanted: str) -> Node:
         """Find the node with this id, or the only one with this name. Digits are an id."""
         if wanted.isascii() and wanted.isdigit():
-            return self._api.get(f"{NODES}/{wanted}")
+            return self._api.nodes_show(wanted)
         return _only(self._nodes, wanted, "node")
 
-    def client(self, wanted: str) -> dict[str, Any]:
+    def client(self, wanted: str) -> ClientView:
         """Find the client with this id, or the only one with this name."""
         return _only(self._clients, wanted, "client")
 
-    def identity(self, wanted: str) -> dict[str, Any]:
+    def identity(self, wanted: str) -> Node | ClientView:
         """Find the node or client with this id, or the only one with this name."""
-        return _only([*self._nodes, *self._clients], wanted, "node or client")
+        identities: list[Node | ClientView] = [*self._nodes, *self._clients]
+        return _only(identities, wanted, "node or client")
 
     @functools.cached_property
-    def _nodes(self) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = list_nodes(self._api)["items"]
-        return found
+    def _nodes(self) -> list[Node]:
+        return list_nodes(self._api)["items"]
 
     @functools.cached_property
-    def _clients(self) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = list_clients(self._api)["items"]
-        return found
+    def _clients(self) -> list[ClientView]:
+        return list_clients(self._api)["items"]
 
 
-def _only(items: Sequence[dict[str, Any]], wanted: str, kind: str) -> dict[str, Any]:
+def _only(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity:
     """Return the only item with this id or name."""
     found = [item for item in items if wanted in (str(item["id"]), item["name"])]
     if not found:
@@ -116,10 +127,7 @@ def _only(items: Sequence[dict[str, Any]], wanted: str, kind: str) -> dict[str, 
             f"there is no {kind} {wanted}", status=HTTPStatus.NOT_FOUND, code="node_not_found"
         )
     if len(found) > 1:
-        listed = [
-            f"{item['id']} ({item['state']})" if "state" in item else f"{item['id']} (client)"
-            for item in found[:_LISTED_MAX]
-        ]
+        listed = [f"{item['id']} ({item.get('state', 'client')})" for item in found[:_LISTED_MAX]]
         if len(found) > _LISTED_MAX:
             listed.append(f"and {len(found) - _LISTED_MAX} more")
         raise ApiError(

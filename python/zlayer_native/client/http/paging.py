@@ -1,57 +1,103 @@
-"""Reading of the API's lists, which come in pages."""
+"""Reads the API's paginated lists."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, cast
 
+from zlayer_native.client.generated import paths
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 
-_Id = TypeVar("_Id", int, str)
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobsListed, QueueView, ServicesListed
 
-#: Items of one page, as many as the API gives at once.
+_Id = TypeVar("_Id", int, str)
+_Item = TypeVar("_Item")
+_Page = TypeVar("_Page")
+
+#: Maximum number of items that the API returns in one page.
 PAGE_MAX = 1000
 
 
+class Page(TypedDict, Generic[_Item]):
+    """Any response that has a list of items."""
+
+    items: list[_Item]
+
+
 def read_list(
-    api: Api,
     path: str,
-    query: Mapping[str, str | int | list[str]],
+    read_page: Callable[[_Id, int], _Page],
     *,
     first: _Id,
-    id_of: Callable[[Any], _Id],
+    last_id: Callable[[_Page], _Id],
     limit: int | None = None,
-) -> dict[str, Any]:
-    """Read a list in order of id, as one answer of the API: all pages, or the first `limit` items.
+) -> _Page:
+    """Read a list in order of id, and merge its pages into one response.
 
     Args:
-        api: the API.
-        path: path of the list.
-        query: what to select.
-        first: what comes before every id.
-        id_of: returns the id of an item.
-        limit: the most items; None for all.
+        path: path of the list, for the error message.
+        read_page: requests a page, given the id to start after and the page size.
+        first: a value that sorts before every id.
+        last_id: returns the id of a page's last item.
+        limit: maximum number of items; None for all.
 
     Raises:
         ApiError: the pages do not advance.
     """
-    items: list[Any] = []
-    published: dict[str, Any] = {}
+    items: list[object] = []
+    published: dict[str, object] = {}  # Only the list of services has this field.
     after = first
     while True:
         size = PAGE_MAX if limit is None else min(PAGE_MAX, limit - len(items))
-        page = api.get(path, {"after": after, "limit": size, **query})
+        page: Any = read_page(after, size)
         items += page["items"]
-        published |= page.get("published", {})  # Of services, by name.
-        is_cut = page["items"] and page.get("more")  # It has reached its limit in bytes.
-        if (len(page["items"]) < size and not is_cut) or len(items) == limit:
-            return {**page, "items": items[:limit]} | (
-                {"published": published} if published else {}
-            )
-        last = id_of(page["items"][-1])
-        if last <= after:  # Pages that do not advance would go on for ever.
+        published |= page.get("published", {})
+        is_truncated = page["items"] and page.get("more")  # The page has reached its size in bytes.
+        if (len(page["items"]) < size and not is_truncated) or len(items) == limit:
+            merged = {**page, "items": items[:limit]}
+            if published:
+                merged["published"] = published
+            return cast("_Page", merged)
+        last = last_id(page)
+        if last <= after:
             raise ApiError(
                 f"the server keeps returning the same page of {path}", code="not_our_api"
             )
         after = last
+
+
+def list_services(api: Api, limit: int | None = None, all_projects: bool = False) -> ServicesListed:
+    """List all services, or the first `limit`, in order of name."""
+    return read_list(
+        paths.SERVICES,
+        lambda after, size: api.services_index(after=after, limit=size, all_projects=all_projects),
+        first="",
+        last_id=lambda page: page["items"][-1]["name"],
+        limit=limit,
+    )
+
+
+def list_jobs(api: Api, limit: int | None = None, all_projects: bool = False) -> JobsListed:
+    """List all jobs, or the first `limit`, in order of name."""
+    return read_list(
+        paths.JOBS,
+        lambda after, size: api.jobs_index(after=after, limit=size, all_projects=all_projects),
+        first="",
+        last_id=lambda page: page["items"][-1]["name"],
+        limit=limit,
+    )
+
+
+def read_queue(
+    api: Api, limit: int | None = None, *, owner: str = "", waiting: bool = False
+) -> QueueView:
+    """Read the whole queue, or its first `limit` entries, as one response."""
+    from zlayer_native.model.jobs.queue import joined, page_windows
+
+    pages: list[QueueView] = []
+    for window in page_windows(pages, limit):
+        offset, size = window["offset"], window["limit"]
+        pages.append(api.queue_queue(owner=owner, waiting=waiting, offset=offset, limit=size))
+    return cast("QueueView", joined(pages))

@@ -11,8 +11,9 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus, WebSocketException
 
 from zlayer_native.client.following.backend import is_passing
-from zlayer_native.client.http.client import Api, Query
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.client.request_parts import Query
 from zlayer_native.errors import ApiError, Unreachable, ZLayerError
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.threads import in_thread

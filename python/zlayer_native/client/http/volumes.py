@@ -5,17 +5,27 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.client.following.volumes import Tell, Write
-from zlayer_native.client.http.backend import HttpBackend, query_of
-from zlayer_native.client.http.paths import VOLUME_ADOPTION, VOLUME_CHECKS, VOLUMES, volume_path
-from zlayer_native.errors import ApiError, OutcomeUnknown, Unreachable
+from zlayer_native.client.generated.paths import volume_path
+from zlayer_native.client.http.backend import HttpBackend
+from zlayer_native.client.http.client import Api
+from zlayer_native.errors import ApiError, InvalidRequest, OutcomeUnknown, Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        VolumeAdopted,
+        VolumeAdoption,
+        VolumeCopied,
+        VolumeRemoved,
+        VolumesAdopted,
+        VolumesAnswer,
+        VolumeSummary,
+    )
     from zlayer_native.model.workload.workload import Workload
 
 #: The keys that decide where a service or job can run, and as which account.
@@ -29,25 +39,27 @@ class HttpVolumes:
     def __init__(self, backend: HttpBackend) -> None:
         self._backend = backend
 
-    async def listing(self, *, sizes: bool) -> Any:
-        return await self._backend.call(self._backend.api.get, VOLUMES, query_of({"sizes": sizes}))
+    async def listing(self, *, sizes: bool) -> VolumesAnswer:
+        return await self._backend.send(Api.volumes_index, sizes=sizes)
 
-    async def show(self, name: str) -> Any:
-        return await self._backend.call(self._backend.api.get, volume_path(name))
+    async def show(self, name: str) -> VolumeSummary:
+        return await self._backend.send(Api.volumes_show, name)
 
-    async def on_node(self, node_id: int) -> Any:
-        return (await self._backend.get(VOLUMES, node=node_id))["items"]
+    async def on_node(self, node_id: int) -> list[VolumeSummary]:
+        return (await self._backend.read(Api.volumes_index, node=node_id))["items"]
 
-    async def remove(self, name: str, *, force: bool, node: int | str | None) -> Any:
-        query = query_of({"force": force, "node": node})
-        return await self._backend.call(self._backend.api.delete, volume_path(name), query)
+    async def remove(self, name: str, *, force: bool, node: int | str | None) -> VolumeRemoved:
+        if node == "":  # Left out of the request, it would select the volume itself.
+            raise InvalidRequest("node: expected the id or name of a node", code="invalid")
+        node = None if node is None else str(node)
+        return await self._backend.send(Api.volumes_remove, name, force=force, node=node)
 
-    async def adopt(self, name: str, node: int | str | None) -> Any:
-        body = {} if node is None else {"node": str(node)}
-        return await self._backend.call(self._backend.api.post, f"{volume_path(name)}/adopt", body)
+    async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
+        body: VolumeAdoption = {} if node is None else {"node": str(node)}
+        return await self._backend.send(Api.volumes_adopt, name, body)
 
-    async def adopt_all(self) -> Any:
-        return await self._backend.call(self._backend.api.post, VOLUME_ADOPTION, {})
+    async def adopt_all(self) -> VolumesAdopted:
+        return await self._backend.send(Api.volumes_adopt_all)
 
     async def announce(self, users: Sequence[Workload]) -> None:
         declarations = [
@@ -55,10 +67,9 @@ class HttpVolumes:
             | {"kind": one.kind, "exec": ["true"]}
             for one in users
         ]
-        body = {"declarations": declarations}
-        await self._backend.call(self._backend.api.post, VOLUME_CHECKS, body)
+        await self._backend.send(Api.volumes_check, {"declarations": declarations})
 
-    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> Any:
+    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
         with self._backend.errors(), await self._open(name, "export", {"stop": stop}) as stream:
             return await _result(stream, tell, write)
 
@@ -70,7 +81,7 @@ class HttpVolumes:
         *,
         node: int | str | None,
         size: int | None,
-    ) -> Any:
+    ) -> VolumeCopied:
         import asyncio
 
         async def send(stream: Stream) -> None:
@@ -95,7 +106,7 @@ class HttpVolumes:
 
     async def move(
         self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
-    ) -> Any:
+    ) -> VolumeCopied:
         query = {"to": to, "project": project}
         with self._backend.errors(), await self._open(name, "move", query) as stream:
             return await _change(name, stream, tell)
@@ -110,13 +121,13 @@ class HttpVolumes:
             raise ApiError(why, code="older_server") from None
 
 
-async def _result(stream: Stream, tell: Tell, write: Write | None = None) -> Any:
+async def _result(stream: Stream, tell: Tell, write: Write | None = None) -> VolumeCopied:
     while "result" not in (frame := await stream.receive())[0]:
         await (write(frame[1]) if write and "fd" in frame[0] else tell(frame[0]))
-    return frame[0]["result"]
+    return cast("VolumeCopied", frame[0]["result"])
 
 
-async def _change(name: str, stream: Stream, tell: Tell) -> Any:
+async def _change(name: str, stream: Stream, tell: Tell) -> VolumeCopied:
     try:
         return await _result(stream, tell)
     except Unreachable as error:

@@ -9,9 +9,9 @@ import posixpath
 import stat
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from zlayer_native.client.following.backend import Backend, Document, code_of
+from zlayer_native.client.following.backend import Backend, code_of, run_of
 from zlayer_native.client.inside import results_in_artifacts
 from zlayer_native.errors import ApiError, ArtifactError, Refused, ZLayerError
 from zlayer_native.model.jobs import runs
@@ -21,6 +21,9 @@ from zlayer_native.system.archives.left_out import LeftOut, describe
 from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import all_of
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown
+
 #: Downloads at a time.
 _DOWNLOADS_MAX = 4
 
@@ -28,14 +31,14 @@ _DOWNLOADS_MAX = 4
 class Fetched(NamedTuple):
     """A job, the tasks whose outputs were written, and warnings about what is not there."""
 
-    job: Document
+    job: JobShown
     tasks: list[int]
     warnings: list[str]
 
     @property
     def lack_of_success(self) -> str:
         """Why the files may be partial; empty if their tasks have all succeeded."""
-        task, run = self.job["task"], self.job["run"]
+        task, run = self.job["task"], run_of(self.job)
         if (task or run)["state"] == "succeeded":
             return ""
         if not task:
@@ -53,9 +56,9 @@ def _more(paths: list[Path]) -> str:
 class _Remarks:
     """What a person would not expect of the outputs of a run."""
 
-    def __init__(self, job: Document, key: str) -> None:
+    def __init__(self, job: JobShown, key: Literal["checkpoint", "outputs"]) -> None:
         self._patterns: list[str] = job["spec"].get(key, [])
-        if job["run"]["version"] != job["version"]:  # That run may have had others.
+        if run_of(job)["version"] != job["version"]:  # That run may have had others.
             self._patterns = []
         self._unmatched, self._unwritten = {*self._patterns}, set[str]()
         self._kept: list[Path] = []
@@ -110,8 +113,9 @@ async def fetch(
         Refused: there are none, or they can't be written.
     """
     job = await backend.show("jobs", name, run=run, task=task, outputs=True, max_lanes=0)
-    key, field = ("checkpoint", "stored_checkpoints") if checkpoint else ("outputs", "stored")
-    stored = {int(index): one for index, one in job.get(field, {}).items()}
+    key: Literal["checkpoint", "outputs"] = "checkpoint" if checkpoint else "outputs"
+    by_index = job.get("stored_checkpoints", {}) if checkpoint else job.get("stored", {})
+    stored = {int(index): one for index, one in by_index.items()}
     wanted = sorted(index for index in stored if task in (None, index))
     which = name if task is None else f"task {task} of {name}"
     if checkpoint and not wanted:
@@ -121,7 +125,7 @@ async def fetch(
         why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
         if not job["spec"].get("outputs"):
             why = "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
-        if (job["run"] or {}).get("left", {}).get("files"):
+        if job["run"] and "left" in job["run"] and job["run"]["left"]["files"]:
             why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
         raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
     waiting, remarks = iter(wanted), _Remarks(job, key)
@@ -152,7 +156,7 @@ async def fetch(
     if len(wanted) == len(stored) and job["spec"].get("keep_results_for"):
         # A token that may only read can't say so. The run is then kept for longer.
         with contextlib.suppress(ZLayerError):
-            await backend.note_fetched(name, job["run"]["run"])
+            await backend.note_fetched(name, run_of(job)["run"])
     return Fetched(job, wanted, warnings)
 
 
@@ -164,9 +168,9 @@ def _advise(error: ZLayerError, advice: str) -> None:
         error.add_note(advice)
 
 
-def _stale_folders(job: Document, to: Path) -> list[Path]:
+def _stale_folders(job: JobShown, to: Path) -> list[Path]:
     """Return the folders that look like results of this run, although it has none for them."""
-    count = max(one["count"] for one in (job["run"], *job["runs"]))
+    count = max(one["count"] for one in (run_of(job), *job["runs"]))
     numbered = (one for one in to.glob("[0-9]*/") if one.name.isdecimal())
     return sorted(
         one for one in numbered if int(one.name) < count and one.name not in job["stored"]

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
-from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
+from zlayer_native.client.following.backend import (
+    Backend,
+    find_job,
+    find_service,
+    run_of,
+)
 from zlayer_native.errors import InvalidRequest, Refused, ServiceNotFound, ZLayerError
 from zlayer_native.model.scalars.labels import is_name
 from zlayer_native.model.streams.stream import Stream
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
 
 #: States in which a replica's program runs, the best first.
 _RUNNING = ("healthy", "starting", "unhealthy")
@@ -23,7 +32,7 @@ class Target(NamedTuple):
     replica: str
 
     @classmethod
-    def of(cls, name: str, view: Document) -> Target:
+    def of(cls, name: str, view: ReplicaView | LaneView) -> Target:
         """Make a target of the view of a replica or a lane."""
         label = f"{name}.{view.get('task', view['slot'])}"
         return cls(label, view["node_id"], f"{name}.{view['slot']}.{view['fence']}")
@@ -42,18 +51,18 @@ class EndedTask(NamedTuple):
 
     task: int
     #: Its job, with its run.
-    job: Document
+    job: JobShown
     #: For each node, newest first: one of the lanes that may have run it, and the fences of all.
     places: list[tuple[Target, list[int]]]
 
     @property
     def is_single(self) -> bool:
         """Whether it is the only task of its run, so that each lane stands for an attempt."""
-        return bool(self.job["run"]["count"] == 1)
+        return bool(run_of(self.job)["count"] == 1)
 
     def lacks(self, error: ZLayerError) -> Refused:
         """Return the error for a task of which no node has files; `error` is that of a worker."""
-        name, run, spec = self.job["name"], self.job["run"], self.job["spec"]
+        name, run, spec = self.job["name"], run_of(self.job), self.job["spec"]
         why = f"{name}.{self.task} is not running, and {error}"
         if spec.get("workdir") and not spec.get("image"):
             why = f"{name}.{self.task} has ended; its files are in {spec['workdir']} on its node"
@@ -71,14 +80,15 @@ async def find(backend: Backend, target: str, run: int | None = None) -> Target:
         Refused: that replica does not run.
     """
     for name, index in _readings(target):
-        if service := await _show(backend, "services", name):
+        if service := await find_service(backend, name):
             if run is not None:
                 raise InvalidRequest(f"{name} is a service, which has no runs", code="invalid")
             views = [one for one in service["replicas"] if index in (None, one["slot"])]
             return _running(target, name, views, "service")
         if job := await _running_job(backend, name, index, run):
-            views = [one for one in job["lanes"] if one["task"] is not None]
-            return _running(target, name, [v for v in views if index in (None, v["task"])], "job")
+            busy = [lane for lane in job["lanes"] if lane["task"] is not None]
+            lanes = [lane for lane in busy if index in (None, lane["task"])]
+            return _running(target, name, lanes, "job")
     why = f"there is no service or job {target}: see `zlayerd service ls` and `zlayerd job ls`"
     raise ServiceNotFound(why, code="service_not_found")
 
@@ -90,9 +100,9 @@ async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTas
         InvalidRequest: the job has several tasks, and none is named.
     """
     for name, index in _readings(target):
-        if await _show(backend, "services", name):
+        if await find_service(backend, name):
             return None
-        if not (job := await _show(backend, "jobs", name, max_lanes=0)):
+        if not (job := await find_job(backend, name, max_lanes=0)):
             continue
         for one in job["runs"]:
             if run not in (None, one["run"]):
@@ -101,7 +111,7 @@ async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTas
                 why = f"{name} is not running: name one of its tasks, such as {name}.0"
                 raise InvalidRequest(why, code="invalid")
             task = index or 0
-            shown = await _show(backend, "jobs", name, run=one["run"], task=task, max_lanes=10_000)
+            shown = await find_job(backend, name, run=one["run"], task=task, max_lanes=10_000)
             places: dict[int, tuple[Target, list[int]]] = {}
             for lane in sorted(shown["lanes"] if shown else (), key=lambda lane: -lane["fence"]):
                 first = Target.of(name, {**lane, "task": task})
@@ -123,29 +133,20 @@ def _readings(target: str) -> list[tuple[str, int | None]]:
 
 async def _running_job(
     backend: Backend, name: str, task: int | None, chosen: int | None
-) -> Document | None:
+) -> JobShown | None:
     """Return a job with its newest run in which the task has a lane, or else with its newest."""
     if chosen is not None:
-        return await _show(backend, "jobs", name, run=chosen, task=task, max_lanes=10_000)
-    if not (job := await _show(backend, "jobs", name, max_lanes=0)):
+        return await find_job(backend, name, run=chosen, task=task, max_lanes=10_000)
+    if not (job := await find_job(backend, name, max_lanes=0)):
         return None
     for run in [one["run"] for one in job["runs"] if one["running"] and (task or 0) < one["count"]]:
-        shown = await _show(backend, "jobs", name, run=run, task=task, max_lanes=10_000)
+        shown = await find_job(backend, name, run=run, task=task, max_lanes=10_000)
         if shown and any(task in (None, one["task"]) for one in shown["lanes"]):
             return shown
-    return await _show(backend, "jobs", name, task=task, max_lanes=10_000)
+    return await find_job(backend, name, task=task, max_lanes=10_000)
 
 
-async def _show(backend: Backend, kind: Kind, name: str, **query: int | None) -> Document | None:
-    try:
-        return await backend.show(kind, name, **query)
-    except ZLayerError as error:
-        if code_of(error) != f"{kind[:-1]}_not_found":
-            raise
-        return None
-
-
-def _running(target: str, name: str, views: list[Document], noun: str) -> Target:
+def _running(target: str, name: str, views: Sequence[ReplicaView | LaneView], noun: str) -> Target:
     if running := [one for state in _RUNNING for one in views if one["state"] == state]:
         return Target.of(name, running[0])
     state = f" ({views[0]['state']})" if views else ""

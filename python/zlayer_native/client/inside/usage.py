@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from typing import TypedDict
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, TypedDict, cast
 
-from zlayer_native.client.following.backend import Backend, Document, Kind, code_of
+from zlayer_native.client.following.backend import Backend, Shown, code_of
 from zlayer_native.errors import InvalidRequest, ServiceNotFound, ZLayerError
 from zlayer_native.model.scalars import units
 from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
 
 #: Most services and running jobs of one request, and most nodes.
 WORKLOADS_MAX, NODES_MAX = 500, 500
@@ -47,10 +51,8 @@ async def measure(
     """
     by_node: dict[int, dict[str, ReplicaUsage]] = {}
     for found in await _workloads(backend, names, all_projects):
-        for view in found.get("replicas") or found.get("lanes", ()):
-            if view["state"] is not None and view.get("task", 0) is not None:
-                row = _row(found, view)
-                by_node.setdefault(view["node_id"], {})[str(view["fence"])] = row
+        for view in _running(found):
+            by_node.setdefault(view["node_id"], {})[str(view["fence"])] = _row(found, view)
     _check_count(len(by_node), NODES_MAX, "nodes")
     room = asyncio.Semaphore(_ASKED_MAX)
 
@@ -73,32 +75,59 @@ async def measure(
     )
 
 
-async def _workloads(backend: Backend, names: Sequence[str], all_projects: bool) -> list[Document]:
-    wanted: list[tuple[Kind, str]] = []
-    busy: dict[Kind, str] = {"services": "running", "jobs": "active_runs"}
-    for kind, is_busy in busy.items():
-        wanted += [(kind, name) for name in dict.fromkeys(names)]
-        after = ""
-        while not names and (
-            page := await backend.listing(kind, after, _PAGE, all_projects=all_projects)
-        ):
-            wanted += [(kind, one["name"]) for one in page if one[is_busy]]
-            after = page[-1]["name"]
-    _check_count(len({name for _, name in wanted}), WORKLOADS_MAX, "services and jobs")
-    found = []
-    for kind, name in wanted:
-        try:
-            found.append(shown := await backend.show(kind, name))
-            others = [run["run"] for run in shown.get("runs", ())[1:] if run["running"]]
-            found += [await backend.show(kind, name, run=run) for run in others]
-        except ZLayerError as error:
-            if not code_of(error).endswith("_not_found"):
-                raise
-    if missing := set(names) - {one["name"] for one in found}:
+def _running(workload: Shown) -> Sequence[ReplicaView | LaneView]:
+    """Return the replicas of a service, or the lanes of a job that are running a task."""
+    if "lanes" not in workload:
+        return workload["replicas"]
+    lanes = cast("JobShown", workload)["lanes"]
+    return [lane for lane in lanes if lane["state"] is not None and lane["task"] is not None]
+
+
+async def _busy_names(backend: Backend, all_projects: bool) -> tuple[list[str], list[str]]:
+    """Return the names of the services that have replicas, and of the jobs with active runs."""
+    services: list[str] = []
+    after = ""
+    while page := await backend.listing("services", after, _PAGE, all_projects=all_projects):
+        services += [service["name"] for service in page if service["running"]]
+        after = page[-1]["name"]
+    jobs: list[str] = []
+    after = ""
+    while job_page := await backend.listing("jobs", after, _PAGE, all_projects=all_projects):
+        jobs += [job["name"] for job in job_page if job["active_runs"]]
+        after = job_page[-1]["name"]
+    return services, jobs
+
+
+async def _workloads(backend: Backend, names: Sequence[str], all_projects: bool) -> list[Shown]:
+    if names:
+        services = jobs = [*dict.fromkeys(names)]
+    else:
+        services, jobs = await _busy_names(backend, all_projects)
+    _check_count(len({*services, *jobs}), WORKLOADS_MAX, "services and jobs")
+    workloads: list[Shown] = []
+    for name in services:
+        with _unless_missing():
+            workloads.append(await backend.show("services", name))
+    for name in jobs:
+        with _unless_missing():
+            workloads.append(job := await backend.show("jobs", name))
+            older_runs = [run["run"] for run in job["runs"][1:] if run["running"]]
+            workloads += [await backend.show("jobs", name, run=run) for run in older_runs]
+    if missing := set(names) - {workload["name"] for workload in workloads}:
         raise ServiceNotFound(
             f"there is no service or job {min(missing)}", code="service_not_found"
         )
-    return found
+    return workloads
+
+
+@contextlib.contextmanager
+def _unless_missing() -> Iterator[None]:
+    """Ignore that a service or job, or its project, does not exist."""
+    try:
+        yield
+    except ZLayerError as error:
+        if not code_of(error).endswith("_not_found"):
+            raise
 
 
 def _check_count(count: int, most: int, what: str) -> None:
@@ -109,11 +138,12 @@ def _check_count(count: int, most: int, what: str) -> None:
         raise InvalidRequest(why, code="invalid")
 
 
-def _row(workload: Document, view: Document) -> ReplicaUsage:
+def _row(workload: Shown, view: ReplicaView | LaneView) -> ReplicaUsage:
     asked = workload["spec"]["resources"]
     cpu, memory = asked["cpu"], units.byte_count(asked["memory"])
     gpus = asked["devices"].get("gpu", 0)
-    if own := (workload.get("run") or {}).get("resources"):  # The spec may be a later one.
+    run = cast("JobShown", workload)["run"] if "run" in workload else None
+    if run and (own := run.get("resources")):  # The spec may be a later one.
         cpu, memory = own["cpu_millicores"] / 1000, own["memory_bytes"]
         gpus = own["devices"].get("gpu", 0) / 1000
     return {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration, seconds
@@ -18,6 +19,9 @@ from zlayer_native.client.library.service_output import OutputLine, read_applica
 from zlayer_native.errors import RolloutFailed, RolloutTimeout
 from zlayer_native.model.views.applications import ApplicationSummary, ApplicationView, Release
 from zlayer_native.system.process_bound import ProcessBound
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated import applications
 
 
 @public
@@ -84,7 +88,7 @@ class ClusterApps(ProcessBound):
         states = application_states(backend, backend.applications, own, timeout)
         ended = None
 
-        def has_ended(found: dict[str, object]) -> bool:
+        def has_ended(found: applications.ApplicationView) -> bool:
             nonlocal ended, release
             release = release or ApplicationSummary.of(found).release.number
             return (ended := ended_release(found, release)) is not None
@@ -126,7 +130,8 @@ class ClusterApps(ProcessBound):
             ArtifactError: one of its artifacts is gone.
         """
         backend, (own,) = self._backend.locate(name)
-        number: int = (await backend.applications.roll_back(own, to, force=force))["release"]
+        changed = await backend.applications.roll_back(own, to, force=force)
+        number = cast("int", changed["release"])  # It is None only after a removal.
         if wait:
             await self.wait(name, number, timeout)
         return number

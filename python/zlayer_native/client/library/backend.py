@@ -7,9 +7,20 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zlayer_native.client.apply.backend import ApplyBackend
-from zlayer_native.client.following.backend import Document
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ClusterHealth,
+        DrainPreview,
+        EventsAnswer,
+        NodesListed,
+        QueueView,
+        ReplicaUsage,
+        SecretsStored,
+        SecretStored,
+        SecretSummary,
+        UsageReport,
+    )
     from zlayer_native.client.library.events import EventsPart
 
 
@@ -35,38 +46,42 @@ class ClusterBackend(ApplyBackend, Protocol):
     async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
         """Return the id of the node with this id or unique name."""
 
-    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[SecretSummary]:
         """Return the secrets, without their values."""
 
-    async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
+    async def put_secret(
+        self, name: str, value: bytes | None, *, for_job: bool = False
+    ) -> SecretStored:
         """Store a secret, or with None remove it. One `for_job` serves only the caller's jobs."""
 
-    async def put_secrets(self, values: Mapping[str, bytes]) -> Any:
+    async def put_secrets(self, values: Mapping[str, bytes]) -> SecretsStored:
         """Store several secrets in one step."""
 
-    async def health(self) -> Mapping[str, Any]:
+    async def health(self) -> ClusterHealth:
         """Return the cluster's health."""
 
-    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
+    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> NodesListed:
         """Return a page of the nodes."""
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         """Set a node's `cordon`, `drain`, `labels` or `name`, or `choose` its machine."""
 
-    async def preview_drain(self, **query: Any) -> Any:
+    async def preview_drain(self, **query: Any) -> DrainPreview:
         """Return the replicas that a drain finds no other place for."""
 
-    async def events(self, after: int, limit: int) -> Document:
+    async def events(self, after: int, limit: int) -> EventsAnswer:
         """Return a page of the events, with all that were acknowledged."""
 
     def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
         """Yield the events above a revision as they happen."""
 
-    async def queue(self, **query: Any) -> Any:
+    async def queue(self, **query: Any) -> QueueView:
         """Return a page of the queue."""
 
-    async def accounting(self, since_ms: int) -> Any:
+    async def accounting(self, since_ms: int) -> UsageReport:
         """Return what projects and owners have reserved since then."""
 
-    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
+    async def usage(
+        self, names: Sequence[str], *, all_projects: bool = False
+    ) -> Sequence[ReplicaUsage]:
         """Return what the replicas of these services and jobs, or of all, use now."""

@@ -209,8 +209,8 @@ class Connection(ProcessBound):
         if follow:
             async with contextlib.aclosing(self._across(all_projects).event_news(after)) as parts:
                 async for part in parts:
-                    for item in part["items"]:
-                        yield Event(**known_fields(Event, item))
+                    for streamed in part["items"]:
+                        yield Event(**known_fields(Event, streamed))
 
     async def health(self, *, all_projects: bool = False) -> ClusterHealth:
         """Return the cluster's health, and what needs attention, as `zlayerd status` shows it.
@@ -484,7 +484,9 @@ class Connection(ProcessBound):
             raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
         since_ms = int(max(0, await self._backend.now() - since) * 1000)
         report = await self._across(all_projects).accounting(since_ms)
-        return [OwnerUsage(**known_fields(OwnerUsage, report | one)) for one in report["items"]]
+        return [
+            OwnerUsage(**known_fields(OwnerUsage, {**report, **one})) for one in report["items"]
+        ]
 
     async def top(self, *names: str, all_projects: bool = False) -> list[Usage]:
         """Return what replicas and tasks use now, as `zlayerd top` does.

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native._public import public
 from zlayer_native.client.following.waits import Late, first, job_states
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.service_output import OutputLine, read_task_lines
-from zlayer_native.client.library.workloads import applied, listed
+from zlayer_native.client.library.workloads import applied, list_all_jobs
 from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout, Refused
 from zlayer_native.model.jobs import runs, task_ranges
 from zlayer_native.model.jobs.declaration import Job
@@ -23,6 +23,9 @@ from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
 from zlayer_native.model.views.services import PlacementReason
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated import documents
 
 _log = get_logger("zlayer_native.cluster.jobs.access")
 
@@ -170,10 +173,14 @@ class ClusterJobs(ProcessBound):
         if isinstance(names, str) or owner == "" or (names is None and not (owner or ended)):
             why = "expected a list of names, a token's name as owner, or ended=True"
             raise InvalidRequest(why, code="invalid")
-        jobs = await listed(self._backend, "jobs", False) if names is None else []
+        jobs: list[documents.JobSummary] = (
+            await list_all_jobs(self._backend, False) if names is None else []
+        )
         for name in dict.fromkeys(names or ()):
             backend, (own,) = self._backend.locate(name)
-            jobs.append({**await backend.show("jobs", own, max_lanes=0), "name": name})
+            job = await backend.show("jobs", own, max_lanes=0)
+            job["name"] = name
+            jobs.append(job)
         changes, refusals = [], []
         for name, condition in removals(jobs, owner, ended).items():
             try:
@@ -192,7 +199,7 @@ class ClusterJobs(ProcessBound):
             all_projects: those of all projects that the caller may see. Outside `default`, their
                 names are then `PROJECT..NAME`.
         """
-        return [*map(JobSummary.of, await listed(self._backend, "jobs", all_projects))]
+        return [*map(JobSummary.of, await list_all_jobs(self._backend, all_projects))]
 
     async def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""

@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native._public import public
 from zlayer_native.client.admin.secrets import awaited_version, users_of
-from zlayer_native.client.apply.backend import find
+from zlayer_native.client.following.backend import find_service
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.services import wait_for_version
 from zlayer_native.errors import RolloutFailed
 from zlayer_native.system.process_bound import ProcessBound
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import SecretsStored, SecretStored
 
 
 @public
@@ -67,11 +70,14 @@ def _bytes_of(value: bytes | str) -> bytes:
 
 
 async def _wait(
-    backend: ClusterBackend, names: Sequence[str], done: Mapping[str, Any], timeout: float | None
+    backend: ClusterBackend,
+    names: Sequence[str],
+    done: SecretStored | SecretsStored,
+    timeout: float | None,
 ) -> None:
     """Wait for all users, also if this call has changed nothing: it may be a repeat."""
     for user in users_of(await backend.secrets(), names)[0]:
-        if found := await find(backend, "services", user):
+        if found := await find_service(backend, user):
             await wait_for_version(
                 backend, user, awaited_version(found, done["restarted"]), timeout
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native._public import public
 from zlayer_native.client.apply.diff import differences
@@ -15,7 +15,7 @@ from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.client.library.endpoints import Endpoint, follow_endpoints, read_endpoints
 from zlayer_native.client.library.service_output import OutputLine, read_lines
 from zlayer_native.client.library.service_watch import ServiceState, follow_services
-from zlayer_native.client.library.workloads import applied, listed
+from zlayer_native.client.library.workloads import applied, list_all_services
 from zlayer_native.errors import RolloutFailed, RolloutTimeout
 from zlayer_native.model.services import Service, rollout
 from zlayer_native.model.views.applied import Applied
@@ -28,6 +28,9 @@ from zlayer_native.model.views.services import (
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native.system.threads import in_thread
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ServiceShown
 
 
 @public
@@ -153,7 +156,7 @@ class ClusterServices(ProcessBound):
             all_projects: those of all projects that the caller may see. Outside `default`, their
                 names are then `PROJECT..NAME`.
         """
-        return [*map(ServiceSummary.of, await listed(self._backend, "services", all_projects))]
+        return [*map(ServiceSummary.of, await list_all_services(self._backend, all_projects))]
 
     async def get(self, name: str) -> ServiceView:
         """Return a service's declaration, versions and replicas, and what it is waiting for.
@@ -286,13 +289,13 @@ async def wait_for_version(
     timeout: float | None,
     *,
     is_applied: bool = False,
-) -> Mapping[str, Any]:
+) -> ServiceShown:
     """Wait as `ClusterServices.wait` does, and return the service's document.
 
     With `is_applied`, it also fails if the service is stopped or gets another version meanwhile.
     """
 
-    def is_over(found: Mapping[str, Any]) -> bool:
+    def is_over(found: ServiceShown) -> bool:
         if is_applied and version and (why := rollout.overruled(found, version, "apply")):
             raise RolloutFailed(why, phase=found["phase"])
         if failed := rollout.failure(found, version):

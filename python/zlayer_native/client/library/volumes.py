@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from zlayer_native._public import public
 from zlayer_native.client.following.volumes import logged, read_chunks, size_of
@@ -16,6 +16,9 @@ from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.model.views.replica import known_fields
 from zlayer_native.system.files.whole_file import whole_file
 from zlayer_native.system.process_bound import ProcessBound
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import FoundVolume, VolumeCopied, VolumeSummary
 
 
 @public
@@ -84,13 +87,13 @@ class VolumeAdoption:
     why: str
 
 
-def _volume(item: Mapping[str, Any]) -> Volume:
-    state = "missing" if item.get("is_missing") else item["state"]
-    users = tuple(item.get("users", ()))
+def _volume(item: VolumeSummary | FoundVolume) -> Volume:
+    state = "missing" if item["state"] != "found" and item.get("is_missing") else item["state"]
+    users = () if item["state"] == "found" else tuple(item.get("users", ()))
     return Volume(**known_fields(Volume, {"shared": False, **item, "state": state, "users": users}))
 
 
-def _copy(done: Mapping[str, Any]) -> VolumeCopy:
+def _copy(done: VolumeCopied) -> VolumeCopy:
     return VolumeCopy(tuple(done["names"]), done["node_id"], done["node"], done["bytes"])
 
 
@@ -118,7 +121,7 @@ class ClusterVolumes(ProcessBound):
         """
         backend = self._backend.everywhere() if all_projects else self._backend
         answer = await backend.volumes.listing(sizes=sizes)
-        return [*map(_volume, (*answer["items"], *answer.get("found", ())))]
+        return [*map(_volume, answer["items"]), *map(_volume, answer.get("found", ()))]
 
     async def get(self, name: str) -> Volume:
         """Return a volume, with its folder on its node and its size."""
@@ -201,10 +204,9 @@ class ClusterVolumes(ProcessBound):
     async def adopt_all(self) -> tuple[VolumeAdoption, ...]:
         """Adopt the found volumes of all projects, but for those that `adopt` has to name."""
         done = await self._backend.volumes.adopt_all()
-        return tuple(
-            VolumeAdoption(one["name"], one["project"], one.get("node"), one.get("why", ""))
-            for one in (*done["adopted"], *done["skipped"])
-        )
+        adopted = (VolumeAdoption(v["name"], v["project"], v["node"], "") for v in done["adopted"])
+        skipped = (VolumeAdoption(v["name"], v["project"], None, v["why"]) for v in done["skipped"])
+        return (*adopted, *skipped)
 
     async def remove(
         self, name: str, *, force: bool = False, node: int | str | None = None

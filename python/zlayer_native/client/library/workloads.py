@@ -3,34 +3,50 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from zlayer_native.client.apply import parts
 from zlayer_native.client.apply.applying import apply_one
 from zlayer_native.client.apply.pulling import pull_again
-from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.client.following.backend import Changed
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.model.workload.workload import W
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.threads import in_thread
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobSummary, ServiceSummary
     from zlayer_native.model.packing.packing import Packed
+
+_Summary = TypeVar("_Summary", bound="ServiceSummary | JobSummary")
 
 _PAGE = 500
 
 _log = get_logger("zlayer_native.cluster.services")
 
 
-async def listed(backend: ClusterBackend, kind: Kind, all_projects: bool) -> list[Document]:
-    """Return the services or jobs of one project, or of all."""
-    found: list[Document] = []
+async def list_all_services(backend: ClusterBackend, all_projects: bool) -> list[ServiceSummary]:
+    """Return the services of one project, or of all."""
+    return await _all_pages(
+        lambda after: backend.listing("services", after, _PAGE, all_projects=all_projects)
+    )
+
+
+async def list_all_jobs(backend: ClusterBackend, all_projects: bool) -> list[JobSummary]:
+    """Return the jobs of one project, or of all."""
+    return await _all_pages(
+        lambda after: backend.listing("jobs", after, _PAGE, all_projects=all_projects)
+    )
+
+
+async def _all_pages(read_page: Callable[[str], Awaitable[Sequence[_Summary]]]) -> list[_Summary]:
+    summaries: list[_Summary] = []
     while True:
-        after = found[-1]["name"] if found else ""
-        found += (page := await backend.listing(kind, after, _PAGE, all_projects=all_projects))
+        page = await read_page(summaries[-1]["name"] if summaries else "")
+        summaries += page
         if len(page) < _PAGE:
-            return found
+            return summaries
 
 
 async def applied(
@@ -43,7 +59,7 @@ async def applied(
     force: bool = False,
     only: str | None = None,
     pull: bool = False,
-) -> Document:
+) -> Changed:
     """Read a service or job, and apply it. Warnings about its files are logged."""
 
     def warn(name: str, packed: Packed) -> None:

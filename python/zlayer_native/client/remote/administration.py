@@ -12,10 +12,8 @@ from zlayer_native.client.admin.clocks import read_clocks
 from zlayer_native.client.admin.sign_in import dashboard_link
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lock import Duration, seconds
-from zlayer_native.client.http.backend import query_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.client.library.connection import Connection
 from zlayer_native.client.remote.api_tokens import ClusterApiTokens
 from zlayer_native.client.remote.backend import RemoteBackend
@@ -80,7 +78,7 @@ class Administration(Connection):
         """
         # By id too: a client is removed at the same path.
         found = await self._remote.find_node(str(node_id))
-        await self._ask(Api.delete, f"{NODES}/{found}", query_of({"force": force}))
+        await self._ask(Api.nodes_remove, found, force=force)
 
     async def prune_nodes(
         self, older_than: Duration, selector: str = "", *, dry_run: bool = False
@@ -110,17 +108,19 @@ class Administration(Connection):
         for node in found.removable:
             with contextlib.suppress(NodeNotFound):
                 if not await self._ask(pruning.state_if_changed, node):
-                    await self._ask(Api.delete, f"{NODES}/{int(node['id'])}")
+                    await self._ask(Api.nodes_remove, node["id"])
                     removed.append(Node.of(node))
         return removed
 
     async def grant(self, node_id: int | str, *grants: str) -> None:
         """Give a worker or a client further permissions, such as `lock:jobs/`."""
-        await self._remote.change_node(await self._id_of(node_id, True), "grants", add=grants)
+        identity = await self._id_of(node_id, True)
+        await self._remote.send(Api.nodes_grant, int(identity), {"add": [*grants]})
 
     async def ungrant(self, node_id: int | str, *grants: str) -> None:
         """Take permissions from a worker or a client, and end the access that they allowed."""
-        await self._remote.change_node(await self._id_of(node_id, True), "grants", remove=grants)
+        identity = await self._id_of(node_id, True)
+        await self._remote.send(Api.nodes_grant, int(identity), {"remove": [*grants]})
 
     async def clock(self) -> Sequence[ServerClock]:
         """Return each server's wall clock, and its offset from the cluster's time."""
@@ -128,7 +128,7 @@ class Administration(Connection):
 
     async def set_log_level(self, level: str) -> None:
         """Change the log level of the server that answers, such as to `info,zlayer_raft=debug`."""
-        await self._ask(Api.put, "/api/v1/log-level", {"level": level})
+        await self._ask(Api.log_level_put, {"level": level})
 
     async def ui_link(self, *, read_only: bool = False, ttl: Duration = "12h") -> str:
         """Return a link that signs a browser in to the dashboard, once and within five minutes.
@@ -137,5 +137,5 @@ class Administration(Connection):
             read_only: without the right to change anything.
             ttl: how long the browser stays signed in; at most 30 days.
         """
-        api, secs = self._remote.api, whole_seconds(ttl, "ttl")
-        return str((await self._remote.call(dashboard_link, api, secs, read_only=read_only))["url"])
+        ttl_secs = whole_seconds(ttl, "ttl")
+        return (await self._remote.send(dashboard_link, ttl_secs, read_only=read_only))["url"]

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import API_TOKENS, api_token_path
-from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.client.remote.group import Group, as_list, made_of, whole_seconds
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.scalars.projects import shown
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated import documents
 
 
 @public
@@ -89,7 +91,9 @@ class ClusterApiTokens(Group):
         """
         if scope == "none" and not allow:
             raise InvalidRequest("a token needs a `scope` or `allow`", code="invalid")
-        wanted = {"name": name, "scope": scope, "grants": allow, **_ttl(ttl)}
+        wanted: documents.NewApiToken = {"name": name, "scope": scope, "grants": as_list(allow)}
+        if ttl is not None:
+            wanted["ttl_secs"] = whole_seconds(ttl, "ttl")
         # An empty name is refused: it must not stand for the whole cluster.
         if (
             limit := (self._backend.api.project or None) if project is None else project
@@ -97,11 +101,11 @@ class ClusterApiTokens(Group):
             wanted["project"] = limit
         if user is not None:
             wanted["user"] = user
-        return made_of(NewApiToken, await self._ask(Api.post, API_TOKENS, wanted))
+        return made_of(NewApiToken, await self._ask(Api.api_tokens_create, wanted))
 
     async def list(self) -> Sequence[ApiToken]:
         """Return the tokens of all projects, and the servers' own admin secrets."""
-        return [made_of(ApiToken, one) for one in (await self._ask(Api.get, API_TOKENS))["items"]]
+        return [made_of(ApiToken, one) for one in (await self._ask(Api.api_tokens_index))["items"]]
 
     async def rotate(
         self, name: str, *, keep: Duration = 0, ttl: Duration | None = None
@@ -111,8 +115,10 @@ class ClusterApiTokens(Group):
         Raises:
             TokenNotFound: there is no such token.
         """
-        wanted = {"keep_secs": whole_seconds(keep, "keep"), **_ttl(ttl)}
-        made = await self._ask(Api.post, f"{api_token_path(name)}/rotate", wanted)
+        wanted: documents.Rotation = {"keep_secs": whole_seconds(keep, "keep")}
+        if ttl is not None:
+            wanted["ttl_secs"] = whole_seconds(ttl, "ttl")
+        made = await self._ask(Api.api_tokens_rotate, name, wanted)
         return made_of(NewApiToken, made)
 
     async def revoke(self, name: str) -> Sequence[str]:
@@ -121,9 +127,5 @@ class ClusterApiTokens(Group):
         Raises:
             TokenNotFound: there is no such token.
         """
-        work = (await self._ask(Api.delete, api_token_path(name))).get("work") or {"items": ()}
-        return [shown(one["name"], "") for one in work["items"]]
-
-
-def _ttl(ttl: Duration | None) -> dict[str, int]:
-    return {} if ttl is None else {"ttl_secs": whole_seconds(ttl, "ttl")}
+        work = (await self._ask(Api.api_tokens_revoke, name)).get("work")
+        return [shown(one["name"], "") for one in work["items"]] if work else []

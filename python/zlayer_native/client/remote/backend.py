@@ -11,24 +11,17 @@ import os
 import threading
 import weakref
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from zlayer_native import errors
 from zlayer_native.client.admin.secrets import put_together
-from zlayer_native.client.following.backend import Document, Kind
+from zlayer_native.client.following.backend import Changed, Kind
+from zlayer_native.client.generated.paths import EVENTS
 from zlayer_native.client.http import artifacts, compat
 from zlayer_native.client.http.applications import HttpApplications
-from zlayer_native.client.http.backend import HttpBackend, query_of
+from zlayer_native.client.http.backend import HttpBackend
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.event_stream import EVENTS
 from zlayer_native.client.http.node_lookup import Directory
-from zlayer_native.client.http.paths import (
-    DRAIN_PREVIEW,
-    NODES,
-    SECRETS,
-    secret_path,
-    workload_path,
-)
 from zlayer_native.client.http.volumes import HttpVolumes
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.model.scalars.projects import typed
@@ -36,12 +29,47 @@ from zlayer_native.model.text.suggestion import with_project
 from zlayer_native.system.process_bound import check_process
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ClusterHealth,
+        DrainPreview,
+        EventsAnswer,
+        NewSecret,
+        NodesListed,
+        PlannedDrain,
+        QueueView,
+        ReplicaUsage,
+        SecretsStored,
+        SecretSummary,
+        UsageReport,
+    )
     from zlayer_native.client.http.socket import Socket
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
 
-_FRESH = {"consistency": "linearizable"}
+#: The method for each verb of `change` but `remove`, and whether it takes a body.
+_CHANGES: dict[tuple[Kind, str], tuple[Callable[..., Any], bool]] = {
+    ("services", "scale"): (Api.services_scale, True),
+    ("services", "restart"): (Api.services_restart, False),
+    ("services", "stop"): (Api.services_stop, False),
+    ("services", "start"): (Api.services_start, False),
+    ("services", "pause"): (Api.services_pause, False),
+    ("services", "resume"): (Api.services_resume, False),
+    ("services", "rollback"): (Api.services_roll_back, True),
+    ("services", "rebalance"): (Api.services_rebalance, True),
+    ("jobs", "trigger"): (Api.jobs_trigger, False),
+    ("jobs", "cancel"): (Api.jobs_cancel, True),
+    ("jobs", "requeue"): (Api.jobs_requeue, True),
+    ("jobs", "retry"): (Api.jobs_retry, True),
+}
+#: The method for each subject of `change_node`.
+_NODE_CHANGES: dict[str, Callable[..., object]] = {
+    "cordon": Api.nodes_cordon,
+    "drain": Api.nodes_drain,
+    "labels": Api.nodes_label,
+    "name": Api.nodes_rename,
+    "choose": Api.nodes_choose_machine,
+}
 #: The errors of the codes that are no refusals.
 _ERRORS: dict[str, type[errors.ZLayerError]] = {
     "no_leader": errors.NoLeader,
@@ -191,40 +219,44 @@ class RemoteBackend(HttpBackend):
         *,
         force: bool = False,
         only: str | None = None,
-    ) -> Any:
-        # What is not set is left to the server, which may be of another version.
-        body = declared.model_dump(mode="json", exclude_unset=True)
-        query = query_of(
-            {
-                "dry_run": dry_run,
-                "if_revision": if_revision,
-                "force": force and declared.noun == "job",
-                "only": only,
-                **(note or {}),
-            }
-        )
-        path = workload_path(f"{declared.noun}s", declared.name)
+    ) -> Changed:
+        # Unset keys are left to the server, which may be of another version.
+        body: Any = declared.model_dump(mode="json", exclude_unset=True)
+        api, name = self.api, declared.name
 
-        def put() -> Any:
+        def put(note: VersionNote) -> Changed:
+            if declared.noun == "job":
+                return api.jobs_apply(
+                    name,
+                    body,
+                    dry_run=dry_run,
+                    if_revision=if_revision,
+                    force=force,
+                    only=only,
+                    **note,
+                )
+            return api.services_apply(name, body, dry_run=dry_run, if_revision=if_revision, **note)
+
+        def put_compatibly() -> Changed:
             try:
-                return self.api.put(path, body, query)
+                return put(note or {})
             except errors.ApiError as error:
                 if not compat.lacks_source(error):
                     raise
-            return self.api.put(path, body, {k: one for k, one in query.items() if k != "source"})
+            return put({**(note or {}), "source": ""})
 
-        return await self.call(put)
+        return await self.call(put_compatibly)
 
     async def change(self, kind: Kind, name: str, verb: str, **body: Any) -> Any:
-        with self.errors():
-            query = query_of({key: body.pop(key, False) for key in ("force", "dry_run")})
-            if verb == "remove":
-                query = {**query, **query_of(body)}
-                return await self.call(self.api.delete, workload_path(kind, name), query)
-            given = {key: value for key, value in body.items() if value is not None}
-            return await self.call(
-                self.api.post, f"{workload_path(kind, name)}/{verb}", given, query
-            )
+        if verb == "remove":
+            remove: Callable[..., Any] = Api.jobs_remove if kind == "jobs" else Api.services_remove
+            return await self.send(remove, name, **body)
+        query = {key: body.pop(key) for key in ("force", "dry_run") if key in body}
+        operation, takes_body = _CHANGES[kind, verb]
+        if not takes_body:
+            return await self.send(operation, name)
+        fields = {key: value for key, value in body.items() if value is not None}
+        return await self.send(operation, name, fields, **query)
 
     async def admit(self, contents: Contents) -> None:
         await self.call(artifacts.admit, self.api, contents)
@@ -234,53 +266,65 @@ class RemoteBackend(HttpBackend):
     ) -> bool:
         return await self.call(artifacts.upload, self.api, packed, on_progress)
 
-    async def queue(self, **query: Any) -> Any:
-        return await self.get("/api/v1/queue", **query)
+    async def queue(self, **query: Any) -> QueueView:
+        return await self.read(Api.queue_queue, **query)
 
-    async def accounting(self, since_ms: int) -> Any:
-        return await self.get("/api/v1/accounting", since_ms=since_ms)
+    async def accounting(self, since_ms: int) -> UsageReport:
+        return await self.read(Api.queue_accounting, since_ms=since_ms)
 
-    async def usage(self, names: Sequence[str], *, all_projects: bool = False) -> Sequence[Any]:
-        return await self.items("/api/v1/usage", all_projects, name=[*names])
+    async def usage(
+        self, names: Sequence[str], *, all_projects: bool = False
+    ) -> Sequence[ReplicaUsage]:
+        backend = self.across(all_projects)
+        return (await backend.read(Api.usage_index, all_projects=all_projects, name=names))["items"]
 
-    async def secrets(self, *, all_projects: bool = False) -> Sequence[Any]:
-        return await self.items(SECRETS, all_projects)
+    async def secrets(self, *, all_projects: bool = False) -> Sequence[SecretSummary]:
+        backend = self.across(all_projects)
+        return (await backend.read(Api.secrets_index, all_projects=all_projects))["items"]
 
     async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
         if not is_name(name):  # It may not fit into a path.
             raise errors.InvalidRequest(f"name: expected {NAME_EXPECTED}", code="invalid")
         if value is None:
-            return await self.call(self.api.delete, secret_path(name))
-        body = {"value": base64.b64encode(value).decode(), **({"for_job": True} if for_job else {})}
-        return await self.call(self.api.put, secret_path(name), body)
+            return await self.send(Api.secrets_remove, name)
+        body: NewSecret = {"value": base64.b64encode(value).decode()}
+        if for_job:
+            body["for_job"] = True
+        return await self.send(Api.secrets_put, name, body)
 
-    async def put_secrets(self, values: Mapping[str, bytes]) -> Any:
+    async def put_secrets(self, values: Mapping[str, bytes]) -> SecretsStored:
         return await self.call(put_together, self.api, values)
 
-    async def health(self) -> Mapping[str, Any]:
-        return await self.get("/api/v1/cluster/health")
+    async def health(self) -> ClusterHealth:
+        return await self.read(Api.overview_cluster_health)
 
-    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Document:
-        fresh = {} if stale or after else _FRESH
-        return await self.everywhere().get(
-            NODES, selector=selector, after=after, limit=limit, **fresh
+    async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> NodesListed:
+        return await self.everywhere().read(
+            Api.nodes_index,
+            selector=selector,
+            after=after,
+            limit=limit,
+            consistency=None if stale or after else "linearizable",
         )
 
     async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
         directory = Directory(self.api.everywhere())
-        found = await self.call(directory.identity if or_client else directory.node, wanted)
-        return int(found["id"])
+        if or_client:
+            return (await self.call(directory.identity, wanted))["id"]
+        return (await self.call(directory.node, wanted))["id"]
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
-        # A second choice of the refused machine would undo the first.
-        send = self.api.post if what == "choose" else self.api.put
-        await self.call(send, f"{NODES}/{int(node_id)}/{what}", body)
+        await self.send(_NODE_CHANGES[what], int(node_id), body)
 
-    async def preview_drain(self, **query: Any) -> Any:
-        return await self.call(self.api.everywhere().post, DRAIN_PREVIEW, query)
+    async def preview_drain(self, **query: Any) -> DrainPreview:
+        return await self.call(
+            self.api.everywhere().nodes_preview_drain, cast("PlannedDrain", query)
+        )
 
-    async def events(self, after: int, limit: int) -> Document:
-        return await self.get(EVENTS, after=after, limit=limit, **_FRESH)
+    async def events(self, after: int, limit: int) -> EventsAnswer:
+        return await self.read(
+            Api.events_index, after=after, limit=limit, consistency="linearizable"
+        )
 
     async def event_news(self, after: int) -> AsyncGenerator[Any]:
         position = {"after": after}

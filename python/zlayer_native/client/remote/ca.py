@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.following.waits import Late, first, polled
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.node_lookup import FRESH
 from zlayer_native.client.remote.group import Group, made_of, whole_seconds
 from zlayer_native.errors import ApiError, Refused
 
-_CA = "/api/v1/cluster/ca"
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import CaAnswer, Spread
+
 #: Seconds between two reads of a rotation. The servers check it as often.
 _POLL_SECS = 1.0
 
@@ -73,12 +74,12 @@ class ClusterCa(Group):
     async def status(self) -> CaStatus:
         """Return the trusted CAs, and what a rotation is waiting for."""
         # To a server that lags, a rotation that has just begun looks like one that has ended.
-        return _status(await self._ask(Api.get, _CA, FRESH))
+        return _status(await self._ask(Api.ca_show, consistency="linearizable"))
 
     async def rotate(self, *, spread: Duration = "10m") -> CaStatus:
         """Start replacing the CA. In each stage, workers renew at a random time within `spread`."""
-        wanted = {"spread_secs": whole_seconds(spread, "spread")}
-        return _status(await self._ask(Api.post, f"{_CA}/rotate", wanted))
+        wanted: Spread = {"spread_secs": whole_seconds(spread, "spread")}
+        return _status(await self._ask(Api.ca_rotate, wanted))
 
     async def wait(self, timeout: float | None = None) -> CaStatus:
         """Wait until no rotation is under way. If one was cancelled, `signing` is the old CA.
@@ -101,17 +102,19 @@ class ClusterCa(Group):
         Raises:
             Refused: no rotation is under way.
         """
-        if (stage := (await self.status()).stage) is None:
+        if (
+            rotation := (await self._ask(Api.ca_show, consistency="linearizable"))["rotation"]
+        ) is None:
             raise Refused("no rotation of the CA is under way", code="no_rotation")
-        return _status(await self._ask(Api.post, f"{_CA}/advance", {"stage": stage}))
+        return _status(await self._ask(Api.ca_advance, {"stage": rotation["stage"]}))
 
     async def cancel(self) -> CaStatus:
         """Cancel a rotation. That is possible only until the new CA has signed a certificate."""
-        return _status(await self._ask(Api.delete, f"{_CA}/rotation"))
+        return _status(await self._ask(Api.ca_cancel))
 
     async def certificates(self, limit: int = 20) -> Sequence[Certificate]:
         """Return those of the CA and the servers, and the `limit` others that expire first."""
-        page = await self._ask(Api.get, "/api/v1/cluster/certificates", {"limit": limit})
+        page = await self._ask(Api.certificates_index, limit=limit)
         return [made_of(Certificate, one) for one in page["items"]]
 
 
@@ -119,7 +122,7 @@ async def _pause(_: object) -> None:
     await asyncio.sleep(_POLL_SECS)
 
 
-def _status(answer: Mapping[str, Any]) -> CaStatus:
+def _status(answer: CaAnswer) -> CaStatus:
     trusted = tuple(one["fingerprint"] for one in answer["certificates"])
     signing = next(one["fingerprint"] for one in answer["certificates"] if one["signs"])
     if (rotation := answer["rotation"]) is None:

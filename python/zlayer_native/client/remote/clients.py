@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from zlayer_native._public import public
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import Directory, list_clients
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.client.remote.group import Group, made_of
 
 
@@ -47,4 +46,4 @@ class ClusterClients(Group):
             NodeNotFound: there is no such client.
         """
         found = await self._ask(lambda api: Directory(api).client(str(client)))
-        await self._ask(Api.delete, f"{NODES}/{int(found['id'])}")
+        await self._ask(Api.nodes_remove, found["id"])

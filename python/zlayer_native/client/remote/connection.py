@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from zlayer_native._public import public
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.http.target import checked_secret
 from zlayer_native.client.remote.administration import Administration
@@ -38,7 +39,7 @@ class RemoteConnection(Administration):
 
     async def __aenter__(self) -> Self:
         try:
-            await self._remote.get("/api/v1/whoami")
+            await self._remote.read(Api.sign_in_whoami)
         except BaseException:
             await self.close()
             raise

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, fields
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.http.client import Api
@@ -26,10 +26,15 @@ class Group(ProcessBound):
         return self._backend.state
 
     async def _ask(
-        self, request: Callable[Concatenate[Api, _P], _T], *given: _P.args, **named: _P.kwargs
+        self, request: Callable[Concatenate[Api, _P], _T], /, *given: _P.args, **named: _P.kwargs
     ) -> _T:
         """Make requests that name no project."""
         return await self._backend.call(request, self._backend.api.everywhere(), *given, **named)
+
+
+def as_list(items: Sequence[str]) -> list[str]:
+    """Return a sequence for a request's body. A string stays whole, so the server rejects it."""
+    return cast("list[str]", items) if isinstance(items, str) else list(items)
 
 
 def made_of(cls: type[_T], document: Mapping[str, Any]) -> _T:

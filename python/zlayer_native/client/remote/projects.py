@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypedDict, Unpack
+from typing import TYPE_CHECKING, TypedDict, Unpack, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import PROJECTS, project_path
 from zlayer_native.client.remote.group import Group, made_of
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated import documents
 
 
 class ProjectSettings(TypedDict, total=False):
@@ -90,7 +92,8 @@ class ClusterProjects(Group):
         Raises:
             InvalidRequest: the name or a setting can't be used.
         """
-        return made_of(Project, await self._ask(Api.post, PROJECTS, {"name": name, **settings}))
+        body = cast("documents.NewProject", {"name": name, **settings})
+        return made_of(Project, await self._ask(Api.projects_create, body))
 
     async def update(self, name: str, **settings: Unpack[ProjectSettings]) -> Project:
         """Change some settings. None removes a setting, or one limit of the quota.
@@ -98,15 +101,16 @@ class ClusterProjects(Group):
         Nothing that runs is stopped: it keeps its account, paths and nodes until it is applied
         again.
         """
-        return made_of(Project, await self._ask(Api.put, project_path(name), settings))
+        body = cast("documents.ProjectSettings", settings)
+        return made_of(Project, await self._ask(Api.projects_update, name, body))
 
     async def list(self) -> Sequence[Project]:
         """Return the projects. A project's token sees only its own."""
-        return [made_of(Project, one) for one in (await self._ask(Api.get, PROJECTS))["items"]]
+        return [made_of(Project, one) for one in (await self._ask(Api.projects_index))["items"]]
 
     async def get(self, name: str) -> Project:
         """Return a project's settings, and what is in it."""
-        return made_of(Project, await self._ask(Api.get, project_path(name)))
+        return made_of(Project, await self._ask(Api.projects_show, name))
 
     async def remove(self, name: str) -> None:
         """Remove a project; the values below `NAME/` are kept.
@@ -114,4 +118,4 @@ class ClusterProjects(Group):
         Raises:
             ProjectInUse: it is not empty.
         """
-        await self._ask(Api.delete, project_path(name))
+        await self._ask(Api.projects_remove, name)

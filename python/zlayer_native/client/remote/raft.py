@@ -6,20 +6,20 @@ import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native._public import public
 from zlayer_native.client.admin import backups
-from zlayer_native.client.http.backend import query_of
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import VOLUMES
 from zlayer_native.client.remote.group import Group, made_of
 from zlayer_native.model import backup_frame
 from zlayer_native.model.views.health import Verdict
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.threads import in_thread
 
-_RAFT = "/api/v1/raft"
+if TYPE_CHECKING:
+    from zlayer_native.client.generated import documents
+    from zlayer_native.client.generated.documents import Member, NewServer, Successor
 
 
 @public
@@ -92,7 +92,7 @@ class ClusterRaft(Group):
 
     async def peers(self) -> Sequence[ServerInfo]:
         """Return the servers, as the leader reports them."""
-        seen = await self._ask(Api.get, f"{_RAFT}/peers")
+        seen = await self._ask(Api.servers_index)
         return [_server(one, seen.get("leader")) for one in seen["items"]]
 
     async def add(
@@ -102,8 +102,13 @@ class ClusterRaft(Group):
 
         A `learner` gets the log, but does not vote.
         """
-        body = {"id": server_id, "raft_addr": raft_addr, "api_addr": api_addr, "learner": learner}
-        await self._ask(Api.post, f"{_RAFT}/peers", body)
+        body: NewServer = {
+            "id": server_id,
+            "raft_addr": raft_addr,
+            "api_addr": api_addr,
+            "learner": learner,
+        }
+        await self._ask(Api.servers_add, body)
 
     async def remove(
         self, server_id: int, *, even_without_quorum: bool = False, abandon_volumes: bool = False
@@ -115,25 +120,29 @@ class ClusterRaft(Group):
             even_without_quorum: also if too few reachable servers remain for a quorum.
             abandon_volumes: also if its node has named volumes, whose slots then wait.
         """
-        query = {"even_without_quorum": even_without_quorum, "abandon_volumes": abandon_volumes}
-        await self._ask(Api.delete, f"{_RAFT}/peers/{int(server_id)}", query_of(query))
+        await self._ask(
+            Api.servers_remove,
+            int(server_id),
+            even_without_quorum=even_without_quorum,
+            abandon_volumes=abandon_volumes,
+        )
 
     async def transfer_leadership(self, to: int | None = None) -> int:
         """Make another server the leader, by default the most up-to-date voter; return its id."""
-        answer = await self._ask(Api.post, f"{_RAFT}/leader", {} if to is None else {"to": to})
-        return int(answer["leader"])
+        successor: Successor = {} if to is None else {"to": to}
+        return (await self._ask(Api.servers_transfer, successor))["leader"]
 
     async def feature_level(self) -> FeatureLevel:
         """Return the active feature level, and the levels that each server supports."""
-        return _level(await self._ask(Api.get, f"{_RAFT}/feature-level"))
+        return _level(await self._ask(Api.servers_feature_level))
 
     async def hold_feature_level(self) -> FeatureLevel:
         """Keep the feature level from rising, so that an upgrade can be rolled back."""
-        return _level(await self._ask(Api.put, f"{_RAFT}/feature-level", {"held": True}))
+        return _level(await self._ask(Api.servers_hold_feature_level, {"held": True}))
 
     async def release_feature_level(self) -> FeatureLevel:
         """Let the feature level rise to the highest that all servers support."""
-        return _level(await self._ask(Api.put, f"{_RAFT}/feature-level", {"held": False}))
+        return _level(await self._ask(Api.servers_hold_feature_level, {"held": False}))
 
     async def save_snapshot(
         self, path: str | os.PathLike[str], *, artifacts: str | os.PathLike[str] | None = None
@@ -152,7 +161,7 @@ class ClusterRaft(Group):
         """
         file, folder = Path(path), None if artifacts is None else Path(artifacts)
         backups.check_new(file)
-        listed = (await self._ask(Api.get, VOLUMES))["items"]
+        listed = (await self._ask(Api.volumes_index))["items"]
         volumes = tuple(f"{one['project']}/{one['name']}" for one in listed)
         notes: list[str] = []
         size = await self._ask(backups.download, file, folder, notes.append)
@@ -165,11 +174,11 @@ class ClusterRaft(Group):
         return Backup(file, size, volumes, tuple(dict.fromkeys([*notes, *lacks])))
 
 
-def _server(item: Mapping[str, Any], leader: int | None) -> ServerInfo:
+def _server(item: Member, leader: int | None) -> ServerInfo:
     role = "leader" if item["id"] == leader else item["role"]
     return made_of(ServerInfo, {**item, "role": role, "verdict": Verdict.of(item)})
 
 
-def _level(found: Mapping[str, Any]) -> FeatureLevel:
+def _level(found: documents.FeatureLevel) -> FeatureLevel:
     supported = {one["id"]: range(one["min"], one["max"] + 1) for one in found["servers"]}
     return FeatureLevel(found["level"], found["held"], supported)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from zlayer_native._public import public
-from zlayer_native.client.http.paths import ROUTES
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.remote.group import Group, made_of
 
 
@@ -48,4 +48,6 @@ class ClusterRoutes(Group):
         Args:
             all_projects: those of all projects that the caller may see.
         """
-        return [made_of(RouteInfo, one) for one in await self._backend.items(ROUTES, all_projects)]
+        backend = self._backend.across(all_projects)
+        page = await backend.read(Api.traefik_index, all_projects=all_projects)
+        return [made_of(RouteInfo, route) for route in page["items"]]

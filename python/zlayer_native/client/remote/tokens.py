@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Literal
 
 from zlayer_native._public import public
-from zlayer_native.client.admin.join_tokens import TOKENS, find_token, list_admitted, list_tokens
+from zlayer_native.client.admin.join_tokens import find_token, list_admitted, list_tokens
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.client.remote.group import Group, as_list, made_of, whole_seconds
 from zlayer_native.errors import InvalidRequest
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import NewToken, Token
 
 
 @public
@@ -99,10 +102,20 @@ class ClusterTokens(Group):
         """
         if role == "client" and not allow:
             raise InvalidRequest("allow: a client without a grant can do nothing", code="invalid")
-        wanted: dict[str, Any] = {"role": role, "uses": uses, "name": name}
-        wanted |= {"labels": dict(labels or {}), "labels_allowed": allow_labels}
-        wanted |= {"ttl_secs": secs} if (secs := whole_seconds(ttl, "ttl")) else {"longest": True}
-        made = await self._ask(Api.post, TOKENS, wanted | ({"grants": allow} if allow else {}))
+        wanted: NewToken = {
+            "role": role,
+            "uses": uses,
+            "name": name,
+            "labels": dict(labels or {}),
+            "labels_allowed": as_list(allow_labels),
+        }
+        if ttl_secs := whole_seconds(ttl, "ttl"):
+            wanted["ttl_secs"] = ttl_secs
+        else:
+            wanted["longest"] = True
+        if allow:
+            wanted["grants"] = as_list(allow)
+        made = await self._ask(Api.tokens_create, wanted)
         return made_of(NewJoinToken, {**made, "id": made["jti"]})
 
     async def list(self) -> Sequence[JoinToken]:
@@ -111,7 +124,7 @@ class ClusterTokens(Group):
 
     async def get(self, token_id: str) -> JoinToken:
         """Return what a token allows, and how often it was used."""
-        return _token(await self._ask(Api.get, f"{TOKENS}/{await self._ask(find_token, token_id)}"))
+        return _token(await self._ask(Api.tokens_show, await self._ask(find_token, token_id)))
 
     async def admitted(self, token_id: str) -> Sequence[int]:
         """Return the ids of the nodes, servers or clients that have joined with a token."""
@@ -119,8 +132,8 @@ class ClusterTokens(Group):
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Machines that have joined with it stay in the cluster."""
-        await self._ask(Api.delete, f"{TOKENS}/{await self._ask(find_token, token_id)}")
+        await self._ask(Api.tokens_revoke, await self._ask(find_token, token_id))
 
 
-def _token(item: Mapping[str, Any]) -> JoinToken:
+def _token(item: Token) -> JoinToken:
     return made_of(JoinToken, {**item, "id": item["jti"]})

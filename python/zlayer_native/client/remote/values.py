@@ -6,21 +6,24 @@ from __future__ import annotations
 
 import base64
 from collections.abc import AsyncGenerator, Sequence
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
-from zlayer_native.client.http.backend import query_of
-from zlayer_native.client.http.paths import VALUES, value_path
+from zlayer_native.client.generated.paths import VALUES
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.errors import ApiError, NotSupported
 from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
 from zlayer_native.system.supervision import start
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import NewValue, Transaction, ValueDocument
 
 
 class RemoteValues:
     """What `KV` needs: `Values`, whose reads are never stale, and a `Lifetime`, which refuses."""
 
     def __init__(self, backend: RemoteBackend) -> None:
-        self._backend, self._api = backend, backend.api
+        self._backend = backend
         self._watches: dict[int, tuple[dict[str, Any], AsyncGenerator[Any]]] = {}
 
     @property
@@ -32,33 +35,35 @@ class RemoteValues:
 
     async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
         try:
-            return _stored(await self._backend.get(value_path(key)))
+            return _stored(await self._backend.read(Api.values_show, key))
         except ApiError as error:
             if error.code != "value_not_found":
                 raise
             return None
 
     async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
-        page = await self._backend.get(VALUES, prefix=prefix, after=after)
+        page = await self._backend.read(Api.values_index, prefix=prefix, after=after)
         return [*map(_stored, page["items"])]
 
     async def put_value(self, key: str, value: bytes, if_revision: int | None) -> int:
-        body = {"value": _text(value), **query_of({"if_revision": if_revision})}
-        return int((await self._backend.call(self._api.put, value_path(key), body))["revision"])
+        body: NewValue = {"value": _text(value)}
+        if if_revision is not None:
+            body["if_revision"] = if_revision
+        return (await self._backend.send(Api.values_put, key, body))["revision"]
 
     async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
         return [await self.put_value(key, value, None) for key, value in values]
 
     async def delete_value(self, key: str, if_revision: int | None) -> int:
-        query = query_of({"if_revision": if_revision})
-        return int((await self._backend.call(self._api.delete, value_path(key), query))["revision"])
+        deleted = await self._backend.send(Api.values_delete, key, if_revision=if_revision)
+        return deleted["revision"]
 
     async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
         if any(binding for _, _, binding in writes):
             await self.binding()
         values = {key: None if value is None else _text(value) for key, value, _ in writes}
-        body = {"writes": values, "if_revisions": dict(conditions)}
-        return int((await self._backend.call(self._api.post, VALUES, body))["revision"])
+        body: Transaction = {"writes": values, "if_revisions": dict(conditions)}
+        return (await self._backend.send(Api.values_transact, body))["revision"]
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
         if watch not in self._watches:
@@ -83,5 +88,5 @@ def _text(value: bytes) -> str:
     return base64.b64encode(value).decode()
 
 
-def _stored(one: Any) -> StoredValue:
+def _stored(one: ValueDocument) -> StoredValue:
     return one["key"], base64.b64decode(one["value"]), one["revision"], one["created_revision"]

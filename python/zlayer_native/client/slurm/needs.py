@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import JOBS, workload_path
+from zlayer_native.client.http.paging import list_jobs
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.facts import read_facts
@@ -65,7 +65,7 @@ class _Jobs(dict[str, Mapping[str, str] | None]):
 
     def __missing__(self, name: str) -> Mapping[str, str] | None:
         try:
-            job = self._api.get(workload_path("jobs", name), {"max_lanes": 0})
+            job = self._api.jobs_show(name, max_lanes=0)
             self[name] = None if job["removing"] else read_facts(job["spec"].get("env", {}))
         except ApiError as error:
             if error.code != "job_not_found":
@@ -88,12 +88,12 @@ def _tasks(given: Given, name: str, facts: Mapping[str, str], indices: list[str]
 
 def _namesakes(api: Api, job_name: str, owner: str) -> list[str]:
     """Return the owner's unfinished jobs that have this name, the oldest first."""
-    jobs = read_list(api, JOBS, {}, first="", id_of=lambda job: str(job["name"]))
+    jobs = list_jobs(api)
     found = [
         job["name"]
         for job in jobs["items"]
         if job["active_runs"] and job["name"].isdecimal()
         if job.get("owner") == owner
-        if job["run"].get("note", {}).get("message") == job_name
+        if run_of(job).get("note", {}).get("message") == job_name
     ]
     return sorted(found, key=int)

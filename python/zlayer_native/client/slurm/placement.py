@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given, quoted
 from zlayer_native.client.slurm.layout import Demand, Layout, Size
 from zlayer_native.client.slurm.options import BY_NAME
 from zlayer_native.client.slurm.request import Request
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Inventory, Node
 
 _PARTITION = "partition"
 #: The label, on any node, whose value is the partition of scripts that name none.
@@ -22,8 +25,7 @@ _GPU_LABELS = ("zlayer.io/gpu-model", "gpu")
 _LISTED_MAX = 10
 _ALTERNATIVES = r"[\w.-]+(?:\|[\w.-]+)*"
 
-Node = Mapping[str, Any]
-Nodes = Sequence[Node]
+Nodes = Sequence["Node"]
 
 
 class _Rule(NamedTuple):
@@ -206,12 +208,14 @@ def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> li
 
 def _size(node: Node) -> Size:
     """Return what a node's services leave for jobs, in whole units."""
-    inventory, services = node["inventory"], node.get("reserved_by_services") or {}
-    millicores, memory = (
-        inventory[key] - services.get(key, 0) for key in ("cpu_millicores", "memory_bytes")
-    )
-    gpus = sum(device["kind"] == "gpu" for device in inventory["devices"])
-    thousandths = gpus * 1000 - services.get("devices", {}).get("gpu", 0)
+    inventory = cast("Inventory", node["inventory"])  # Nodes without one are not candidates.
+    millicores = inventory["cpu_millicores"]
+    memory = inventory["memory_bytes"]
+    thousandths = 1000 * sum(device["kind"] == "gpu" for device in inventory["devices"])
+    if reserved := node.get("reserved_by_services"):
+        millicores -= reserved["cpu_millicores"]
+        memory -= reserved["memory_bytes"]
+        thousandths -= reserved["devices"].get("gpu", 0)
     return Size(millicores // 1000, thousandths // 1000, memory >> 20)
 
 

@@ -6,12 +6,11 @@ import base64
 import contextlib
 import os
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
-from zlayer_native.client.http.paths import secret_path, value_path, workload_path
 from zlayer_native.client.slurm import launching
 from zlayer_native.client.slurm.facts import written_facts
 from zlayer_native.client.slurm.needs import needs
@@ -21,6 +20,9 @@ from zlayer_native.client.slurm.workdir import without_users_links
 from zlayer_native.errors import ApiError, ConfigError, Unreachable
 from zlayer_native.model.jobs.queue import SBATCH_LAUNCHER
 from zlayer_native.model.scalars.projects import DEFAULT
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job, JobChanged, NewSecret, Node
 
 #: How long a job and its variables are kept: over a weekend, unless its caller has seen it end.
 _KEEP_FOR, _KEEP_AWAITED_FOR = "3d", "1h"
@@ -42,7 +44,7 @@ class Submission:
     def __init__(self, api: Api, request: Request) -> None:
         self._api, self._request = api, request
         self._new_secrets: list[str] = []
-        self._caller = api.get("/api/v1/whoami")
+        self._caller = api.sign_in_whoami()
         placed = placement(request, self._nodes())
         self._plan = request.packed_plan()
         label = re.sub(r"[^\w.-]", "_", request.name)
@@ -61,11 +63,11 @@ class Submission:
         if (self._caller.get("project") or api.project) not in ("", DEFAULT):
             self._job["workdir"] = without_users_links(self._job["workdir"])
 
-    def check(self) -> dict[str, Any]:
+    def check(self) -> JobChanged:
         """Have the cluster check the job, and change nothing; return its answer."""
-        return self._put(f"sbatch-{os.urandom(8).hex()}", dry_run="true")
+        return self._put(f"sbatch-{os.urandom(8).hex()}", dry_run=True)
 
-    def submit(self) -> tuple[str, dict[str, Any]]:
+    def submit(self) -> tuple[str, JobChanged]:
         """Seal the plan, and create the job; return its number and the cluster's answer."""
         try:
             self._seal_files()
@@ -86,12 +88,12 @@ class Submission:
             if not isinstance(error, Unreachable) and getattr(error, "status", 0) < 500:
                 for secret in self._new_secrets:
                     with contextlib.suppress(ApiError):
-                        self._api.delete(secret_path(secret))
+                        self._api.secrets_remove(secret)
             if isinstance(error, ApiError) and error.code == "limit_reached":
                 error.hint = "jobs that have ended count too: see `zlayerd job rm --ended`"
             raise
 
-    def _nodes(self) -> list[dict[str, Any]]:
+    def _nodes(self) -> list[Node]:
         """List the nodes, unless nothing depends on them."""
         is_needed = (
             depends_on_nodes(self._request)
@@ -110,10 +112,12 @@ class Submission:
             sealed = {"sbatch": self._seal(files["sbatch"]), "plan": self._seal(self._plan)}
         self._job["files"] = sealed
 
-    def _seal(self, value: bytes, **how: bool) -> dict[str, str]:
-        body = {"value": base64.b64encode(value).decode(), "for_job": True, **how}
+    def _seal(self, value: bytes, *, deduplicate: bool = False) -> dict[str, str]:
+        body: NewSecret = {"value": base64.b64encode(value).decode(), "for_job": True}
+        if deduplicate:
+            body["deduplicate"] = True
         try:
-            stored = self._api.put_repeatable(secret_path(f"sbatch-{os.urandom(8).hex()}"), body)
+            stored = self._api.repeatable().secrets_put(f"sbatch-{os.urandom(8).hex()}", body)
         except ApiError as error:
             if "for_job" in str(error) or error.code == "feature_level_too_low":
                 error.hint = "sbatch needs version 0.3.0 on all servers"
@@ -127,16 +131,18 @@ class Submission:
         project = self._caller.get("project")
         key = f"{project}/{_COUNTER}" if project else _COUNTER
         try:
-            return int(self._api.put_repeatable(value_path(key), {"value": ""})["revision"])
+            return self._api.repeatable().values_put(key, {"value": ""})["revision"]
         except ApiError as error:
             if error.code != "not_supported":
                 raise
         return int(self._api.now())  # Mode `static` has no values.
 
-    def _put(self, name: str, **query: str) -> dict[str, Any]:
-        query |= {"if_revision": "0", "message": self._request.name}
+    def _put(self, name: str, *, dry_run: bool = False) -> JobChanged:
+        job = cast("Job", self._job)  # The server validates the keys.
         try:
-            return self._api.put(workload_path("jobs", name), self._job, query)
+            return self._api.jobs_apply(
+                name, job, dry_run=dry_run, if_revision=0, message=self._request.name
+            )
         except UnicodeEncodeError:
             raise ConfigError("the path of the job's folder must be valid UTF-8") from None
         except ApiError as error:
@@ -147,10 +153,10 @@ class Submission:
                 "requeue_on" in str(error) or error.code == "feature_level_too_low"
             ):
                 del self._job["requeue_on"]  # Some server is older than 0.4.0.
-                return self._put(name, **query)
+                return self._put(name, dry_run=dry_run)
             elif key == "sandbox" and key not in self._job:  # The project requires one.
                 self._job |= {key: True, "workdir": without_users_links(self._job["workdir"])}
-                return self._put(name, **query)
+                return self._put(name, dry_run=dry_run)
             elif given := self._request.option_of(key):
                 if key in _KEYS_OF_0_4 and "unknown" in why:
                     why = "this needs version 0.4.0 on all servers"

@@ -80,10 +80,11 @@ def test_keys_that_a_server_refuses_are_left_out_whatever_its_words(known: set[s
             raise ApiError("no", status=400, code="invalid_request")
         return {"run": 4, "notes": [], "reasons": [], "partial": []}
 
-    api = Mock(put_repeatable=Mock(side_effect=put))
+    api = Mock(jobs_apply=Mock(side_effect=put))
+    api.repeatable.return_value = api
     job = {"exec": ["true"], "wait_for_reader": True, "keep_results_for": "7d"}
     assert submit(api, "one", job, is_generated=True).run == 4
-    assert api.put_repeatable.call_args.args[1].keys() == {"exec", *known}
+    assert api.jobs_apply.call_args.args[1].keys() == {"exec", *known}
 
 
 def test_hints_touch_no_absolute_path_since_its_mount_may_hang(monkeypatch):
@@ -107,6 +108,6 @@ def test_like_takes_the_network_but_no_names_or_published_ports(
 ) -> None:
     service = {"image": "web", "ports": {}, "network": "shop", "aliases": ["a"], "publish": ["80"]}
     job = {"env": {}, "env_from_secret": {}, **given}
-    look_up(Mock(get=lambda _: {"spec": service}), job, None, "web")
+    look_up(Mock(services_show=lambda _: {"spec": service}), job, None, "web")
     assert job["network"] == network
     assert not job.keys() & {"aliases", "publish"}

@@ -17,18 +17,21 @@ class Queue:
         self.places: dict[str, int] = {}
         self._interrupted = interrupted
 
-    def post(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def locks_acquire(self, lock: str, body: dict[str, Any]) -> dict[str, Any]:
         fence = self.places.setdefault(body["holder"], len(self.places) + 2)
         if self._interrupted:
             self._interrupted -= 1
             raise SystemExit(143)
         return {"claim": "waiting", "fence": fence}
 
-    def put_repeatable(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def repeatable(self) -> Queue:
+        return self
+
+    def locks_renew(self, lock: str, body: dict[str, Any]) -> dict[str, Any]:
         raise SystemExit(143)
 
-    def delete(self, path: str, body: dict[str, Any]) -> None:
-        self.places = {name: at for name, at in self.places.items() if at != body["fence"]}
+    def locks_release(self, lock: str, *, fence: int) -> None:
+        self.places = {name: at for name, at in self.places.items() if at != fence}
 
 
 @pytest.mark.parametrize("interrupted", [0, 1], ids=["while it waits", "before the answer"])

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from zlayer_native.client.generated.operations import Operations
 from zlayer_native.client.slurm.commands import notation
 from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.facts import written_facts
@@ -71,17 +72,28 @@ class Site:
     def everywhere(self) -> Site:
         return self
 
-    def get(self, path: str, query: Any = None) -> Any:
+    def sign_in_whoami(self) -> Any:
         self.reads += 1
-        if not path.endswith("/jobs"):
-            return {"name": "ada-laptop"} if query is None else {"items": self.nodes}
-        names = query["names"].split(",") if "names" in query else self.jobs
+        return {"name": "ada-laptop"}
+
+    def nodes_index(self, **_: Any) -> Any:
+        self.reads += 1
+        return {"items": self.nodes}
+
+    def jobs_index(self, **query: Any) -> Any:
+        self.reads += 1
+        names = query["names"].split(",") if query["names"] else self.jobs
         jobs = (self.jobs[one] for one in sorted(self.jobs.keys() & names) if one > query["after"])
-        since = query.get("ended_since_ms", NOW_MS)
+        since = NOW_MS if query["active"] else query["ended_since_ms"]
         kept = [job for job in jobs if (job["run"]["ended_ms"] or since) >= since]
         return {"items": kept[: query["limit"]]}
 
-    def post(self, path: str, body: Any) -> None:
+    jobs_cancel = Operations.jobs_cancel
+    jobs_requeue = Operations.jobs_requeue
+    jobs_retry = Operations.jobs_retry
+    jobs_trigger = Operations.jobs_trigger
+
+    def post(self, path: str, body: Any, _query: Any = None) -> None:
         if self.jobs[path.split("/")[-2]]["owner"] == "protected":
             raise ApiError("it belongs to another token", status=409, code="not_owner")
         self.changes.append((path.removeprefix("/api/v1/jobs/"), body))

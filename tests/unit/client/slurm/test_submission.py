@@ -22,43 +22,49 @@ def server(secrets: set[str], *, can_share: bool) -> Mock:
             secrets.add(path)
         return {"name": path, "changed": True, "revision": 7}
 
-    def get(path: str, _query: object = None) -> dict[str, Any]:
-        number = path.partition("/jobs/")[2]
-        if number and int(number) > 2000:
+    def show(number: str, **_query: object) -> dict[str, Any]:
+        if int(number) > 2000:
             raise ApiError("no such job", status=404, code="job_not_found")
         env = {"SBATCH_JOB_ARRAY": "1-9:2,20%4"} if number == "7" else {}
-        return {"items": [], "removing": False, "spec": {"env": env}}
+        return {"removing": False, "spec": {"env": env}}
 
-    return Mock(put_repeatable=store, get=get, project="")
+    api = Mock(secrets_put=store, values_put=store, jobs_show=show, project="")
+    api.repeatable.return_value = api
+    api.sign_in_whoami.return_value = {}
+    api.nodes_index.return_value = api.jobs_index.return_value = {"items": []}
+    return api
 
 
 def sent(typed: str, project: str = "") -> dict[str, Any]:
     api = server(set(), can_share=True)
     api.project = project
     Submission(api, request(typed=typed)).submit()
-    return api.put.call_args.args[1]
+    return api.jobs_apply.call_args.args[1]
 
 
 def test_an_older_server_gets_one_secret_with_all_variables() -> None:
     api = server(secrets := set[str](), can_share=False)
     Submission(api, request(A="1")).submit()
-    files = api.put.call_args.args[1]["files"]
+    files = api.jobs_apply.call_args.args[1]["files"]
     assert secrets == {files["plan"]["secret"], files["sbatch"]["secret"]}
 
 
 def test_a_secret_that_went_with_its_last_job_is_stored_again() -> None:
     api = server(secrets := set[str](), can_share=True)
     gone = ApiError("files.variables: there is no secret job-1", status=400, code="invalid")
-    api.put.side_effect = [gone, {}]
+    api.jobs_apply.side_effect = [gone, {}]
     assert Submission(api, request(A="1")).submit() == ("7", {})
     assert len(secrets) == 6
 
 
 def test_an_older_server_gets_no_key_that_it_lacks() -> None:
     api = server(set(), can_share=False)
-    api.put.side_effect = [ApiError("requeue_on: unknown key", status=400, code="invalid"), {}]
+    api.jobs_apply.side_effect = [
+        ApiError("requeue_on: unknown key", status=400, code="invalid"),
+        {},
+    ]
     assert Submission(api, request()).submit() == ("7", {})
-    assert "requeue_on" in sent("").keys() - api.put.call_args.args[1].keys()
+    assert "requeue_on" in sent("").keys() - api.jobs_apply.call_args.args[1].keys()
 
 
 def test_a_dependency_names_tasks_by_their_indices_or_their_own_ids() -> None:

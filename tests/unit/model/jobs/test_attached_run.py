@@ -35,7 +35,7 @@ def test_output_that_is_not_shown_gives_exit_code_3(monkeypatch, capsys):
 
 
 def test_a_second_signal_during_the_cancellation_says_that_the_run_may_go_on(monkeypatch, capsys):
-    api = Mock(post=Mock(side_effect=Signalled(signal.SIGINT)))
+    api = Mock(jobs_cancel=Mock(side_effect=Signalled(signal.SIGINT)))
     with pytest.raises(Signalled):
         follow(monkeypatch, api, Signalled(signal.SIGINT))
     assert "zlayerd job cancel many" in capsys.readouterr().err
@@ -53,7 +53,8 @@ def test_an_interactive_run_that_can_not_be_cancelled_is_said_to_go_on(monkeypat
     )
     monkeypatch.setattr(attached.waiting, "states", Mock(return_value=states))
     monkeypatch.setattr(terminal, "converse", Mock(side_effect=ApiError("it broke")))
-    api = Mock(post=Mock(side_effect=ApiError("no answer")))
+    api = Mock(jobs_cancel=Mock(side_effect=ApiError("no answer")))
+    api.within.return_value = api
     run = attached.InteractiveRun(api, "shell", Submitted(1, ""), has_input=True, has_terminal=True)
     with pytest.raises(ApiError, match=r"(?s)it broke.*zlayerd job cancel shell"):
         run.follow(Mock())
@@ -84,6 +85,7 @@ def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, c
     # A server without WebSockets.
     monkeypatch.setattr(Socket, "connect", AsyncMock(side_effect=ApiError("no", code="not_found")))
     api = Mock(get=Mock(side_effect=parts), timeout=1, project_query={})
+    api.within.return_value = api
     assert attached.AttachedRun(api, "one", count=1, label=False).follow(Mock()) == code
     assert api.get.call_count == len(parts)
     assert told in capsys.readouterr().err

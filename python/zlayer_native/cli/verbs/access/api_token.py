@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -17,10 +17,19 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
 from zlayer_native.client.http import ca_data
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import API_TOKENS, api_token_path
 from zlayer_native.model.scalars.grants import GRANT_FORMS
 from zlayer_native.model.scalars.projects import DEFAULT, shown
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ApiTokenMade,
+        NewApiToken,
+        OwnedItem,
+        RemoteAccess,
+        Rotation,
+        SecretHolder,
+    )
 
 app = options.new_app("Create, list, rotate and revoke tokens for the HTTP API.", group=True)
 
@@ -103,11 +112,13 @@ def create(
             "a token needs a scope or --allow: expected monitor, read, operate or admin",
             param_hint="--scope",
         )
-    wanted = {"name": name, "scope": scope, "grants": allow or [], **_ttl(ttl)}
+    wanted: NewApiToken = {"name": name, "scope": scope, "grants": allow or []}
+    if ttl:
+        wanted["ttl_secs"] = options.seconds(ttl, "--ttl")
     if user is not None:
         wanted["user"] = user
     with secret_sink(out) as sink, remote.connect() as api:
-        made = api.post(API_TOKENS, wanted)
+        made = api.api_tokens_create(wanted)
         _hand_over(made, sink, form, is_printed=out is None)
     if api.project_query and remote.project is None:
         output.note(f"{name} is limited to the project {api.project_query['project']}")
@@ -116,7 +127,7 @@ def create(
         print(_context_command(name, access, out), file=sys.stderr)
 
 
-def _context_command(name: str, access: dict[str, Any], out: Path | None) -> str:
+def _context_command(name: str, access: RemoteAccess, out: Path | None) -> str:
     """Return the command that sets up a context on another machine. It does not hold the secret."""
     words = ["zlayerd", "context", "add", f"{name[:50]}-{access['cluster_id'][:8]}", "--use"]
     words += [*access["urls"], "--token-file", "-" if out is None else out.name]
@@ -138,10 +149,10 @@ def list_api_tokens(
         zlayerd api-token ls
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: api.get(API_TOKENS), partial(_LISTING.show, form))
+        watching.show(api, watch, form, api.api_tokens_index, partial(_LISTING.show, form))
 
 
-def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
+def _row(item: SecretHolder, _wide: bool) -> list[Cell]:
     expires_ms, previous_ms = item["expires_ms"], item["previous_expires_ms"]
     expires = "never" if expires_ms is None else text.until(expires_ms)
     if previous_ms is not None:
@@ -158,10 +169,10 @@ def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
     ]
 
 
-_LISTING = Listing(
+_LISTING: Listing[SecretHolder] = Listing(
     headers=("NAME", "SCOPE", "GRANTS", "SERVER", "EXPIRES", "MADE", "PROJECT", "USER"),
     row=_row,
-    name="name",
+    name=lambda token: token["name"],
     empty="no API tokens; make one with `zlayerd api-token create NAME --scope SCOPE`",
     gives_way=("MADE", "SERVER"),
 )
@@ -185,9 +196,11 @@ def rotate(
     Example:
         zlayerd api-token rotate grafana --keep 1h --out grafana.token
     """
-    wanted = {"keep_secs": options.seconds(keep, "--keep"), **_ttl(ttl)}
+    wanted: Rotation = {"keep_secs": options.seconds(keep, "--keep")}
+    if ttl:
+        wanted["ttl_secs"] = options.seconds(ttl, "--ttl")
     with secret_sink(out) as sink, remote.connect() as api:
-        made = api.post(f"{api_token_path(name)}/rotate", wanted)
+        made = api.api_tokens_rotate(name, wanted)
         _hand_over(made, sink, form, is_printed=out is None)
 
 
@@ -202,7 +215,7 @@ def revoke(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> 
         zlayerd api-token revoke grafana
     """
     with remote.connect() as api:
-        answer = api.delete(api_token_path(name))
+        answer = api.api_tokens_revoke(name)
     output.outcome(form, answer, name, f"revoked {name}")
     if work := answer.get("work"):
         output.note(f"work of {name} goes on until it is removed, or applied with another token:")
@@ -212,7 +225,7 @@ def revoke(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> 
             output.note(f"  and {more} more")
 
 
-def _owned(one: dict[str, Any], chosen: str) -> str:
+def _owned(one: OwnedItem, chosen: str) -> str:
     """Describe a service or job of a revoked token."""
     name = shown(one["name"], "" if chosen else DEFAULT)
     if not one["is_job"]:
@@ -227,7 +240,7 @@ def _owned(one: dict[str, Any], chosen: str) -> str:
 
 
 def _hand_over(
-    made: dict[str, Any], sink: Callable[[str], None], form: Format, *, is_printed: bool
+    made: ApiTokenMade, sink: Callable[[str], None], form: Format, *, is_printed: bool
 ) -> None:
     """Show a new secret once; an answer in another form has it only if no file does."""
     if is_printed:
@@ -235,8 +248,3 @@ def _hand_over(
         return
     sink(made["secret"])
     output.show(form, {**made, "secret": None}, [made["name"]], lambda _: None)
-
-
-def _ttl(ttl: str) -> dict[str, int]:
-    """Return the field of a request; none for a secret without an end."""
-    return {"ttl_secs": options.seconds(ttl, "--ttl")} if ttl else {}

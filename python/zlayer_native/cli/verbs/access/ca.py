@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,9 +18,11 @@ from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import CaAnswer, RotationMissing, Spread
+
 app = options.new_app("Show and replace the CA. Nodes do not have to enrol again.", group=True)
 
-_PATH = "/api/v1/cluster/ca"
 #: Seconds between two looks at a rotation. Chosen: servers look at it as often.
 _LOOK_SECS = 1.0
 
@@ -40,7 +42,7 @@ def status(
         zlayerd ca status --watch
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: api.get(_PATH), partial(_show, form))
+        watching.show(api, watch, form, api.ca_show, partial(_show, form))
 
 
 @app.command()
@@ -71,10 +73,10 @@ def rotate(
         zlayerd ca rotate --spread 1h
         zlayerd ca rotate --wait 30m
     """
-    wanted = {"spread_secs": options.seconds(spread, "--spread")}
+    wanted: Spread = {"spread_secs": options.seconds(spread, "--spread")}
     limit = None if wait is None else options.seconds(wait, "--wait")
     with remote.connect() as api:
-        begun = api.post(f"{_PATH}/rotate", wanted)
+        begun = api.ca_rotate(wanted)
         answer, failure = (begun, "") if limit is None else _wait_for_end(api, begun, limit)
     _show(form, answer)
     if failure:
@@ -82,14 +84,14 @@ def rotate(
         raise typer.Exit(exits.DEGRADED)
 
 
-def _wait_for_end(api: Api, begun: dict[str, Any], limit: int) -> tuple[dict[str, Any], str]:
+def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]:
     """Wait up to `limit` seconds; return the last answer, and why the CA is not replaced, if so."""
     trouble, end = Trouble(output.note), time.monotonic() + limit
     last, told = begun, ""
     while True:
         # To a server that lags, a rotation that has just begun looks like one that has ended.
         found = trouble.attempt(
-            lambda: api.get(_PATH, {"consistency": "linearizable"}, within=end - time.monotonic())
+            lambda: api.within(end - time.monotonic()).ca_show(consistency="linearizable")
         )
         if found is not None:
             last, rotation = found, found["rotation"]
@@ -105,7 +107,7 @@ def _wait_for_end(api: Api, begun: dict[str, Any], limit: int) -> tuple[dict[str
         time.sleep(_LOOK_SECS)
 
 
-def _signing(answer: dict[str, Any]) -> list[str]:
+def _signing(answer: CaAnswer) -> list[str]:
     return [each["fingerprint"] for each in answer["certificates"] if each["signs"]]
 
 
@@ -125,7 +127,7 @@ def advance(
     """
     check_can_ask(yes)
     with remote.connect() as api:
-        rotation = api.get(_PATH)["rotation"]
+        rotation = api.ca_show()["rotation"]
         if rotation is None:
             raise ApiError("no rotation of the CA is under way", code="no_rotation")
         missing, losses = rotation["missing"], []
@@ -135,7 +137,7 @@ def advance(
             losses.append(f"{len(missing['tokens'])} join tokens will stop working")
         if losses and not yes:
             confirm(f"{', and '.join(losses)}. Go on?", refused="the rotation waits on")
-        _show(form, api.post(f"{_PATH}/advance", {"stage": rotation["stage"]}))
+        _show(form, api.ca_advance({"stage": rotation["stage"]}))
 
 
 @app.command()
@@ -148,15 +150,15 @@ def cancel(remote: Remote, form: options.Output = Format.TABLE) -> None:
         zlayerd ca cancel
     """
     with remote.connect() as api:
-        _show(form, api.delete(f"{_PATH}/rotation"))
+        _show(form, api.ca_cancel())
 
 
-def _show(form: Format, answer: dict[str, Any]) -> None:
+def _show(form: Format, answer: CaAnswer) -> None:
     names = [each["fingerprint"] for each in answer["certificates"]]
     output.show(form, answer, names, lambda _: _print(answer))
 
 
-def _print(answer: dict[str, Any]) -> None:
+def _print(answer: CaAnswer) -> None:
     facts = [
         (
             "signs" if each["signs"] else "trusted, too",
@@ -172,7 +174,7 @@ def _print(answer: dict[str, Any]) -> None:
     output.facts(facts)
 
 
-def _missing(missing: dict[str, Any]) -> str:
+def _missing(missing: RotationMissing) -> str:
     parts = []
     if missing["servers"]:
         parts.append("servers " + ", ".join(map(str, missing["servers"])))

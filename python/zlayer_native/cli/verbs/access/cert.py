@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import cluster_clock, text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import CertificatesAnswer, CertificateView
 
 app = options.new_app("List the certificates of the cluster.", group=True)
 
@@ -40,11 +43,11 @@ def list_certificates(
         zlayerd cert ls
     """
     with remote.connect() as api:
-        fetch = partial(api.get, "/api/v1/cluster/certificates", {"limit": limit})
+        fetch = partial(api.certificates_index, limit=limit)
         watching.show(api, watch, form, fetch, partial(_show, form))
 
 
-def _show(form: Format, page: dict[str, Any]) -> None:
+def _show(form: Format, page: CertificatesAnswer) -> None:
     _LISTING.show(form, page)
     if page["left_out"] and not output.is_document(form):
         output.note(
@@ -59,7 +62,7 @@ _RENEWED_BY = {
 }
 
 
-def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
+def _row(item: CertificateView, wide: bool) -> list[Cell]:
     cells = [
         Cell(item["kind"]),
         Cell("" if item["id"] is None else item["id"]),
@@ -70,14 +73,14 @@ def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
     return [*cells, Cell(text.local_time(item["not_after_ms"]))] if wide else cells
 
 
-def _end(item: dict[str, Any]) -> Cell:
+def _end(item: CertificateView) -> Cell:
     end_ms = item["not_after_ms"]
     if end_ms is None:
         return Cell(item["error"], "red")
     return Cell(text.until(end_ms), "red" if end_ms < cluster_clock.now() * 1000 else "")
 
 
-def _renewal(item: dict[str, Any]) -> str:
+def _renewal(item: CertificateView) -> str:
     if item["renewed_by"] != "itself":
         return str(_RENEWED_BY.get(item["renewed_by"], item["renewed_by"]))
     renewed_ms = item["renewed_ms"]
@@ -87,11 +90,11 @@ def _renewal(item: dict[str, Any]) -> str:
     return f"itself, {'due ' if is_due else ''}{text.until(renewed_ms)}"
 
 
-_LISTING = Listing(
+_LISTING: Listing[CertificateView] = Listing(
     headers=("KIND", "ID", "NAME", "ENDS", "RENEWED BY"),
     wide_headers=("UNTIL",),
     row=_row,
-    name="name",
+    name=lambda certificate: certificate["name"],
     empty="no certificates",
     gives_way=("ID",),
 )

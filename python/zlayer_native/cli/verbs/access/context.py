@@ -218,10 +218,10 @@ def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
     ]
 
 
-_LISTING = Listing(
+_LISTING: Listing[dict[str, Any]] = Listing(
     headers=("USED", "NAME", "SERVERS", "SECRET", "CA", "PROJECT"),
     row=_row,
-    name="name",
+    name=lambda context: context["name"],
     empty="",
     gives_way=("CA", "SECRET"),
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -12,9 +12,11 @@ from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import PROJECTS, project_path
 from zlayer_native.model.scalars.sizes import size_text
 from zlayer_native.model.scalars.units import duration_text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import NewProject, ProjectSettings, ProjectShown
 
 app = options.new_app("Create and manage the projects that share a cluster.", group=True)
 
@@ -171,9 +173,9 @@ def put(
         raise typer.BadParameter("nothing to change: expected an option such as --quota")
     with remote.connect() as api:
         if is_new:
-            answer = api.post(PROJECTS, {"name": name, **body})
+            answer = api.projects_create(cast("NewProject", {"name": name, **body}))
         else:
-            answer = api.put(project_path(name), body)
+            answer = api.projects_update(name, cast("ProjectSettings", body))
     output.outcome(form, answer, name, f"{'created' if is_new else 'updated'} {name}")
     for note in answer["notes"]:
         output.note(f"{name}: {note}")
@@ -219,7 +221,7 @@ def list_projects(
         zlayerd project ls
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: api.get(PROJECTS), partial(_LISTING.show, form))
+        watching.show(api, watch, form, api.projects_index, partial(_LISTING.show, form))
 
 
 @app.command()
@@ -230,7 +232,7 @@ def inspect(remote: Remote, name: _Name, form: options.Output = Format.TABLE) ->
         zlayerd project inspect vision
     """
     with remote.connect() as api:
-        found = api.get(project_path(name))
+        found = api.projects_show(name)
     facts = [*_cells(found).items(), *(("note", Cell(note)) for note in found["notes"])]
     output.show(form, found, [name], lambda _: output.facts(facts))
 
@@ -243,7 +245,7 @@ def rm(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None
         zlayerd project rm staging
     """
     with remote.connect() as api:
-        output.outcome(form, api.delete(project_path(name)), name, f"removed {name}")
+        output.outcome(form, api.projects_remove(name), name, f"removed {name}")
 
 
 def _amounts(amounts: dict[str, Any]) -> Cell:
@@ -251,7 +253,7 @@ def _amounts(amounts: dict[str, Any]) -> Cell:
     return Cell(",".join(shown))
 
 
-def _cells(item: dict[str, Any]) -> dict[str, Cell]:
+def _cells(item: ProjectShown) -> dict[str, Cell]:
     max_time = item.get("max_time_ms")  # A server before 0.3.0 has no policy.
     return {
         "name": Cell(item["name"]),
@@ -275,10 +277,10 @@ def _cells(item: dict[str, Any]) -> dict[str, Cell]:
 
 
 _HEADERS = ("NAME", "USER", "QUOTA", "WEIGHT", "SELECT", "SERVICES", "JOBS")
-_LISTING = Listing(
+_LISTING: Listing[ProjectShown] = Listing(
     headers=_HEADERS,
     row=lambda item, _wide: [_cells(item)[header.lower()] for header in _HEADERS],
-    name="name",
+    name=lambda project: project["name"],
     empty="",
     gives_way=("SELECT", "USER"),
 )

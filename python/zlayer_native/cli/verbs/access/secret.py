@@ -5,26 +5,33 @@ from __future__ import annotations
 import base64
 import getpass
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from errno import ENOENT
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.cli.verbs.service.lookup import Wait, path_of, wait_until_done
+from zlayer_native.cli.verbs.service.lookup import Wait, wait_until_done
 from zlayer_native.client.admin.secrets import awaited_version, put_together, users_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import SECRETS, secret_path
 from zlayer_native.errors import ApiError, ConfigError
 from zlayer_native.model.scalars.projects import local_name, shown
 from zlayer_native.model.text import text
 from zlayer_native.system.files.limited_input import read_limited
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        SecretsStored,
+        SecretStored,
+        SecretSummary,
+        SecretVersion,
+    )
 
 app = options.new_app("Store, list and remove the secrets of services.", group=True)
 
@@ -87,17 +94,18 @@ def put(
     elif name is not None:
         if file == "-" and _is_terminal():
             with remote.connect() as api:
-                if services := users_of(api.get(SECRETS)["items"], [name])[0]:
+                if services := users_of(api.secrets_index()["items"], [name])[0]:
                     output.note(f"a new value restarts {', '.join(services)}")
         values = {name: _read_value(name, file)}
         notes = secret_folder.warnings(name, values[name])
     for note in notes:
         output.note(note)
     with remote.connect() as api:
+        done: SecretStored | SecretsStored
         if name is None:
             done = put_together(api, values)
         else:
-            done = api.put(secret_path(name), {"value": base64.b64encode(values[name]).decode()})
+            done = api.secrets_put(name, {"value": base64.b64encode(values[name]).decode()})
         services, jobs = _users(api, done, values, wait=wait)
         _show(form, done, jobs)
         if wait:
@@ -108,11 +116,13 @@ def put(
 
 
 def _users(
-    api: Api, done: dict[str, Any], names: Collection[str], *, wait: bool
+    api: Api, done: SecretStored | SecretsStored, names: Collection[str], *, wait: bool
 ) -> tuple[list[str], list[str]]:
     """Return the services and jobs that use the secrets, as far as they are needed."""
     try:
-        return users_of(api.get(SECRETS)["items"], names) if wait or done["restarted"] else ([], [])
+        return (
+            users_of(api.secrets_index()["items"], names) if wait or done["restarted"] else ([], [])
+        )
     except ApiError as error:
         if not wait:
             return [], []
@@ -120,8 +130,9 @@ def _users(
         raise
 
 
-def _show(form: Format, done: dict[str, Any], jobs: Collection[str]) -> None:
-    stored = done.get("secrets", [done])
+def _show(form: Format, done: SecretStored | SecretsStored, jobs: Collection[str]) -> None:
+    stored: Sequence[SecretVersion]
+    stored = cast("SecretsStored", done)["secrets"] if "secrets" in done else [done]
     words = {True: "stored as", False: "unchanged at"}
     lines = [f"{one['name']}: {words[one['changed']]} version {one['version']}" for one in stored]
     if services := [one for one in done["restarted"] if one not in jobs]:
@@ -146,10 +157,15 @@ def _wait(api: Api, services: list[str], restarted: list[str], timeout: float) -
     has_failed = False
     for name in services:
         try:
-            found = api.get(path_of(name))
+            found = api.services_show(name)
             if found["intent"] == "run":
                 version = awaited_version(found, restarted)
-                wait_until_done(api, {**found, "version": version}, timeout, "put")
+                wait_until_done(
+                    api,
+                    {"name": name, "version": version, "revision": found["revision"]},
+                    timeout,
+                    "put",
+                )
         except typer.Exit:
             output.note(f"{name} has not taken the new value; putting it again tries once more")
             has_failed = True
@@ -192,14 +208,14 @@ def list_command(
         zlayerd secret ls
     """
     with remote.connect(all_projects=all_projects) as api:
-        page = api.get(SECRETS, projects.query(all_projects))
+        page = api.secrets_index(all_projects=all_projects)
     page["items"] = [item for item in page["items"] if not item.get("for_job")]
     projects.across(_SECRETS, api, all_projects).show(form, page)
     if lost := [shown(item["name"]) for item in page["items"] if not item["is_readable"]]:
         output.note(f"restored without their key, so put them again: {', '.join(lost)}")
 
 
-def _row(item: dict[str, Any], _: bool) -> list[Cell]:
+def _row(item: SecretSummary, _: bool) -> list[Cell]:
     return [
         Cell(item["name"]),
         Cell(item["version"]),
@@ -209,10 +225,10 @@ def _row(item: dict[str, Any], _: bool) -> list[Cell]:
     ]
 
 
-_SECRETS = Listing(
+_SECRETS: Listing[SecretSummary] = Listing(
     headers=("NAME", "VERSION", "UPDATED", "BY", "SERVICES"),
     row=_row,
-    name="name",
+    name=lambda secret: secret["name"],
     empty="no secrets",
 )
 
@@ -225,5 +241,5 @@ def remove(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> 
         zlayerd secret rm db
     """
     with remote.connect() as api:
-        done = api.delete(secret_path(name))
+        done = api.secrets_remove(name)
     output.outcome(form, done, name, f"{name}: removed")

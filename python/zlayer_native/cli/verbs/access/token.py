@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -15,11 +15,14 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
 from zlayer_native.cli.token_lookup import read_line, read_offline
 from zlayer_native.client.admin import join_tokens
-from zlayer_native.client.admin.join_tokens import TOKENS, find_token
+from zlayer_native.client.admin.join_tokens import find_token
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import TokenInvalid
 from zlayer_native.model.scalars.grants import GRANT_FORMS
 from zlayer_native.model.text import cluster_clock, text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import NewToken, Token, TokenMade
 
 app = options.new_app("Create, list, inspect and revoke join tokens.", group=True)
 
@@ -102,7 +105,7 @@ def create(
         zlayerd token create --ttl 10m --uses 20 --allow-label gpu
         zlayerd token create --role server -q > servers.token
     """
-    wanted = {
+    wanted: NewToken = {
         "role": role,
         "uses": _USES_MAX[role] if reusable else uses,
         "name": name,
@@ -112,7 +115,10 @@ def create(
     if reusable and uses > 1:
         raise typer.BadParameter("can't be combined with --uses", param_hint="--reusable")
     secs = options.seconds(ttl, "--ttl")
-    wanted |= {"ttl_secs": secs} if secs else {"longest": True}
+    if secs:
+        wanted["ttl_secs"] = secs
+    else:
+        wanted["longest"] = True
     if allow:  # Left out without any: a server of an earlier version does not know it.
         wanted["grants"] = allow
     elif role == "client":
@@ -122,7 +128,7 @@ def create(
             param_hint="--role client",
         )
     with secret_sink(out) as sink, remote.connect() as api:
-        made = api.post(TOKENS, wanted)
+        made = api.tokens_create(wanted)
         if reusable or not secs:
             _warn(made)
         if quiet or out is not None:
@@ -135,7 +141,7 @@ def create(
 _USES_MAX = {"worker": 100_000, "client": 100_000, "server": 16}
 
 
-def _warn(made: dict[str, Any]) -> None:
+def _warn(made: TokenMade) -> None:
     """Say what it means that a token has no narrow limit."""
     output.note(
         f"warning: whoever reads this token can enrol {made['uses_max']} machines until "
@@ -152,7 +158,7 @@ _JOINS = {
 _CLIENT = "zlayer_native.Client(servers={servers!r}, token_file='FILE')"
 
 
-def _print_new(made: dict[str, Any]) -> None:
+def _print_new(made: TokenMade) -> None:
     # Quoted: what a server answers is pasted into shells.
     addresses, role = [str(each) for each in made["join_addresses"]], made["role"]
     dialled = " ".join(f"--server {shlex.quote(address)}" for address in addresses)
@@ -185,7 +191,7 @@ def _print_new(made: dict[str, Any]) -> None:
             ("id", Cell(made["jti"])),
             ("name", Cell(made["name"])),
             ("role", Cell(made["role"])),
-            ("expires", _expiry(made)),
+            ("expires", _expiry(made["expires_ms"])),
             ("uses", Cell(made["uses_max"])),
             ("labels", Cell(text.labels(made["labels"]))),
             ("workers may set", Cell(",".join(made["labels_allowed"]))),
@@ -217,7 +223,7 @@ def list_tokens(
         watching.show(api, watch, form, fetch, partial(_TOKENS.show, form))
 
 
-def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
+def _row(item: Token, wide: bool) -> list[Cell]:
     row = [
         Cell(item["jti"]),
         Cell(item["name"]),
@@ -233,17 +239,17 @@ def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
     return row
 
 
-_TOKENS = Listing(
+_TOKENS: Listing[Token] = Listing(
     headers=("ID", "NAME", "STATE", "USES", "EXPIRES"),
     wide_headers=("ROLE", "LABELS", "MAY SET", "MADE"),
     row=_row,
-    name="jti",
+    name=lambda token: token["jti"],
     empty="no tokens; make one with `zlayerd token create`",
     gives_way=("EXPIRES", "USES"),
 )
 
 
-def _state(item: dict[str, Any]) -> Cell:
+def _state(item: Token) -> Cell:
     if item["revoked"]:
         return Cell("revoked", "red")
     if item["expires_ms"] <= cluster_clock.now() * 1000:
@@ -262,7 +268,7 @@ def revoke(remote: Remote, jti: _Jti, form: options.Output = Format.TABLE) -> No
     """
     with remote.connect() as api:
         found = find_token(api, jti)
-        answer = api.delete(f"{TOKENS}/{found}")
+        answer = api.tokens_revoke(found)
     output.outcome(form, answer, answer["jti"], f"revoked {answer['jti']}")
 
 
@@ -293,7 +299,7 @@ def inspect(
         output.show(form, read, [read["jti"]], lambda _: _print_offline(read))
         return
     with remote.connect() as api:
-        item = api.get(f"{TOKENS}/{find_token(api, what)}")
+        item = api.tokens_show(find_token(api, what))
         shown = None if output.is_document(form) else _NODES_SHOWN
         nodes = join_tokens.list_admitted(api, item["jti"], shown)
     more = item["use_count"] - len(nodes) if len(nodes) == shown else 0
@@ -302,13 +308,13 @@ def inspect(
     )
 
 
-def _print_record(item: dict[str, Any], nodes: list[int], more: int) -> None:
+def _print_record(item: Token, nodes: list[int], more: int) -> None:
     output.facts(
         [
             ("id", Cell(item["jti"])),
             ("name", Cell(item["name"])),
             ("state", _state(item)),
-            ("expires", _expiry(item)),
+            ("expires", _expiry(item["expires_ms"])),
             ("uses", Cell(f"{item['use_count']} of {item['uses_max']}")),
             ("nodes", Cell(",".join(map(str, nodes)) + (f" and {more} more" if more else ""))),
             ("labels", Cell(text.labels(item["labels"]))),
@@ -325,7 +331,7 @@ def _print_offline(read: dict[str, Any]) -> None:
             ("cluster", Cell(read["cluster_id"])),
             *(("CA sha256", Cell(fingerprint)) for fingerprint in read["ca_fingerprints"]),
             ("id", Cell(read["jti"])),
-            ("expires", _expiry(read)),
+            ("expires", _expiry(read["expires_ms"])),
             ("uses", Cell(f"at most {read['uses_max']}")),
             ("labels", Cell(text.labels(read["labels"]))),
             ("workers may set", Cell(",".join(read["labels_allowed"]))),
@@ -335,6 +341,5 @@ def _print_offline(read: dict[str, Any]) -> None:
     )
 
 
-def _expiry(item: dict[str, Any]) -> Cell:
-    expires_ms = item["expires_ms"]
+def _expiry(expires_ms: int) -> Cell:
     return Cell(f"{text.until(expires_ms)} ({text.local_time(expires_ms)})")

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -15,10 +14,17 @@ from zlayer_native.cli.output.health import advice_cell, health_cell, reason_cel
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.service.logs import Since, Tail, since_ms
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import APPLICATIONS, workload_path
 from zlayer_native.model.applications.remarks import remarks
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        ApplicationMember,
+        ApplicationSummary,
+        EarlierRelease,
+        ReleaseView,
+    )
 
 app = options.new_app("List, inspect, roll back and remove applications.", group=True)
 
@@ -50,11 +56,11 @@ def list_command(
         zlayerd app ls
     """
     with remote.connect(all_projects=all_projects) as api:
-        page = api.get(APPLICATIONS, projects.query(all_projects))
+        page = api.applications_index(all_projects=all_projects)
     projects.across(_APPLICATIONS, api, all_projects).show(form, page)
 
 
-def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
+def _row(item: ApplicationSummary, wide: bool) -> list[Cell]:
     release = item["release"]
     cells = [release["number"], release["state"], item["services"], item["jobs"]]
     more = [_commit(release), release["owner"] or None] if wide else []
@@ -62,17 +68,17 @@ def _row(item: dict[str, Any], wide: bool) -> list[Cell]:
     return [Cell(item["name"]), health_cell(item), *own, reason_cell(item), *map(Cell, more)]
 
 
-_APPLICATIONS = Listing(
+_APPLICATIONS: Listing[ApplicationSummary] = Listing(
     headers=("NAME", "HEALTH", "RELEASE", "STATE", "SERVICES", "JOBS", "RELEASED", "REASON"),
     wide_headers=("COMMIT", "OWNER"),
     row=_row,
-    name="name",
+    name=lambda application: application["name"],
     empty="no applications in this project",
     gives_way=("JOBS", "SERVICES", "RELEASED"),
 )
 
 
-def _commit(release: Mapping[str, Any]) -> str | None:
+def _commit(release: ReleaseView) -> str | None:
     commit, dash, dirty = release["commit"].partition("-")
     return f"{commit[:_COMMIT_CHARACTERS]}{dash}{dirty}" or None
 
@@ -85,7 +91,7 @@ def status(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> N
         zlayerd app status shop
     """
     with remote.connect() as api:
-        found = api.get(workload_path("applications", name))
+        found = api.applications_show(name)
 
     def draw(wide: bool) -> None:
         facts = [("name", Cell(name)), ("health", verdict_cell(found))]
@@ -104,13 +110,13 @@ def status(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> N
     output.show(form, found, [name], draw)
 
 
-def _member_row(one: dict[str, Any]) -> list[Cell]:
+def _member_row(one: ApplicationMember) -> list[Cell]:
     reason = "; ".join(filter(None, (_STANDINGS.get(one["standing"]), one["verdict"]["reason"])))
     cells = map(Cell, (one["name"], one["kind"], one["version"]))
     return [*cells, health_cell(one), advice_cell(reason)]
 
 
-def _release_row(one: dict[str, Any], wide: bool) -> list[Cell]:
+def _release_row(one: ReleaseView, wide: bool) -> list[Cell]:
     versions = " ".join(f"{part['name']}={part['version']}" for part in one["parts"])
     rollback = f"rollback to {one['rollback_of']}" if one["rollback_of"] else ""
     message = ": ".join(filter(None, (rollback, one["message"])))
@@ -179,8 +185,8 @@ def rollback(
     """
     limit = None if deadline is None else options.seconds(deadline, "--deadline")
     with remote.connect() as api:
-        path = f"{workload_path('applications', name)}/rollback"
-        done = api.post(path, {"force": force, **({} if to is None else {"to": to})})
+        body: EarlierRelease = {"force": force} if to is None else {"force": force, "to": to}
+        done = api.applications_roll_back(name, body)
 
         def draw(_: bool) -> None:
             for one in done["parts"]:
@@ -220,11 +226,12 @@ def remove(
     limit = options.seconds(deadline, "--deadline")
     check_can_ask(yes)
     with remote.connect() as api:
-        path = workload_path("applications", name)
         if not yes:
-            members = (one["name"] for one in api.get(path)["members"] if one["version"])
+            members = (
+                one["name"] for one in api.applications_show(name)["members"] if one["version"]
+            )
             confirm(f"Remove application {name}, and stop {', '.join(members) or 'nothing'}?")
-        done = api.delete(path, {"force": "true"} if force else None)
+        done = api.applications_remove(name, force=force)
         stopping = ", ".join(one["name"] for one in done["parts"]) or "nothing"
         output.outcome(form, done, name, f"{name}: being removed, stopping {stopping}")
         for remark in () if output.is_document(form) else remarks(done):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -10,6 +10,10 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.model.applications.remarks import remarks
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ApplicationChanged
+    from zlayer_native.model.views.applied import Applied
 
 app = options.new_app()
 
@@ -109,14 +113,14 @@ def command(
         output.note(f"warning: {warning}")
     if sources.skipped:
         output.note(f"skipped, with no service or job: {', '.join(sources.skipped)}")
-    parts, done = of_application(sources, message), list[dict[str, Any]]()
+    parts = of_application(sources, message)
+    done: list[Applied] = []
     if pull:
         pull_again(parts)
     how = How(dry_run=dry_run, force=force, converges=True)
     with remote.connect() as api:
         if application is not None:
-            applied, begun = released(api, application, parts, how, prune=prune)
-            done += ({**vars(one), "notes": [*one.notes]} for one in applied)
+            done, begun = released(api, application, parts, how, prune=prune)
             _show_release(form, begun, done, dry_run)
             if wait:
                 wait_for_release(api, begun, limit)
@@ -125,24 +129,31 @@ def command(
                 output.note(f"warning: {warning}")
             try:
                 for outcome in outcomes(api, parts, how):
-                    done.append({**vars(outcome.applied), "notes": [*outcome.applied.notes]})
+                    done.append(outcome.applied)
                     _show(form, done[-1], dry_run)
             finally:
                 if output.is_document(form) and done:
-                    output.document(form, {"items": done})
+                    output.document(form, {"items": [*map(_as_document, done)]})
         if wait:  # A release waits neither for jobs, nor for services that it has not changed.
             wait_for_each(api, done, limit)
 
 
 def _show_release(
-    form: Format, begun: dict[str, Any], done: list[dict[str, Any]], dry_run: bool
+    form: Format, begun: ApplicationChanged, done: list[Applied], dry_run: bool
 ) -> None:
     if output.is_document(form):
-        own = {key: begun[key] for key in ("release", "prune", "left_over", "notes")}
-        output.document(form, {"items": done, "application": begun["name"], **own})
+        document = {
+            "items": [*map(_as_document, done)],
+            "application": begun["name"],
+            "release": begun["release"],
+            "prune": begun["prune"],
+            "left_over": begun["left_over"],
+            "notes": begun["notes"],
+        }
+        output.document(form, document)
         return
-    for one in done:
-        _show(form, one, dry_run)
+    for applied in done:
+        _show(form, applied, dry_run)
     if form is not Format.NAME:
         began = "would begin" if dry_run else "began"
         output.plain_line(f"{begun['name']}: release {begun['release']} {began}")
@@ -150,14 +161,19 @@ def _show_release(
         output.note(remark)
 
 
-def _show(form: Format, one: dict[str, Any], dry_run: bool) -> None:
+def _as_document(applied: Applied) -> dict[str, Any]:
+    return {**vars(applied), "notes": [*applied.notes]}
+
+
+def _show(form: Format, applied: Applied, dry_run: bool) -> None:
     if output.is_document(form):
         return
-    would = "would be " * (dry_run and one["action"] != "unchanged")
-    run = "" if one["run"] is None else f", run {one['run']}"
-    summary = f"{one['name']}: {would}{one['action']}, version {one['version']}{run}"
-    for line in [one["name"]] if form is Format.NAME else [summary, *one["diff"].splitlines()]:
+    is_changed = applied.action != "unchanged"
+    would = "would be " if dry_run and is_changed else ""
+    run = "" if applied.run is None else f", run {applied.run}"
+    summary = f"{applied.name}: {would}{applied.action}, version {applied.version}{run}"
+    for line in [applied.name] if form is Format.NAME else [summary, *applied.diff.splitlines()]:
         output.plain_line(line)
-    for note in one["notes"]:
-        if one["action"] != "unchanged" or not note.startswith("order: "):
-            output.note(f"{one['name']}: {note}")
+    for note in applied.notes:
+        if is_changed or not note.startswith("order: "):
+            output.note(f"{applied.name}: {note}")

@@ -11,7 +11,6 @@ from zlayer_native.cli.verbs.job.logs import print_run_blocks
 from zlayer_native.cli.verbs.service.logs import print_blocks, print_waiting
 from zlayer_native.client.following.application_output import ApplicationOutput
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.output.run_reader import RunOutputReader
 
@@ -20,7 +19,7 @@ def print_logs(
     api: Api, app: str, form: Format, *, follow: bool, since_ms: int, tail: int | None
 ) -> bool:
     """Print the output of an application; return whether all of it could be read."""
-    found = api.get(workload_path("applications", app))
+    found = api.applications_show(app)
     logs = ApplicationOutput(backend_of(api), found, follow=follow, since_ms=since_ms, tail=tail)
     has_failed = False
     with closing(LinePrinter()) as printer, closing(each(logs.parts())) as parts:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import math
 import time
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, cast
 
 import typer
 
@@ -18,11 +18,16 @@ from zlayer_native.client.following.applications import (
     failure_of,
     remaining_parts,
 )
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.following.waits import Late, first
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ApplicationChanged, JobShown, PartChanged
+    from zlayer_native.model.views.applied import Applied
 
 #: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
 _SERVICE_SECS = 300
@@ -32,25 +37,32 @@ _LINES_MAX, _LINE_CHARACTERS_MAX = 10, 400
 _PROGRESS_SECS = 5
 
 
-def wait_for_each(api: Api, done: Sequence[dict[str, Any]], limit: float | None) -> None:
+def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None) -> None:
     """Wait for each service and run in turn, until one fails."""
     from zlayer_native.cli.verbs.service.lookup import wait_until_done
 
     for at, one in enumerate(done, 1):
         try:
-            if one["kind"] == "service":
-                wait_until_done(api, one, _SERVICE_SECS if limit is None else limit, "apply")
-            elif one["run"] is not None:
-                _wait_for_run(api, one, math.inf if limit is None else limit)
+            if one.kind == "service":
+                wait_until_done(
+                    api,
+                    {"name": one.name, "version": one.version, "revision": one.revision},
+                    _SERVICE_SECS if limit is None else limit,
+                    "apply",
+                )
+            elif one.run is not None:
+                _wait_for_run(api, one, one.run, math.inf if limit is None else limit)
         except typer.Exit:
-            if left := ", ".join(other["name"] for other in done[at:]):
-                output.note(f"not waited for: {left}; nothing new starts that needs {one['name']}")
+            if left := ", ".join(other.name for other in done[at:]):
+                output.note(f"not waited for: {left}; nothing new starts that needs {one.name}")
             raise
 
 
-def wait_for_release(api: Api, begun: Mapping[str, Any], limit: float | None) -> None:
+def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -> None:
     """Wait until a release has succeeded; otherwise wait for its return, say why, and exit."""
-    name, number, backend = begun["name"], begun["release"], backend_of(api)
+    name = begun["name"]
+    number = cast("int", begun["release"])  # It is None only after a removal.
+    backend = backend_of(api)
     changed = [part for part in begun["parts"] if part["action"] != "unchanged"]
     if limit is None and all(part["run"] is None for part in changed):
         limit = _SERVICE_SECS * (len(changed) + 1)  # One after another, and then their return.
@@ -86,7 +98,7 @@ def wait_for_release(api: Api, begun: Mapping[str, Any], limit: float | None) ->
     output.note(f"{name}: release {number} succeeded")
 
 
-def wait_for_removal(api: Api, removed: Mapping[str, Any], limit: float) -> None:
+def wait_for_removal(api: Api, removed: ApplicationChanged, limit: float) -> None:
     """Wait until the services and jobs of a removed application are gone."""
     try:
         complete(first(remaining_parts(backend_of(api), removed["parts"], limit), lambda x: not x))
@@ -97,33 +109,35 @@ def wait_for_removal(api: Api, removed: Mapping[str, Any], limit: float) -> None
     output.note(f"{removed['name']}: removed")
 
 
-def _show_failed_runs(api: Api, parts: Sequence[Mapping[str, Any]]) -> bool:
+def _show_failed_runs(api: Api, parts: Sequence[PartChanged]) -> bool:
     """Show the last lines of the runs that have failed; return whether there is one."""
     has_any = False
-    for part in (part for part in parts if part["run"] is not None):
+    for part in parts:
+        if part["run"] is None:
+            continue
         job = complete(backend_of(api).show("jobs", part["name"], run=part["run"], max_lanes=0))
         _show_last_lines(api, job, part["run"])
-        has_any |= job["run"]["state"] == "failed"
+        has_any |= run_of(job)["state"] == "failed"
     return has_any
 
 
-def _wait_for_run(api: Api, applied: dict[str, Any], limit: float) -> None:
+def _wait_for_run(api: Api, applied: Applied, run: int, limit: float) -> None:
     """Wait until a run has succeeded; otherwise show the last lines of a failed task, and exit."""
     from zlayer_native.cli.verbs.job.waiting import report, wait_for_end
 
-    job = wait_for_end(api, applied["name"], applied["run"], limit, applied["notes"])
+    job = wait_for_end(api, applied.name, run, limit, applied.notes)
     with contextlib.suppress(ZLayerError):  # The failure is reported without them.
-        _show_last_lines(api, job, applied["run"])
+        _show_last_lines(api, job, run)
     if not report(job):
         raise typer.Exit(exits.DEGRADED)
 
 
-def _show_last_lines(api: Api, job: Mapping[str, Any], run: int) -> None:
+def _show_last_lines(api: Api, job: JobShown, run: int) -> None:
     """Show the last lines of a failed task, unless the run has succeeded after all."""
     from zlayer_native.cli.verbs.job.logs import parts
     from zlayer_native.model.output.run_reader import RunOutputReader
 
-    if not job["failures"] or job["run"]["state"] == "succeeded":
+    if not job["failures"] or run_of(job)["state"] == "succeeded":
         return
     name, task = job["name"], job["failures"][0]["example"]["task"]
     reader = RunOutputReader(follow=False, run=run, task=task, since_ms=0, tail=_LINES_MAX)

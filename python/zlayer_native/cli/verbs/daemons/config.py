@@ -159,11 +159,11 @@ def _shown(value: object) -> object:
     return value if value not in ({}, []) else None
 
 
-_KEYS = Listing(
+_KEYS: Listing[dict[str, Any]] = Listing(
     headers=("KEY", "TYPE", "DEFAULT", "SINCE", "MODES", "RANGE"),
     wide_headers=("VARIABLE", "WHAT IT DOES"),
     row=_row,
-    name="key",
+    name=lambda key: key["key"],
     empty="no keys",
     gives_way=("MODES",),
 )

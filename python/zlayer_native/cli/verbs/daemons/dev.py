@@ -7,15 +7,17 @@ import signal
 import sys
 import time
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
 from zlayer_native.cli import options, output
+from zlayer_native.client.generated.paths import NODES, SIGN_IN_CODES, STATUS, service_path
 
 if TYPE_CHECKING:
     from rich.table import Table
 
+    from zlayer_native.client.generated.documents import Node, ReplicaView, Service, Status
     from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 app = options.new_app()
@@ -25,7 +27,7 @@ _SETTINGS = {"cluster.heartbeat_min_ttl": 5, "cluster.heartbeat_grace": 5}
 _REFRESH_SECS = 0.25
 _WORKERS_MAX = 50
 #: A web server on each worker, to have something that runs.
-_DEMO = "/api/v1/services/demo"
+_DEMO = service_path("demo")
 
 
 @app.command()
@@ -67,7 +69,7 @@ def dev(
 def _print_intro(cluster: LocalCluster) -> None:
     print(f"server  pid {cluster.server.pid}, API {cluster.addresses.api}")
     print(f"        workers dial {cluster.addresses.workers}, data in {cluster.folder}")
-    code = cluster.change("POST", "/api/v1/sign-in/codes", {})["code"]
+    code = cluster.change("POST", SIGN_IN_CODES, {})["code"]
     print(f"dashboard: {cluster.addresses.api}/ui/#code={code}")
     print("        the link works once; `zlayerd ui` makes another")
     print("in another terminal:")
@@ -79,17 +81,17 @@ def _print_intro(cluster: LocalCluster) -> None:
 class _View(NamedTuple):
     """The nodes, the demo's replicas and the server's status at one time."""
 
-    nodes: list[dict[str, Any]]
-    replicas: list[dict[str, Any]]
-    status: dict[str, Any]
+    nodes: list[Node]
+    replicas: list[ReplicaView]
+    status: Status
 
 
 def _views(cluster: LocalCluster, seconds: float | None) -> Iterator[_View]:
     """Poll the cluster. Once all workers are Ready, declare the demo, and end after `seconds`."""
     is_declared, end = False, math.inf
     while True:
-        nodes = cluster.get("/api/v1/cluster/nodes", limit=_WORKERS_MAX)["items"]
-        status = cluster.get("/api/v1/status")
+        nodes = cluster.get(NODES, limit=_WORKERS_MAX)["items"]
+        status = cluster.get(STATUS)
         if sum(node["state"] == "Ready" for node in nodes) >= len(cluster.workers):
             is_declared = is_declared or cluster.put(_DEMO, _demo(len(cluster.workers)))
             end = end if seconds is None else min(end, time.monotonic() + seconds)
@@ -99,7 +101,7 @@ def _views(cluster: LocalCluster, seconds: float | None) -> Iterator[_View]:
         time.sleep(_REFRESH_SECS)
 
 
-def _demo(replicas: int) -> dict[str, Any]:
+def _demo(replicas: int) -> Service:
     return {
         "name": "demo",
         "replicas": replicas,
@@ -111,7 +113,7 @@ def _demo(replicas: int) -> dict[str, Any]:
     }
 
 
-def _address(replica: dict[str, Any]) -> str:
+def _address(replica: ReplicaView) -> str:
     return f"http://127.0.0.1:{replica['ports']['http']}/"
 
 
@@ -119,7 +121,7 @@ def _watch_plain(views: Iterator[_View]) -> None:
     """Print a line for each change of a state, for logs and pipes."""
     seen: dict[str, str] = {}
 
-    def tell(item: dict[str, Any], more: str) -> None:
+    def tell(item: Node | ReplicaView, more: str) -> None:
         if seen.get(item["name"]) != item["state"]:
             seen[item["name"]] = item["state"]
             print(f"{item['name']}: {item['state']} {more}", flush=True)
@@ -175,10 +177,11 @@ def _secs(ms: int | None) -> str:
     return "-" if ms is None else f"{ms / 1000:.1f} s"
 
 
-def _summary(status: dict[str, Any]) -> str:
+def _summary(status: Status) -> str:
     workers, beats = status["workers"], status["beats_per_second"] or "<1"
+    ttl_secs = (status["ttl_ms"] or 0) / 1000
     return (
         f"{workers['Ready']} of {workers['total']} Ready, {beats} beats/s (cap "
-        f"{status['max_heartbeats_per_second']}), TTL {status['ttl_ms'] / 1000:g} s; Ctrl-C stops "
+        f"{status['max_heartbeats_per_second']}), TTL {ttl_secs:g} s; Ctrl-C stops "
         "everything"
     )

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from zlayer_native.cli import options, projects, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.client.http.client import Query
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ReplicaUsage
 
 app = options.new_app()
 
 
-def _row(one: dict[str, Any], wide: bool) -> list[Cell]:
+def _row(one: ReplicaUsage, wide: bool) -> list[Cell]:
     cpu, memory = one["cpu"], one["memory_bytes"]
     is_over = [
         0 < one["asked_cpu"] < (cpu or 0) / 1.1,
@@ -36,11 +38,11 @@ def _row(one: dict[str, Any], wide: bool) -> list[Cell]:
     ]
 
 
-_USAGE = Listing(
+_USAGE: Listing[ReplicaUsage] = Listing(
     headers=("NAME", "NODE", "CPU", "CPU ASKED", "MEMORY", "MEMORY ASKED", "GPUS", "DETAIL"),
     wide_headers=("NODE ID",),
     row=_row,
-    name="name",
+    name=lambda replica: replica["name"],
     empty="no replica or task of this project is running",
 )
 
@@ -69,7 +71,6 @@ def command(
     if names and all_projects:
         raise typer.BadParameter("-A takes no names: write PROJECT/NAME instead")
     with remote.connect(all_projects=all_projects) as api:
-        query: Query = {"name": names or [], **projects.query(all_projects)}
         listing = _USAGE if names else projects.across(_USAGE, api, all_projects)
-        fetch = partial(api.get, "/api/v1/usage", query)
+        fetch = partial(api.usage_index, name=names, all_projects=all_projects)
         watching.show(api, watch, form, fetch, partial(listing.show, form))

@@ -7,7 +7,7 @@ import contextlib
 import math
 import sys
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from zlayer_native.cli import output
@@ -15,10 +15,9 @@ from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
 from zlayer_native.cli.verbs.job import waiting
 from zlayer_native.cli.verbs.job.logs import parts
-from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.cli.verbs.service.logs import writer_of
-from zlayer_native.client.following.backend import RETRY_SECS
+from zlayer_native.client.following.backend import RETRY_SECS, run_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.model.jobs import runs
@@ -33,9 +32,11 @@ from zlayer_native.model.output.lines import (
 )
 from zlayer_native.model.output.restarts import is_restart_note
 from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.model.views.verdicts import verdict_of
 from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, RunSummary
     from zlayer_native.model.output.run_part import RunOutput
 
 #: Seconds that a run may wait before the reason is shown. Chosen: a normal start prints nothing.
@@ -64,7 +65,7 @@ class AttachedRun:
     def __init__(
         self, api: Api, name: str, new: Submitted = _FIRST, *, count: int, label: bool
     ) -> None:
-        self.run: Mapping[str, Any] | None = None
+        self.run: RunSummary | None = None
         self._number = new.run
         self._api, self._name, self._label = api, name, label
         self._is_single = count == 1
@@ -124,7 +125,8 @@ class AttachedRun:
     def _cancel(self, within: float | None = None) -> None:
         hint = f"the run may still be active: cancel it with `zlayerd job cancel {self._name}`"
         try:
-            self._api.post(f"{path_of(self._name)}/cancel", {}, within=within)
+            api = self._api if within is None else self._api.within(within)
+            api.jobs_cancel(self._name, {})
         except ApiError as error:
             error.add_note(hint)
             raise
@@ -132,7 +134,7 @@ class AttachedRun:
             output.note(hint)
             raise
 
-    def _print_output(self) -> Mapping[str, Any] | None:
+    def _print_output(self) -> RunSummary | None:
         """Return the run as it was at the last part."""
         run, as_it_comes = None, self._is_single and not self._label
         self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
@@ -202,20 +204,25 @@ class AttachedRun:
             else:
                 self._reader.has_gap = True
 
-    def _tell_wait(self, run: Mapping[str, Any]) -> None:
+    def _tell_wait(self, run: RunSummary) -> None:
         """Say why nothing runs; while tasks run, the server may keep requests for longer."""
         is_waiting = not run["running"] and not runs.has_ended(run)
         if is_waiting:
             self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
         is_late = time.monotonic() - self._began >= _QUIET_SECS
-        is_unwell = (run.get("verdict") or {}).get("health") == "degraded" and not run["failed"]
+        is_unwell = verdict_of(run)["health"] == "degraded" and not run["failed"]
         is_held_up = is_unwell and not self._do_outputs_wait
-        if (is_waiting or is_held_up) and is_late and run["message"] not in (None, self._said):
+        if (
+            (is_waiting or is_held_up)
+            and is_late
+            and run["message"]
+            and run["message"] != self._said
+        ):
             self._said = run["message"]
             self._printer.note(f"{self._name}: {self._said}")
 
-    def _exit_code(self, job: Mapping[str, Any]) -> int:
-        run, failures = job["run"], job["failures"]
+    def _exit_code(self, job: JobShown) -> int:
+        run, failures = run_of(job), job["failures"]
         self.run = run
         if run["state"] == "succeeded":
             return exits.DEGRADED if self._reader.has_gap else exits.OK
@@ -262,7 +269,7 @@ class InteractiveRun(AttachedRun):
                     return
                 if ready := [one for one in job["lanes"] if one["state"] == "healthy"]:
                     break
-                self._tell_wait(job["run"])
+                self._tell_wait(run_of(job))
         try:
             converse(self._api, Target.of(self._name, ready[0]), "attach", [], **self._how)
         except ZLayerError as error:

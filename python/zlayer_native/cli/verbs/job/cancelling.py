@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Annotated, Any, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -16,15 +16,17 @@ from zlayer_native.cli.verbs.job.lookup import (
     Names,
     Tasks,
     WaitTimeout,
-    given,
-    path_of,
     tasks_field,
     time_limit,
 )
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.paging import read_queue
 from zlayer_native.errors import ApiError
-from zlayer_native.model.jobs.queue import joined, page_windows
 from zlayer_native.model.scalars.projects import DEFAULT
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobChanged, RunSummary, RunToCancel
 
 
 class _Target(NamedTuple):
@@ -84,7 +86,8 @@ def cancel(
         raise typer.BadParameter("--task goes with one NAME, and without --owner and --wait")
     with remote.connect() as api:
         if tasks:
-            body = {**given(run=run, now=now or None), **tasks}
+            body = _body(run, now)
+            body["tasks"] = tasks["tasks"]
             _cancel_tasks(api, names[0], body, form, force=force)
             return
         targets = [*_owned(api, owner, names)] if owner else [_Target(one, run) for one in names]
@@ -100,10 +103,18 @@ def cancel(
     display.fail_with(errors)
 
 
+def _body(run: int | None, now: bool) -> RunToCancel:
+    """Leave out what was not given, because an older server rejects unknown fields."""
+    body: RunToCancel = {} if run is None else {"run": run}
+    if now:
+        body["now"] = True
+    return body
+
+
 def _awaited(api: Api, name: str, run: int | None, limit: float) -> str:
     """Wait for the end of a run, and describe it. A job that is being removed goes with it."""
     try:
-        ended = waiting.wait_for_end(api, name, run, limit)["run"]
+        ended = run_of(waiting.wait_for_end(api, name, run, limit))
     except ApiError as error:
         if error.code != "job_not_found":
             raise
@@ -114,12 +125,8 @@ def _awaited(api: Api, name: str, run: int | None, limit: float) -> str:
 def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
     """Yield an owner's unfinished runs. Those that wait come first, so that they never start."""
     for name in names:  # A mistyped name is an error, not a job without runs.
-        api.get(path_of(name), {"max_lanes": 0})
-    pages: list[Any] = []
-    for window in page_windows(pages, None):
-        page = api.get("/api/v1/queue", {"owner": owner, **window})
-        pages.append(page)
-    queue = joined(pages)
+        api.jobs_show(name, max_lanes=0)
+    queue = read_queue(api, owner=owner)
     # Without a project, the queue covers all that the token may see.
     project = queue["projects"][0]["project"] if len(queue["projects"]) == 1 else DEFAULT
     runs = [one for one in queue["items"] if one["run"] and (not names or one["name"] in names)]
@@ -134,9 +141,8 @@ def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
 def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) -> list[_Target]:
     """Cancel, and return the runs whose tasks have yet to stop."""
     name, run = target
-    query = {"force": "true"} if force else {}
     try:
-        answer = api.post(f"{path_of(name)}/cancel", given(run=run, now=now or None), query)
+        answer = api.jobs_cancel(name, _body(run, now), force=force)
     except ApiError as error:
         if error.code == "not_owner" and run is None:
             error.add_note(f"--run N cancels only one; `zlayerd job ls {name}` shows the owners")
@@ -147,7 +153,7 @@ def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) 
             error.add_note(f"`zlayerd job cancel {job} --task {task}` cancels one task")
         raise
     try:
-        kept = api.get(path_of(name), {"max_lanes": 0})["runs"]
+        kept = api.jobs_show(name, max_lanes=0)["runs"]
     except ApiError as error:
         if error.code != "job_not_found":
             raise
@@ -158,9 +164,9 @@ def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) 
     return [_Target(name, number) for number in numbers if run in (None, number)]
 
 
-def _cancel_tasks(api: Api, name: str, body: dict[str, Any], form: Format, *, force: bool) -> None:
+def _cancel_tasks(api: Api, name: str, body: RunToCancel, form: Format, *, force: bool) -> None:
     try:
-        answer = api.post(f"{path_of(name)}/cancel", body, {"force": "true"} if force else {})
+        answer = api.jobs_cancel(name, body, force=force)
     except ApiError as error:
         if "unknown field" in str(error):
             error.add_note("--task needs version 0.4.0 on all servers")
@@ -169,9 +175,12 @@ def _cancel_tasks(api: Api, name: str, body: dict[str, Any], form: Format, *, fo
     display.change(form, answer, f"{name}: {summary}")
 
 
-def _cancelled(answer: dict[str, Any], kept: list[dict[str, Any]]) -> str:
+def _cancelled(answer: JobChanged, kept: list[RunSummary]) -> str:
+    meant: Sequence[int | None]
     meant = answer.get("cancelled") or [answer["run"]]  # Releases before 0.2.0 name only one.
-    states = {one["run"]: one["state"] for one in reversed(kept) if one["run"] in meant}
+    states: dict[int | None, str] = {
+        one["run"]: one["state"] for one in reversed(kept) if one["run"] in meant
+    }
     if (state := states.get(answer["run"])) in ("succeeded", "failed"):
         return f"no run to cancel: run {answer['run']} has already {state}"
     return ", ".join(f"run {run} {state}" for run, state in states.items()) or "no run to cancel"

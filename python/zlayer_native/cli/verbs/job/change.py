@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -15,8 +15,7 @@ from zlayer_native.cli.verbs.job.lookup import (
     Run,
     Wait,
     WaitTimeout,
-    given,
-    path_of,
+    run_field,
     time_limit,
 )
 from zlayer_native.cli.verbs.service.file import unsplit
@@ -25,6 +24,7 @@ from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
     from zlayer_native.client.apply.applying import Outcome
+    from zlayer_native.client.generated.documents import JobChanged
     from zlayer_native.model.jobs.declaration import Job
 
 
@@ -88,7 +88,8 @@ def apply(
         pull_again(parts)
 
     def follow_up(outcome: Outcome) -> None:
-        job, answer = cast("Job", outcome.part.workload), outcome.answer
+        job = cast("Job", outcome.part.workload)
+        answer = cast("JobChanged", outcome.answer)
         if not output.is_document(form):
             display.change(form, answer, _applied(api, job, answer, dry_run))
             if job.schedule is None and outcome.applied.action == "unchanged":
@@ -102,14 +103,14 @@ def apply(
         one_after_another(api, parts, how, form, follow_up)
 
 
-def _applied(api: Api, job: Job, answer: dict[str, Any], dry_run: bool) -> str:
+def _applied(api: Api, job: Job, answer: JobChanged, dry_run: bool) -> str:
     made, would = " (new)" * answer["is_new"], "would be " * dry_run
     told = f"{job.name}{made}: {would}version {answer['version']}"
     if answer["run"] is not None:
         return f"{told}, run {answer['run']}, {job.count} task{'s' * (job.count != 1)}"
     if dry_run:
         return f"{told}, on a schedule"
-    next_ms = api.get(path_of(job.name), {"max_lanes": 0})["next_run_ms"]
+    next_ms = api.jobs_show(job.name, max_lanes=0)["next_run_ms"]
     return f"{told}, next run at {text.local_time(next_ms)} ({text.until(next_ms)})"
 
 
@@ -127,7 +128,7 @@ def trigger(
     """
     limit = time_limit(timeout)
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/trigger", {})
+        answer = api.jobs_trigger(name)
         display.change(form, answer, f"{name}: run {answer['run']} added")
         if wait:
             waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
@@ -151,7 +152,7 @@ def retry(
     """
     limit = time_limit(timeout)
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/retry", given(run=run))
+        answer = api.jobs_retry(name, run_field(run))
         display.change(form, answer, f"{name}: run {answer['run']} continues")
         if wait:
             waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])

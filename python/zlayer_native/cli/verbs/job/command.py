@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Format, watching
+from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.job import display, waiting
 from zlayer_native.cli.verbs.job.cancelling import cancel
 from zlayer_native.cli.verbs.job.change import apply, retry, trigger
@@ -21,18 +23,18 @@ from zlayer_native.cli.verbs.job.lookup import (
     Run,
     Task,
     WaitTimeout,
-    given,
     job_and_task,
-    path_of,
     time_limit,
 )
 from zlayer_native.cli.verbs.job.removing import remove
 from zlayer_native.cli.verbs.job.requeuing import requeue
-from zlayer_native.client.http.client import Query
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import JOBS
+from zlayer_native.client.http.paging import list_jobs
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, JobsListed, RunSummary
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
 
@@ -96,34 +98,32 @@ def list_command(
         raise typer.BadParameter("-A lists jobs, not the runs of one: write PROJECT/NAME instead")
     is_filtered = bool(owner is not None or state or active)
 
-    def is_wanted(by: str | None, run: dict[str, Any] | None, is_active: bool) -> bool:
+    def is_wanted(by: str | None, run: RunSummary | None, is_active: bool) -> bool:
         has_state = not state or (run["state"] if run else JobState.SCHEDULED) in state
         return has_state and owner in (None, by) and (is_active or not active)
 
+    def fetch_jobs() -> JobsListed:
+        page = list_jobs(api, None if is_filtered else limit, all_projects)
+        jobs = [
+            job
+            for job in page["items"]
+            if is_wanted(job.get("owner"), job["run"], job["active_runs"] > 0)
+        ]
+        return {**page, "items": jobs[:limit]}
+
+    def fetch_runs(name: str) -> dict[str, object]:
+        job = api.jobs_show(name, max_lanes=0)
+        runs = [run for run in job["runs"] if is_wanted(run["by"], run, not run["ended_ms"])]
+        return {"items": runs[:limit], "revision": job["revision"]}
+
     with remote.connect(all_projects=all_projects) as api:
-
-        def fetch() -> dict[str, Any]:
-            if name is None:
-                most = None if is_filtered else limit
-                query = projects.query(all_projects)
-                page = read_list(api, JOBS, query, first="", id_of=_name_of, limit=most)
-                jobs = page["items"]
-                jobs = [
-                    it for it in jobs if is_wanted(it.get("owner"), it["run"], it["active_runs"])
-                ]
-                return {**page, "items": jobs[:limit]}
-            job = api.get(path_of(name), {"max_lanes": 0})
-            found = [run for run in job["runs"] if is_wanted(run["by"], run, not run["ended_ms"])]
-            return {"items": found[:limit], "revision": job["revision"]}
-
-        listing = projects.across(display.JOBS, api, all_projects) if name is None else display.RUNS
+        fetch: Callable[[], Any] = fetch_jobs if name is None else partial(fetch_runs, name)
+        listing: Listing[Any] = display.RUNS
+        if name is None:
+            listing = projects.across(display.JOBS, api, all_projects)
         if is_filtered:
             listing = replace(listing, empty="nothing matches these filters")
         watching.show(api, watch, form, fetch, partial(listing.show, form))
-
-
-def _name_of(job: dict[str, Any]) -> str:
-    return str(job["name"])
 
 
 @app.command()
@@ -149,13 +149,13 @@ def ps(
     """
     lanes = None if form is Format.TABLE else _ALL_LANES
 
-    def show(job: dict[str, Any]) -> None:
+    def show(job: JobShown) -> None:
         output.show(form, job, [name], partial(display.draw_run, job))
 
     with remote.connect() as api:
         name, task = job_and_task(api, name, task)
-        query: Query = {**given(run=run, task=task, max_lanes=lanes), "why": str(why).lower()}
-        watching.show(api, watch, form, lambda: api.get(path_of(name), query), show)
+        fetch = partial(api.jobs_show, name, run=run, task=task, max_lanes=lanes, why=why)
+        watching.show(api, watch, form, fetch, show)
 
 
 @app.command()
@@ -218,7 +218,8 @@ def get(
     where = to if task is not None else to / ("INDEX" if tasks[1:] else str(tasks[0]))
     count = f"{len(tasks)} task{'s' * (len(tasks) != 1)}"
     if len({one["by"] for one in job["runs"]} - {""}) > 1:
-        count += f" of run {job['run']['run']}, by {job['run']['by'] or 'the schedule'},"
+        fetched_run = run_of(job)
+        count += f" of run {fetched_run['run']}, by {fetched_run['by'] or 'the schedule'},"
     what = "checkpoint" + "s" * (len(tasks) != 1) if checkpoint else "outputs"
     output.note(f"{name}: wrote the {what} of {count} to {where}/")
     if not checkpoint and (why := fetched.lack_of_success):

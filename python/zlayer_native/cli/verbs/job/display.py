@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format, resources
@@ -23,6 +23,18 @@ from zlayer_native.cli.verbs.service.display import (
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.text import cluster_clock, text
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        FailureView,
+        JobChanged,
+        JobShown,
+        JobSummary,
+        LaneView,
+        RunSummary,
+        Schedule,
+        Usage,
+    )
+
 _STYLES = {"succeeded": "green", "running": "cyan", "queued": "yellow", "failed": "red"}
 
 
@@ -30,14 +42,14 @@ def _state(word: str) -> Cell:
     return Cell(word, _STYLES.get(word, "dim"))
 
 
-def duration_ms(run: Mapping[str, Any]) -> float | None:
+def duration_ms(run: RunSummary) -> float | None:
     """Return how long a run has taken so far; None if it has not started."""
     if run["started_ms"] is None:
         return None
     return float((run["ended_ms"] or cluster_clock.now() * 1000) - run["started_ms"])
 
 
-def _run_cells(run: Mapping[str, Any]) -> list[Cell]:
+def _run_cells(run: RunSummary) -> list[Cell]:
     return [
         Cell(run["run"]),
         _state(run["state"]),
@@ -52,7 +64,7 @@ def _run_cells(run: Mapping[str, Any]) -> list[Cell]:
 _RUN_HEADERS = ("RUN", "STATE", "DONE", "FAILED", "RUNNING", "STARTED", "TOOK")
 
 
-def _job_row(job: Mapping[str, Any], wide: bool) -> list[Cell]:
+def _job_row(job: JobSummary, wide: bool) -> list[Cell]:
     run, schedule = job["run"], job["schedule"]
     cells = _run_cells(run) if run else [Cell(None)] * len(_RUN_HEADERS)
     if job["removing"] or not run:
@@ -64,27 +76,27 @@ def _job_row(job: Mapping[str, Any], wide: bool) -> list[Cell]:
     return [Cell(job["name"]), Cell(script_name(job)), *cells, *map(Cell, more * wide)]
 
 
-def _numbers_by_value(job: Mapping[str, Any]) -> str:
+def _numbers_by_value(job: JobSummary) -> str:
     """Return a sort key that puts job 9 before job 10, and `fold-9` before `fold-10`."""
     return re.sub("[0-9]+", lambda number: number[0].zfill(20), job["name"])
 
 
-def _schedule_text(schedule: Mapping[str, Any]) -> str:
+def _schedule_text(schedule: Schedule) -> str:
     return f"{schedule['cron']} ({schedule['zone']})"
 
 
-JOBS = Listing(
+JOBS: Listing[JobSummary] = Listing(
     headers=("NAME", "SCRIPT", *_RUN_HEADERS, "NEXT RUN", "OWNER", "RESOURCES", "HEALTH", "DETAIL"),
     wide_headers=("SCHEDULE", "PRIORITY", "VERSION"),
     row=_job_row,
-    name="name",
+    name=lambda job: job["name"],
     empty="no jobs in this project; start one with `zlayerd run -- COMMAND` or"
     " `zlayerd job apply -f FILE`",
     gives_way=("TOOK", "RUN", "STARTED", "RESOURCES", "RUNNING"),
     optional=("SCRIPT",),
     order=_numbers_by_value,
 )
-RUNS = Listing(
+RUNS: Listing[RunSummary] = Listing(
     headers=(*_RUN_HEADERS, "RESTARTS", "BY", "HEALTH", "DETAIL"),
     wide_headers=("RETRIED", "VERSION"),
     row=lambda run, wide: [
@@ -93,35 +105,48 @@ RUNS = Listing(
         Cell("schedule" if run["scheduled_ms"] else run["by"]),
         health_cell(run),
         reason_cell(run, run["message"]),
-        *(Cell(run[key]) for key in ("retried", "version") * wide),
+        *([Cell(run["retried"]), Cell(run["version"])] if wide else []),
     ],
-    name="run",
+    name=lambda run: run["run"],
     empty="no runs",
     gives_way=("BY", "TOOK", "STARTED"),
     optional=("RESTARTS",),
 )
-_LANES = Listing(
-    headers=("TASK", "ARRAY INDEX", "ATTEMPT", "RESTARTS", "NODE", "STATE", "DETAIL"),
-    wide_headers=("SLOT", "NODE ID", "FENCE"),
-    row=lambda lane, wide: [
-        *(Cell(lane.get(key)) for key in ("task", "index", "attempt", "restarts", "node_name")),
-        Cell(_lane_state(lane)),
-        detail_cell(lane),
-        *(Cell(lane[key]) for key in ("slot", "node_id", "fence") * wide),
-    ],
-    name="task",
-    empty="",
-    optional=("ARRAY INDEX", "RESTARTS"),
-)
 
 
-def _lane_state(lane: Mapping[str, Any]) -> str:
+def _draw_lanes(lanes: Sequence[LaneView], indices: ArrayIndices, wide: bool) -> None:
+    def row(lane: LaneView, wide: bool) -> list[Cell]:
+        task = lane["task"]
+        cells = [
+            Cell(task),
+            Cell(indices.of(task) if indices and task is not None else None),
+            Cell(lane["attempt"]),
+            Cell(lane.get("restarts")),
+            Cell(lane["node_name"]),
+            Cell(_lane_state(lane)),
+            detail_cell(lane),
+        ]
+        if wide:
+            cells += [Cell(lane["slot"]), Cell(lane["node_id"]), Cell(lane["fence"])]
+        return cells
+
+    Listing(
+        headers=("TASK", "ARRAY INDEX", "ATTEMPT", "RESTARTS", "NODE", "STATE", "DETAIL"),
+        wide_headers=("SLOT", "NODE ID", "FENCE"),
+        row=row,
+        name=lambda lane: lane["task"],
+        empty="",
+        optional=("ARRAY INDEX", "RESTARTS"),
+    ).draw(lanes, wide)
+
+
+def _lane_state(lane: LaneView) -> str:
     if lane["state"] != "healthy":
         return str(lane["state"])
     return "idle" if lane["task"] is None else "running"
 
 
-def draw_run(job: Mapping[str, Any], wide: bool) -> None:
+def draw_run(job: JobShown, wide: bool) -> None:
     """Print one run: its failures by cause, its tasks that run, and why others wait."""
     name, run, indices = job["name"], job["run"], ArrayIndices(job)
     RUNS.draw([run] if run else [], wide)
@@ -135,8 +160,8 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         facts = (
             f"array index {indices.of(task['index'])}" if indices else None,
             task["state"],
-            task["attempt"] and f"attempt {task['attempt']}",
-            task.get("restarts") and f"restart {task['restarts']}",
+            f"attempt {task['attempt']}" if task["attempt"] else None,
+            f"restart {task['restarts']}" if task.get("restarts") else None,
             task["text"],
         )
         output.plain_line()
@@ -149,20 +174,23 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         )
     if live := [lane for lane in job["lanes"] if lane["state"] is not None]:
         output.plain_line()
-        _LANES.draw([_with_index(lane, indices) for lane in live], wide)
+        _draw_lanes(live, indices, wide)
         if len(live) == len(job["lanes"]) < job["lane_count"]:
             output.note(f"the first {len(live)} lanes are listed; -o wide lists all")
     note_ends((lane for lane in job["lanes"] if not lane["state"]), lambda _: "an attempt", wide)
     if job["nodes"] or job["reasons"]:
         output.plain_line()
-        (draw_node_reasons if job["nodes"] else draw_reasons)(job["nodes"] or job["reasons"])
+        if job["nodes"]:
+            draw_node_reasons(job["nodes"])
+        else:
+            draw_reasons(job["reasons"])
     if avoided := runs.avoided_texts(job):
         output.plain_line()
     for line in avoided:
         output.plain_line(line)
-    for told in (run or {}).get("notes", ()):
-        output.note(f"{name}: {told}")
     if run:
+        for remark in run.get("notes", ()):
+            output.note(f"{name}: {remark}")
         results.note(name, run, is_newest=all(one["run"] <= run["run"] for one in job["runs"]))
     if "verdict" in job and job["verdict"]["alarm"]:
         output.note(f"{name}: {verdict_cell(job).text}")
@@ -173,7 +201,7 @@ def draw_run(job: Mapping[str, Any], wide: bool) -> None:
         output.note(f"{name}: a scheduled run was missed {text.since(job['last_missed_ms'])}")
 
 
-def _usage_text(run: Mapping[str, Any], used: Mapping[str, int]) -> str:
+def _usage_text(run: RunSummary, used: Usage) -> str:
     """Describe what the attempts of a run have used, as far as they have ended."""
     told = f"used: {text.span(used['cpu_ms'])} of CPU in {text.span(run['busy_ms'])} of run time"
     told += f", peak memory {text.size(used['peak_bytes'])}"
@@ -184,12 +212,7 @@ def _usage_text(run: Mapping[str, Any], used: Mapping[str, int]) -> str:
     )
 
 
-def _with_index(lane: Mapping[str, Any], indices: ArrayIndices) -> Mapping[str, Any]:
-    is_known = indices and lane["task"] is not None
-    return {**lane, "index": indices.of(lane["task"])} if is_known else lane
-
-
-def _failure_row(failure: Mapping[str, Any], indices: ArrayIndices) -> list[Cell]:
+def _failure_row(failure: FailureView, indices: ArrayIndices) -> list[Cell]:
     example = failure["example"]
     node = example["node_name"] or example["node_id"]  # None, for a task that was left out.
     return [
@@ -201,7 +224,7 @@ def _failure_row(failure: Mapping[str, Any], indices: ArrayIndices) -> list[Cell
     ]
 
 
-def change(form: Format, answer: Mapping[str, Any], told: str) -> None:
+def change(form: Format, answer: JobChanged, told: str) -> None:
     """Print what a change did, and the remarks on it."""
     output.outcome(form, answer, answer["name"], told)
     if not output.is_document(form):

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from zlayer_native.cli import options, suggestions
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs import task_ranges
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ChosenRun, ChosenTasks
 
 Name = Annotated[
     str, typer.Argument(metavar="NAME", autocompletion=suggestions.jobs, help="Name of the job.")
@@ -45,16 +47,11 @@ WaitTimeout = Annotated[
 ]
 
 
-def path_of(name: str) -> str:
-    """Return the path of a job; raises as `workload_path`."""
-    return workload_path("jobs", name)
-
-
 def job_and_task(api: Api, name: str, task: int | None) -> tuple[str, int | None]:
     """Read `sweep.7` as task 7 of `sweep`, unless a job has exactly that name."""
     if task is None and (parts := re.fullmatch(r"(.+)\.([0-9]{1,9})", name)):
         try:
-            api.get(path_of(name), {"max_lanes": 0})
+            api.jobs_show(name, max_lanes=0)
         except ApiError as error:
             if error.code != "job_not_found":
                 raise
@@ -62,7 +59,7 @@ def job_and_task(api: Api, name: str, task: int | None) -> tuple[str, int | None
     return name, task
 
 
-def tasks_field(task: list[str] | None) -> dict[str, str]:
+def tasks_field(task: list[str] | None) -> ChosenTasks:
     """Return the field of a request for `--task`; nothing if it was not given."""
     if not task:
         return {}
@@ -77,6 +74,6 @@ def time_limit(timeout: str | None) -> float:
     return float("inf") if timeout is None else options.seconds(timeout, "--timeout")
 
 
-def given(**values: int | None) -> dict[str, int]:
-    """Return the parameters or fields that have a value."""
-    return {key: value for key, value in values.items() if value is not None}
+def run_field(run: int | None) -> ChosenRun:
+    """Return the request body for `--run`; empty if it was not given."""
+    return {} if run is None else {"run": run}

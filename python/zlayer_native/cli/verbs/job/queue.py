@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -12,8 +12,12 @@ from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format, resources, watching
 from zlayer_native.cli.output.health import advice_cell
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.model.jobs.queue import joined, page_windows, shown_command
+from zlayer_native.client.http.paging import read_queue
+from zlayer_native.model.jobs.queue import shown_command
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import QueueEntry, QueueView
 
 app = options.new_app()
 
@@ -22,15 +26,18 @@ _HEADERS = ("POS", "PROJECT", "OWNER", "NAME", "PRIORITY", "RESOURCES", "RUNNING
 _NODES_SHOWN, _COMMAND_SHOWN = 2, 24
 
 
-def _row(one: Mapping[str, Any], now_ms: int, wide: bool) -> list[Cell]:
+def _row(one: QueueEntry, now_ms: int, wide: bool) -> list[Cell]:
     return [
-        *(Cell(one[key]) for key in ("position", "project", "owner", "name")),
+        Cell(one["position"]),
+        Cell(one["project"]),
+        Cell(one["owner"]),
+        Cell(one["name"]),
         Cell("service" if one["run"] is None else one["priority"]),
         Cell(resources.listed(one["resources"])),
         Cell(one["running"], "cyan" * bool(one["running"])),
         Cell(one["waiting"], "yellow" * bool(one["waiting"])),
         Cell(text.span(max(0, now_ms - one["created_ms"]))),
-        *(Cell(one[key]) for key in ("run", "preemptible") * wide),
+        *([Cell(one["run"]), Cell(one["preemptible"])] if wide else []),
         Cell(_nodes(one.get("nodes", ()), wide)),
         Cell(_cut(shown_command(one.get("command", "")), wide)),
         advice_cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
@@ -45,7 +52,7 @@ def _cut(command: str, wide: bool) -> str:
     return command if wide or len(command) <= _COMMAND_SHOWN else f"{command[:_COMMAND_SHOWN]}…"
 
 
-def _draw(view: Mapping[str, Any], wide: bool) -> None:
+def _draw(view: QueueView, wide: bool) -> None:
     items = view["items"]
     output.table(
         (*_HEADERS, *("RUN", "PREEMPTIBLE") * wide, "NODE", "COMMAND", "WHY"),
@@ -55,10 +62,10 @@ def _draw(view: Mapping[str, Any], wide: bool) -> None:
     if (more := view["total"] - len(items)) > 0:
         output.note(f"and {more} more; see --all, --waiting and --owner")
     shown = {one["project"] for one in items}
-    for one in view["projects"]:
-        is_shown = one["project"] in shown or len(view["projects"]) == 1
-        if is_shown and (quota := resources.in_use(one["held"], one["quota"])):
-            output.note(f"quota of {one['project']}: {quota}")
+    for totals in view["projects"]:
+        is_shown = totals["project"] in shown or len(view["projects"]) == 1
+        if is_shown and (quota := resources.in_use(totals["held"], totals["quota"])):
+            output.note(f"quota of {totals['project']}: {quota}")
     reserved = resources.in_use(view["held"], view["capacity"])
     output.note(f"cluster: {reserved} reserved; {view['waiting']} waiting for room")
 
@@ -88,14 +95,10 @@ def command(
         zlayerd queue --project vision --owner ada
     """
 
-    def fetch() -> dict[str, Any]:
-        pages: list[Any] = []
-        for window in page_windows(pages, None if everything else limit):
-            query = {"owner": owner, "waiting": str(waiting).lower()}
-            pages.append(api.get("/api/v1/queue", {**query, **window}))
-        return joined(pages)
+    def fetch() -> QueueView:
+        return read_queue(api, None if everything else limit, owner=owner, waiting=waiting)
 
-    def show(view: dict[str, Any]) -> None:
+    def show(view: QueueView) -> None:
         output.show(form, view, (one["name"] for one in view["items"]), partial(_draw, view))
         projects.note_limit(api, all_projects, unless_named=True)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -11,12 +11,14 @@ from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.verbs.job import display, waiting
-from zlayer_native.cli.verbs.job.lookup import Force, Names, WaitTimeout, path_of, time_limit
+from zlayer_native.cli.verbs.job.lookup import Force, Names, WaitTimeout, time_limit
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import JOBS
+from zlayer_native.client.http.paging import list_jobs
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.removal import OVERTAKEN, removals
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobSummary
 
 #: Jobs that the question names.
 _NAMED_MAX = 5
@@ -68,9 +70,7 @@ def remove(
         removed, errors = [], []
         for job, condition in chosen.items():
             try:
-                answer = api.delete(
-                    path_of(job), {**condition, **({"force": "true"} if force else {})}
-                )
+                answer = api.jobs_remove(job, force=force, if_revision=condition.get("if_revision"))
             except ApiError as error:
                 if is_filtered and error.code in OVERTAKEN:
                     output.note(f"{job}: skipped, because it has changed meanwhile")
@@ -87,13 +87,15 @@ def remove(
         display.fail_with(errors)
 
 
-def _read(api: Api, names: list[str]) -> list[dict[str, Any]]:
+def _read(api: Api, names: list[str]) -> list[JobSummary]:
     if names:
-        return [{**api.get(path_of(name), {"max_lanes": 0}), "name": name} for name in names]
-    return [*read_list(api, JOBS, {}, first="", id_of=lambda job: str(job["name"]))["items"]]
+        return [
+            cast("JobSummary", {**api.jobs_show(name, max_lanes=0), "name": name}) for name in names
+        ]
+    return list_jobs(api)["items"]
 
 
-def _question(jobs: list[dict[str, Any]]) -> str:
+def _question(jobs: list[JobSummary]) -> str:
     named = ", ".join(job["name"] for job in jobs[:_NAMED_MAX]) + ", ..." * (len(jobs) > _NAMED_MAX)
     what, whose = (f"{len(jobs)} jobs ({named})", "their") if jobs[1:] else (f"job {named}", "its")
     if len(owners := sorted({job["owner"] for job in jobs if job.get("owner")})) > 1:

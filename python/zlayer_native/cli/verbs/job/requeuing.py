@@ -6,7 +6,7 @@ from zlayer_native.cli import options
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.job import display
-from zlayer_native.cli.verbs.job.lookup import Force, Name, Run, Tasks, given, path_of, tasks_field
+from zlayer_native.cli.verbs.job.lookup import Force, Name, Run, Tasks, tasks_field
 
 
 def requeue(
@@ -25,7 +25,9 @@ def requeue(
         zlayerd job requeue train
         zlayerd job requeue shards --task 3,5-7
     """
-    body = {**given(run=run), **tasks_field(task)}
+    body = tasks_field(task)
+    if run is not None:
+        body["run"] = run
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/requeue", body, {"force": "true"} if force else {})
+        answer = api.jobs_requeue(name, body, force=force)
     display.change(form, answer, f"{name}: requeued running tasks of run {answer['run']}")

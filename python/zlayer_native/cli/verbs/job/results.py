@@ -4,23 +4,25 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
-from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.model.text import text
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import LeftView, RunSummary
+
 
 def note(
-    name: str, run: Mapping[str, Any], *, is_newest: bool = True, are_outputs_fetched: bool = False
+    name: str, run: RunSummary, *, is_newest: bool = True, are_outputs_fetched: bool = False
 ) -> None:
     """Name the files that the tasks of a run have left, and say when its results are deleted."""
-    left, which = run.get("left") or {}, "" if is_newest else f" --run {run['run']}"
-    if has_files := bool(left.get("files")):
+    left, which = run.get("left"), "" if is_newest else f" --run {run['run']}"
+    has_files = bool(left and left["files"])
+    if left and has_files:
         names, nodes = left["names"], left["nodes"]
         where = f"node {nodes[0]}" if len(nodes) == 1 else f"{len(nodes)} nodes"
         output.note(f"{name}: left {_files(left)} ({text.size(left['bytes'])}) on {where}")
@@ -28,7 +30,7 @@ def note(
         source = shlex.quote(f"{name}.{left['task']}:{example}")
         one = "it" if left["files"] == 1 else "one"
         output.note(f"`zlayerd cp {source} .{which}` copies {one} here")
-    if left.get("deleted"):
+    if left and left["deleted"]:
         output.note(f"{name}: a node has deleted files that its tasks had left, to make room")
     if (saved := run.get("checkpoints")) and run["ended_ms"]:
         has = (
@@ -42,7 +44,7 @@ def note(
         output.note(f"{name}: its results are kept until {text.local_time(until)}")
 
 
-def _files(left: Mapping[str, Any]) -> str:
+def _files(left: LeftView) -> str:
     names, count = left["names"], int(left["files"])
     if not names:
         return f"{count} file{'s' * (count != 1)}"
@@ -52,7 +54,7 @@ def _files(left: Mapping[str, Any]) -> str:
 def note_short_life(api: Api, name: str) -> None:
     """Say so if the servers do not keep the results of a new run for `--keep-for`."""
     with contextlib.suppress(ApiError):
-        spec = api.get(path_of(name), {"max_lanes": 0})["spec"]
+        spec = api.jobs_show(name, max_lanes=0)["spec"]
         if not spec.get("keep_results_for"):
             output.note(
                 f"{name}: its results are deleted {spec['keep_for']} after its end, because"

@@ -13,7 +13,6 @@ import typer
 from zlayer_native.cli import options, output
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import Directory
-from zlayer_native.client.http.paths import workload_path
 from zlayer_native.errors import ApiError
 from zlayer_native.model.workload import requirements_file
 from zlayer_native.system.files.limited_input import read_limited
@@ -39,17 +38,27 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
     if node is not None:
         job["place"]["node"] = Directory(api).node(node)["id"]
     if like is not None:
-        service = api.get(workload_path("services", like))["spec"]
+        service = api.services_show(like)["spec"]
         own = job["env"].keys() | job["env_from_secret"].keys()
-        for key in ("env", "env_from_secret"):
-            job[key] |= {name: one for name, one in service.get(key, {}).items() if name not in own}
-        job |= {key: service[key] for key in _OF_SERVICE if service.get(key) and not job.get(key)}
+        variables = {
+            "env": service.get("env", {}),
+            "env_from_secret": service.get("env_from_secret", {}),
+        }
+        for key, inherited in variables.items():
+            job[key] |= {name: value for name, value in inherited.items() if name not in own}
+        job |= {
+            key: value
+            for key, value in service.items()
+            if key in _OF_SERVICE and value and not job.get(key)
+        }
         # For their addresses. Not its jobs: a failed migration is a reason to open a shell.
         if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
             job["needs"] = [*job.get("needs", ()), *needed]
         if "image" not in job:
             job |= {
-                key: service[key] for key in _OF_CONTAINER if key in service.keys() - job.keys()
+                key: value
+                for key, value in service.items()
+                if key in _OF_CONTAINER and key not in job
             }
         if "network" in service:
             job.setdefault("network", service["network"])
@@ -81,7 +90,7 @@ def inputs_of(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
 
 def _is_service(api: Api, name: str) -> bool:
     try:
-        return bool(api.get(workload_path("services", name)))
+        return bool(api.services_show(name))
     except ApiError as error:
         if error.code != "service_not_found":
             raise

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -15,12 +14,14 @@ from typer.core import TyperCommand
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.slurm import arguments
 from zlayer_native.client.slurm.options import GROUPS, version_line
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown
     from zlayer_native.client.slurm.request import Request
 
 app = options.new_app()
@@ -118,7 +119,7 @@ def _submit(remote: Remote, line: arguments.CommandLine, *, as_slurm: bool) -> N
             forever = float("inf")
             if is_quiet:
                 with contextlib.closing(states(api, number, None, forever)) as jobs:
-                    job = next(one for one in jobs if one["run"]["ended_ms"] is not None)
+                    job = next(one for one in jobs if run_of(one)["ended_ms"] is not None)
             else:
                 job = wait_for_end(api, number, None, forever, answer["notes"])
             raise SystemExit(_report(job, request))
@@ -159,11 +160,11 @@ def _content(file: str, name: str) -> bytes:
         raise ConfigError(f"{name}: {error.strerror}") from None
 
 
-def _report(job: Mapping[str, Any], request: Request) -> int:
+def _report(job: JobShown, request: Request) -> int:
     """Say why a job did not succeed. Return Slurm's code: the highest, or 1 without an exit."""
     from zlayer_native.model.jobs import runs
 
-    number, run = job["name"], job["run"]
+    number, run = job["name"], run_of(job)
     if run["state"] == "succeeded":
         return 0
     output.note(f"{number}: {runs.progress(run)}")

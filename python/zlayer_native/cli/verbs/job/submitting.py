@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 import typer
 
-from zlayer_native.cli.verbs.job.lookup import path_of
 from zlayer_native.cli.verbs.service.display import draw_notes
 from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import suggested
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job, JobChanged
 
 #: The option of each key whose name differs.
 _OPTIONS = {
@@ -82,15 +84,15 @@ def submit(
 
 def _put(
     api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool
-) -> dict[str, Any]:
+) -> JobChanged:
     """Send the job; while it is refused as invalid, again with one optional key less."""
     optional = [key for key in _OPTIONAL if key in job]
     while True:
+        body = cast("Job", job)  # The server validates the keys.
         try:
             if is_generated:  # The same declaration again starts no second run.
-                return api.put_repeatable(path_of(name), job)
-            query = {"if_revision": "0"} | ({"dry_run": "true"} if dry_run else {})
-            return api.put(path_of(name), job, query)
+                return api.repeatable().jobs_apply(name, body)
+            return api.jobs_apply(name, body, if_revision=0, dry_run=dry_run)
         except ApiError as error:
             if error.code != "invalid_request" or not optional:
                 raise

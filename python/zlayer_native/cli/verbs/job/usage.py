@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,6 +10,9 @@ from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import UsageReport
 
 app = options.new_app()
 
@@ -20,7 +22,7 @@ def _hours(seconds: float) -> Cell:
     return Cell(f"{seconds / 3600:.{2 if seconds >= 360 else 4}f}" if seconds else 0)
 
 
-def _draw(report: Mapping[str, Any]) -> None:
+def _draw(report: UsageReport) -> None:
     items = report["items"]
     kinds = sorted({"gpu"}.union(*(one["device_seconds"] for one in items)))
     rows = [
@@ -59,6 +61,6 @@ def command(
     seconds = options.seconds(since, "--since")
     with remote.connect(all_projects=all_projects) as api:
         since_ms = max(0, int(api.now() - seconds) * 1000)
-        report = api.get("/api/v1/accounting", {"since_ms": since_ms})
+        report = api.queue_accounting(since_ms=since_ms)
     output.show(form, report, (one["owner"] for one in report["items"]), lambda _: _draw(report))
     projects.note_limit(api, all_projects, unless_named=True)

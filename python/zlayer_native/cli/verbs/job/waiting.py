@@ -6,8 +6,8 @@ import contextlib
 import os
 import sys
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Callable, Generator, Iterable, Iterator
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -15,11 +15,16 @@ from zlayer_native.cli import output
 from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.job.display import duration_ms
 from zlayer_native.cli.verbs.job.scripts import ArrayIndices
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.text import text
+from zlayer_native.model.views.verdicts import verdict_of
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobShown, RunSummary
 
 #: Seconds between two lines of progress where there is no terminal. Chosen: a short CI log.
 _LINE_SECS = 10.0
@@ -27,7 +32,7 @@ _LINE_SECS = 10.0
 
 def wait_for_success(
     api: Api, name: str, run: int | None, timeout: float, known: Iterable[str] = ()
-) -> dict[str, Any]:
+) -> JobShown:
     """Wait until a run has ended, say how on standard error, and return the job.
 
     Raises:
@@ -42,7 +47,7 @@ def wait_for_success(
 
 def wait_for_end(
     api: Api, name: str, run: int | None, timeout: float, known: Iterable[str] = ()
-) -> dict[str, Any]:
+) -> JobShown:
     """Wait until a run, by default the newest, has ended; return the job.
 
     It prints the notes of the run, but for those that are `known` to the user.
@@ -53,7 +58,8 @@ def wait_for_end(
     noted = {*known}
     with _progress(name) as show, contextlib.closing(states(api, name, run, timeout)) as jobs:
         while True:
-            if (job := next(jobs))["run"] is None:
+            job = next(jobs)
+            if job["run"] is None:
                 hint = f"`zlayerd job trigger {name} --wait` starts one"
                 raise ApiError(f"{name} has not run yet", code="no_run", hint=hint)
             for told in set(job["run"].get("notes", ())) - noted:
@@ -66,7 +72,7 @@ def wait_for_end(
 
 def states(
     api: Api, name: str, run: int | None, timeout: float, **query: int
-) -> Generator[dict[str, Any]]:
+) -> Generator[JobShown]:
     """Yield a job now and after each change; after `timeout`, raise `ApiError`."""
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.waits import Late, job_states
@@ -76,7 +82,7 @@ def states(
     except Late as late:
         state = late.trouble
         if job := late.found:
-            state = "its tasks are stopping" if job["removing"] else runs.progress(job["run"])
+            state = "its tasks are stopping" if job["removing"] else runs.progress(run_of(job))
         message = f"timed out after {text.span(timeout * 1000)} waiting for {name}: {state}"
         hint = f"the run continues; `zlayerd job ps {name}` shows its tasks"
         raise ApiError(message, code="timeout", hint=hint) from None
@@ -96,9 +102,9 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
             raise
 
 
-def report(job: Mapping[str, Any], *, with_results: bool = True) -> bool:
+def report(job: JobShown, *, with_results: bool = True) -> bool:
     """Say on standard error how a run ended; return whether it succeeded."""
-    name, run = job["name"], job["run"]
+    name, run = job["name"], run_of(job)
     took = "" if run["started_ms"] is None else f" ({text.span(duration_ms(run))})"
     output.note(f"{name}: {runs.progress(run)}{took}")
     indices = ArrayIndices(job)
@@ -117,15 +123,15 @@ def report(job: Mapping[str, Any], *, with_results: bool = True) -> bool:
         task = job["failures"][0]["example"]["task"]
         output.note(f"`zlayerd job logs {name} {task}{which}` shows the output of a failed task")
         output.note(f"`zlayerd job retry {name}{which}` runs the failed tasks again")
-    return bool(run["state"] == "succeeded")
+    return run["state"] == "succeeded"
 
 
-def _time_left(run: Mapping[str, Any]) -> str:
+def _time_left(run: RunSummary) -> str:
     return "" if run["left_ms"] is None else f", {text.span(run['left_ms'])} left"
 
 
 @contextlib.contextmanager
-def _progress(name: str) -> Iterator[Callable[[Mapping[str, Any]], None]]:
+def _progress(name: str) -> Iterator[Callable[[RunSummary], None]]:
     """Provide a function that shows a run: as a bar on a terminal, otherwise as a few lines."""
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield _Lines(name).show
@@ -142,7 +148,7 @@ def _progress(name: str) -> Iterator[Callable[[Mapping[str, Any]], None]]:
     )
     task = bar.add_task("", total=None)
 
-    def show(run: Mapping[str, Any]) -> None:
+    def show(run: RunSummary) -> None:
         is_plain = run["state"] == "running" and not run["message"]
         told = text.plain((runs.counts if is_plain else runs.progress)(run) + _time_left(run))
         done = run["succeeded"] + run["failed"]
@@ -152,8 +158,8 @@ def _progress(name: str) -> Iterator[Callable[[Mapping[str, Any]], None]]:
         yield show
 
 
-def _state_of(run: Mapping[str, Any]) -> str:
-    return f"{run['state']} {(run.get('verdict') or {}).get('health')}"
+def _state_of(run: RunSummary) -> str:
+    return f"{run['state']} {verdict_of(run)['health']}"
 
 
 class _Lines:
@@ -163,7 +169,7 @@ class _Lines:
         self._name = name
         self._state, self._told, self._told_at = "", "", 0.0
 
-    def show(self, run: Mapping[str, Any]) -> None:
+    def show(self, run: RunSummary) -> None:
         told, now = runs.progress(run), time.monotonic()
         is_due = (state := _state_of(run)) != self._state or now - self._told_at >= _LINE_SECS
         if is_due and told != self._told:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Generic, TypeVar
 
 import typer
 
@@ -20,9 +20,11 @@ from zlayer_native.client.http.node_lookup import Directory, State, list_nodes
 from zlayer_native.errors import ApiError
 from zlayer_native.system.processes import exits
 
-Node = dict[str, Any]
-#: Finds what an argument names.
-Find = Callable[[Directory, str], Node]
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ClientView, Node
+
+#: A node or a client.
+_Identity = TypeVar("_Identity", bound="Node | ClientView")
 
 #: Refusals that are not about one node.
 _COMMON = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS)
@@ -90,7 +92,7 @@ def states_of(values: Iterable[str] | None) -> list[str]:
 
 
 @dataclass
-class Found:
+class Found(Generic[_Identity]):
     """Nodes that a verb acts on, and the errors of those that it can't act on.
 
     Attributes:
@@ -100,10 +102,10 @@ class Found:
     """
 
     is_one: bool
-    nodes: list[Node] = field(default_factory=list)
+    nodes: list[_Identity] = field(default_factory=list)
     errors: list[ApiError] = field(default_factory=list)
 
-    def fail(self, error: ApiError, node: Node | None = None) -> None:
+    def fail(self, error: ApiError, node: _Identity | None = None) -> None:
         """Tell that a node is left out, and go on with the others.
 
         Raises:
@@ -153,26 +155,34 @@ class NodeChoice:
                 "expected nodes by ID or name, or a filter (--state, --selector), but not both"
             )
 
-    def find(self, api: Api, find: Find = Directory.node, *, fresh: bool = True) -> Found:
+    def find(self, api: Api, *, fresh: bool = True) -> Found[Node]:
         """Find the nodes, each once; tell which of the named ones are not there.
 
         Args:
             api: the API.
-            find: finds what a name stands for.
             fresh: select among all that was acknowledged; it needs a leader, as a change does.
 
         Raises:
             ApiError: a single one was named and is not there, or no server can say it.
         """
-        found = Found(is_one=len(self._names) == 1)
-        if not self._names:
-            page = list_nodes(api, selector=self._selector, states=self.states, fresh=fresh)
-            found.nodes += page["items"]
-            return found
-        directory, nodes = Directory(api), {}
+        if self._names:
+            return self.find_named(Directory(api).node)
+        page = list_nodes(api, selector=self._selector, states=self.states, fresh=fresh)
+        return Found(is_one=False, nodes=page["items"])
+
+    def find_with_clients(self, api: Api) -> Found[Node | ClientView]:
+        """Like `find`, but a name may also be that of a client."""
+        if self._names:
+            return self.find_named(Directory(api).identity)
+        return Found(is_one=False, nodes=[*self.find(api).nodes])
+
+    def find_named(self, look_up: Callable[[str], _Identity]) -> Found[_Identity]:
+        """Look up each name that was given; raises as `find`."""
+        found: Found[_Identity] = Found(is_one=len(self._names) == 1)
+        nodes = {}
         for name in self._names:
             try:
-                node = find(directory, name)
+                node = look_up(name)
                 nodes[node["id"]] = node
             except ApiError as error:
                 found.fail(error)
@@ -181,13 +191,13 @@ class NodeChoice:
 
 
 def change_each(
-    found: Found,
+    found: Found[_Identity],
     form: Format,
-    change: Callable[[Node], tuple[Any, str]],
+    change: Callable[[_Identity], tuple[Any, str]],
     *,
     verb: str = "change",
     as_list: bool = False,
-) -> Found:
+) -> Found[_Identity]:
     """Change the nodes one after the other, and print what came of each.
 
     Args:
@@ -204,7 +214,8 @@ def change_each(
         ApiError: the only one could not be changed, or no node could any more: a note names those
             that were not tried.
     """
-    changed, answers = Found(found.is_one, errors=found.errors), []
+    changed: Found[_Identity] = Found(found.is_one, errors=found.errors)
+    answers = []
     end: ApiError | None = None
     for index, node in enumerate(found.nodes):
         try:
@@ -231,12 +242,12 @@ def change_each(
     return changed
 
 
-def id_and_name(node: Node) -> str:
+def id_and_name(node: Node | ClientView) -> str:
     """Name a node in a message."""
     return f"{node['id']} ({node['name']})"
 
 
-def named(nodes: Sequence[Node], name: Callable[[Node], str] = id_and_name) -> str:
+def named(nodes: Sequence[_Identity], name: Callable[[_Identity], str] = id_and_name) -> str:
     """Name nodes in a message, the first ones of many."""
     more = [f"and {len(nodes) - _NAMED_MAX} more"] if len(nodes) > _NAMED_MAX else []
     return ", ".join([*map(name, nodes[:_NAMED_MAX]), *more])

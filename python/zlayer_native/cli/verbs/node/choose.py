@@ -12,7 +12,6 @@ from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import named
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import Directory
-from zlayer_native.client.http.paths import NODES
 
 
 class Machine(StrEnum):
@@ -53,5 +52,5 @@ def choose(
     """
     with remote.connect() as api:
         found = Directory(api).identity(node)
-        answer = api.post(f"{NODES}/{int(found['id'])}/choose", {"machine": machine.value})
+        answer = api.nodes_choose_machine(found["id"], {"machine": machine.value})
     output.outcome(form, answer, answer["id"], f"{named([found])} {_OUTCOMES[machine]}")

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from zlayer_native.cli import options, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.cli.verbs.node.choice import Node, NodeChoice, change_each, id_and_name
+from zlayer_native.cli.verbs.node.choice import NodeChoice, change_each, id_and_name
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import Directory, list_clients
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ClientView
 
 app = options.new_app(
     "List and remove clients: programs that use the cluster but are not nodes.", group=True
@@ -34,7 +36,7 @@ def list_command(
         watching.show(api, watch, form, lambda: list_clients(api), partial(_CLIENTS.show, form))
 
 
-def _row(client: dict[str, Any], wide: bool) -> list[Cell]:
+def _row(client: ClientView, wide: bool) -> list[Cell]:
     row = [
         Cell(client["id"]),
         Cell(client["name"]),
@@ -50,11 +52,11 @@ def _row(client: dict[str, Any], wide: bool) -> list[Cell]:
     return row
 
 
-_CLIENTS = Listing(
+_CLIENTS: Listing[ClientView] = Listing(
     headers=("ID", "NAME", "ENROLLED", "GRANTS"),
     wide_headers=("CERTIFICATE", "VERSION", "TOKEN"),
     row=_row,
-    name="id",
+    name=lambda client: client["id"],
     empty="no clients; `zlayerd token create --role client` makes a token for one",
     gives_way=("ENROLLED",),
 )
@@ -81,10 +83,10 @@ def remove(
         zlayerd client remove reporter
     """
     with remote.connect() as api:
-        found = NodeChoice(clients, None, None).find(api, Directory.client)
+        found = NodeChoice(clients, None, None).find_named(Directory(api).client)
         found.check()
 
-        def change(client: Node) -> tuple[Any, str]:
-            return api.delete(f"{NODES}/{int(client['id'])}"), f"removed {id_and_name(client)}"
+        def change(client: ClientView) -> tuple[Any, str]:
+            return api.nodes_remove(client["id"]), f"removed {id_and_name(client)}"
 
         change_each(found, form, change, verb="remove").check()

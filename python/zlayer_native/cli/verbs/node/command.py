@@ -6,7 +6,7 @@ import time
 from collections import Counter
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, cast
 
 from zlayer_native.cli import compat, options, output
 from zlayer_native.cli.output import Cell, Format, watching
@@ -32,6 +32,16 @@ from zlayer_native.client.http.node_lookup import cluster_time_ms, list_nodes
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        Drain,
+        Node,
+        NodesListed,
+        Profile,
+        ResourceUse,
+    )
+    from zlayer_native.client.http.paging import Page
+
 app = options.new_app("List, inspect, drain and remove nodes.", group=True)
 
 
@@ -56,19 +66,19 @@ def list_command(
     selects, states = selector_of(selector), states_of(state)
     labels = options.labels(old_labels, "--label")
 
-    def fetch() -> dict[str, Any]:
+    def fetch() -> NodesListed:
         return list_nodes(api, selector=selects, labels=labels, states=states, limit=limit)
 
     with remote.connect() as api:
         watching.show(api, watch, form, fetch, partial(_show_nodes, form))
 
 
-def _state(node: dict[str, Any]) -> Cell:
+def _state(node: Node) -> Cell:
     cell = output.state(node["state"])
     return Cell(f"{cell.text},cordoned", cell.style) if node["cordoned"] else cell
 
 
-def _drain(drain: dict[str, Any]) -> str:
+def _drain(drain: Drain) -> str:
     """Say who drains a node, how, and why."""
     how = "drained by force" if drain["force"] else "drained"
     if drain.get("keep_serving"):
@@ -77,7 +87,7 @@ def _drain(drain: dict[str, Any]) -> str:
     return f"{told}: {drain['reason']}" if drain["reason"] else told
 
 
-def _cause(node: dict[str, Any]) -> str:
+def _cause(node: Node) -> str:
     """Say why a node is in its state; or why it is degraded, where the state does not show that."""
     verdict = node.get("verdict")
     if verdict and verdict["health"] == "degraded" and node["state"] in ("Ready", "Draining"):
@@ -85,35 +95,36 @@ def _cause(node: dict[str, Any]) -> str:
     return _drain(node["drain"]) if node["drain"] else str(node["reason"])
 
 
-def _since_ms(node: dict[str, Any]) -> int:
+def _since_ms(node: Node) -> int:
     """Return when a node entered the state that is shown; its `since_ms` ignores drains."""
     drain = node["drain"] if node["state"] == "Draining" else None
     return int(max(node["since_ms"], drain["since_ms"]) if drain else node["since_ms"])
 
 
-def _gpus(node: dict[str, Any]) -> str:
+def _gpus(node: Node) -> str:
     """Say how many of a node's GPUs are in use, and who holds them; nothing if it has none."""
-    count = sum(one["kind"] == "gpu" for one in (node.get("inventory") or {}).get("devices", ()))
+    inventory = node.get("inventory")
+    count = sum(device["kind"] == "gpu" for device in inventory["devices"]) if inventory else 0
     held: Counter[str] = Counter()
     for one in node.get("devices_in_use", ()):
         held[one["holder"]] += one["thousandths"] * (one["kind"] == "gpu")
     return text.gpus(count, +held) if count else ""
 
 
-def _show_nodes(form: Format, page: dict[str, Any]) -> None:
+def _show_nodes(form: Format, page: NodesListed) -> None:
     """Print the nodes; with a last column for GPUs, if any of them has some."""
     listing = _NODES
     if any(map(_gpus, page["items"])):
         at = len(_NODES.headers)
 
-        def row(node: dict[str, Any], wide: bool) -> list[Cell]:
+        def row(node: Node, wide: bool) -> list[Cell]:
             return [*(cells := _row(node, wide))[:at], Cell(_gpus(node)), *cells[at:]]
 
         listing = replace(_NODES, headers=(*_NODES.headers, "GPUS"), row=row)
     listing.show(form, page)
 
 
-def _row(node: dict[str, Any], wide: bool) -> list[Cell]:
+def _row(node: Node, wide: bool) -> list[Cell]:
     row = [
         Cell(node["id"]),
         Cell(node["name"]),
@@ -138,7 +149,7 @@ def _row(node: dict[str, Any], wide: bool) -> list[Cell]:
     return row
 
 
-_NODES = Listing(
+_NODES: Listing[Node] = Listing(
     headers=("ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS", "HEALTH"),
     wide_headers=(
         "ADDRESS",
@@ -150,7 +161,7 @@ _NODES = Listing(
         "COMMIT",
     ),
     row=_row,
-    name="id",
+    name=lambda node: node["id"],
     empty="no nodes",
     gives_way=("TTL", "LAST BEAT", "LABELS", "REASON", "SINCE", "HEALTH"),
 )
@@ -174,7 +185,7 @@ def inspect(
     """
     choice = NodeChoice(nodes, selector, state)
 
-    def fetch() -> Any:
+    def fetch() -> Node | Page[Node]:
         found = choice.find(api, fresh=False)
         found.check()
         return found.nodes[0] if found.is_one else {"items": found.nodes}
@@ -186,8 +197,8 @@ def inspect(
         )
 
 
-def _show(form: Format, ahead_ms: float, api: Api | None, content: dict[str, Any]) -> None:
-    nodes = content.get("items", [content])
+def _show(form: Format, ahead_ms: float, api: Api | None, content: Node | Page[Node]) -> None:
+    nodes = cast("Page[Node]", content)["items"] if "items" in content else [content]
 
     def draw(_: bool) -> None:
         for index, node in enumerate(nodes):
@@ -200,12 +211,12 @@ def _show(form: Format, ahead_ms: float, api: Api | None, content: dict[str, Any
     output.show(form, content, [node["id"] for node in nodes], draw)
 
 
-def _print_checks(api: Api, node: dict[str, Any]) -> None:
+def _print_checks(api: Api, node: Node) -> None:
     """Ask a node for its checks, and print those that did not pass."""
     if not (node.get("inventory") and node["connected"]):
         return
     try:
-        found = api.get(f"/api/v1/cluster/nodes/{node['id']}/checks")
+        found = api.node_checks_show(node["id"])
     except ApiError as error:  # An older server, or a token that may only list nodes.
         found = {"items": [], "unavailable": str(error)}
     others = [check for check in found["items"] if check["status"] != "ok"]
@@ -215,9 +226,11 @@ def _print_checks(api: Api, node: dict[str, Any]) -> None:
     print_checks(others)
 
 
-def _print(found: dict[str, Any], now_ms: float) -> None:
-    profile, resources = found["profile"], found["resources"] or {}
-    machine = " ".join(str(profile[key]) for key in ("os", "arch") if profile.get(key))
+def _print(found: Node, now_ms: float) -> None:
+    profile, resources = found["profile"], found["resources"]
+    machine = " ".join(filter(None, (profile.get("os"), profile.get("arch"))))
+    memory = resources["memory_bytes"] if resources else None
+    disk = resources["disk_bytes"] if resources else None
     output.facts(
         [
             ("id", Cell(found["id"])),
@@ -238,8 +251,8 @@ def _print(found: dict[str, Any], now_ms: float) -> None:
             ("lease left", Cell(text.span(found["lease_remaining_ms"]))),
             ("ttl", Cell(text.span(found["ttl_ms"]))),
             ("cpu", Cell(_cpu(profile, resources))),
-            ("memory", Cell(_of(resources.get("memory_bytes"), profile.get("memory_bytes")))),
-            ("disk", Cell(_of(resources.get("disk_bytes"), profile.get("disk_bytes")))),
+            ("memory", Cell(_of(memory, profile.get("memory_bytes")))),
+            ("disk", Cell(_of(disk, profile.get("disk_bytes")))),
             ("machine", Cell(machine)),
             ("version", Cell(profile.get("version"))),
             ("certificate", Cell(text.until(found["certificate_not_after_ms"]))),
@@ -254,7 +267,7 @@ def _print(found: dict[str, Any], now_ms: float) -> None:
 _CONNECTED = {True: "yes", False: "no", None: None}
 
 
-def _reason(node: dict[str, Any], now_ms: float) -> str:
+def _reason(node: Node, now_ms: float) -> str:
     """Say why a node is in its state; of one that was lost also how long it had been silent."""
     reason, beat_ago_ms = str(node["reason"]), node["last_beat_ago_ms"]
     if node.get("detail"):  # Not there before feature level 3.
@@ -265,7 +278,7 @@ def _reason(node: dict[str, Any], now_ms: float) -> str:
     return f"{reason}, {text.span(silent_ms)} after its last beat" if silent_ms >= 0 else reason
 
 
-def _draining(node: dict[str, Any]) -> str:
+def _draining(node: Node) -> str:
     if node["drain"] is None:
         return "yes" if node["draining"] else "no"
     return f"{_drain(node['drain'])} ({text.since(node['drain']['since_ms'])})"
@@ -275,8 +288,8 @@ def _moment(unix_ms: float) -> Cell:
     return Cell(f"{text.since(unix_ms)} ({text.local_time(unix_ms)})")
 
 
-def _cpu(profile: dict[str, Any], resources: dict[str, Any]) -> str:
-    used = resources.get("cpu_millicores")
+def _cpu(profile: Profile, resources: ResourceUse | None) -> str:
+    used = resources["cpu_millicores"] if resources else None
     cores = f"{profile.get('cpu_cores') or '?'} cores"
     return cores if used is None else f"{used / 1000:.2f} of {cores}"
 

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.cli.verbs.node.choice import Node
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import DRAIN_PREVIEW
 from zlayer_native.errors import ApiError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        DrainPreview,
+        Node,
+        PlannedDrain,
+        StrandedReplica,
+    )
 
 
 @dataclass(frozen=True)
@@ -54,20 +60,20 @@ class Preview:
             output.note("hint: `zlayerd node undrain` lets them start there again")
         return True
 
-    def _fetch(self, nodes: Sequence[Node]) -> dict[str, Any]:
-        ids = [int(node["id"]) for node in nodes]
-        body = {"nodes": ids, "force": self.force, "keep_serving": self.keep_serving}
-        return self.api.everywhere().post(DRAIN_PREVIEW, body)
+    def _fetch(self, nodes: Sequence[Node]) -> DrainPreview:
+        ids = [node["id"] for node in nodes]
+        body: PlannedDrain = {"nodes": ids, "force": self.force, "keep_serving": self.keep_serving}
+        return self.api.everywhere().nodes_preview_drain(body)
 
-    def _name(self, replica: Mapping[str, Any]) -> str:
+    def _name(self, replica: StrandedReplica) -> str:
         return f"{self.api.shown(replica['service'])}.{replica['slot']}"
 
-    def _effect(self, replica: Mapping[str, Any]) -> Cell:
+    def _effect(self, replica: StrandedReplica) -> Cell:
         if self.move_volumes and replica["reason"] == "volume":
             return Cell("is down during the copy", "yellow")
         return Cell("will be down", "red") if replica["down"] else Cell("holds up the drain")
 
-    def _draw(self, preview: Mapping[str, Any]) -> None:
+    def _draw(self, preview: DrainPreview) -> None:
         rows = [
             [
                 Cell(self._name(item)),
@@ -84,6 +90,6 @@ class Preview:
         _note_omitted(preview)
 
 
-def _note_omitted(preview: Mapping[str, Any]) -> None:
+def _note_omitted(preview: DrainPreview) -> None:
     if preview["omitted"]:
         output.note(f"{preview['omitted']} more replicas have no other place")

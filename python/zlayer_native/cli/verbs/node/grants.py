@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
 from zlayer_native.cli import options, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import (
-    Node,
     NodeChoice,
     Selector,
     States,
@@ -19,8 +18,10 @@ from zlayer_native.cli.verbs.node.choice import (
 )
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import Directory
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.model.scalars.grants import GRANT_FORMS
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ClientView, GrantsChange, Node
 
 _Words = Annotated[
     list[str],
@@ -65,19 +66,25 @@ def ungrant(
 
 
 def _change(
-    remote: Remote, how: str, words: _Words, selector: Selector, state: States, form: Format
+    remote: Remote,
+    how: Literal["add", "remove"],
+    words: _Words,
+    selector: Selector,
+    state: States,
+    form: Format,
 ) -> None:
     names, grants = split(words, ":")
     if not grants:
         raise typer.BadParameter("expected grants after the nodes, such as lock:jobs/")
     choice = NodeChoice(names, selector, state)
 
-    def change_one(identity: Node) -> tuple[Any, str]:
-        path = f"{NODES}/{int(identity['id'])}"
-        answer = api.put(f"{path}/grants", {how: grants})
-        is_node = "state" in identity
-        changed = api.get(path) if is_node else Directory(api).client(str(identity["id"]))
+    def change_one(identity: Node | ClientView) -> tuple[Any, str]:
+        body: GrantsChange = {"add": [*grants]} if how == "add" else {"remove": [*grants]}
+        answer = api.nodes_grant(identity["id"], body)
+        directory = Directory(api)
+        look_up = directory.node if "state" in identity else directory.client
+        changed = look_up(str(identity["id"]))
         return answer, f"grants of {named([identity])}: {' '.join(changed['grants']) or 'none'}"
 
     with remote.connect() as api:
-        change_each(choice.find(api, Directory.identity), form, change_one).check()
+        change_each(choice.find_with_clients(api), form, change_one).check()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing, suppress
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -11,7 +11,6 @@ from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import (
     Found,
-    Node,
     NodeChoice,
     Nodes,
     Selector,
@@ -23,8 +22,10 @@ from zlayer_native.cli.verbs.node.choice import (
 from zlayer_native.cli.verbs.node.drain_preview import Preview
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Cordoned, Draining, LabelsChange, Node
 
 
 def drain(
@@ -94,8 +95,13 @@ def drain(
     if force and keep_serving:
         raise typer.BadParameter("--keep-serving can't be combined with --force")
     # What is not asked for is left out: a server of an earlier version does not know it.
-    asked = {"force": force, "keep_serving": keep_serving, "reason": reason}
-    how = {key: value for key, value in asked.items() if value}
+    body: Draining = {"draining": True}
+    if force:
+        body["force"] = True
+    if keep_serving:
+        body["keep_serving"] = True
+    if reason:
+        body["reason"] = reason
     with remote.connect() as api:
         found, preview = choice.find(api), Preview(api, force, keep_serving, move_volumes)
         if dry_run:
@@ -103,7 +109,7 @@ def drain(
             found.check()
             return
         has_preview = preview.warn(found.nodes, "will be down")
-        drained = _switch(api, found, "drain", {"draining": True, **how}, form)
+        drained = _set_draining(api, found, body, form)
         for node in drained.nodes:
             if not move_volumes:
                 _note_volumes(api, node, force=force)
@@ -112,7 +118,7 @@ def drain(
         if move_volumes:
             from zlayer_native.cli.verbs.volume_transfers import move_all
 
-            if not move_all(api, [int(node["id"]) for node in drained.nodes]):
+            if not move_all(api, [node["id"] for node in drained.nodes]):
                 raise typer.Exit(exits.DEGRADED)
         if not detach:
             is_empty = _wait_until_empty(api, drained.nodes, limit)
@@ -142,12 +148,12 @@ def _note_pinned(api: Api, node: Node) -> None:
         )
 
 
-def _wait_until_empty(api: Api, nodes: list[dict[str, Any]], limit: int | None) -> bool:
+def _wait_until_empty(api: Api, nodes: list[Node], limit: int | None) -> bool:
     """Wait until no replica is left on the nodes; return whether that came in time."""
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.waits import Late, busy_nodes
 
-    told, ids = "", [int(node["id"]) for node in nodes]
+    told, ids = "", [node["id"] for node in nodes]
     with suppress(Late), closing(each(busy_nodes(backend_of(api), ids, limit))) as looks:
         while left := next(looks):
             counts = ", ".join(f"{one['replicas']} on {one['id']} ({one['name']})" for one in left)
@@ -176,7 +182,7 @@ def undrain(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _switch(api, choice.find(api), "drain", {"draining": False}, form).check()
+        _set_draining(api, choice.find(api), {"draining": False}, form).check()
 
 
 def cordon(
@@ -193,7 +199,7 @@ def cordon(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _switch(api, choice.find(api), "cordon", {"cordoned": True}, form).check()
+        _set_cordoned(api, choice.find(api), {"cordoned": True}, form).check()
 
 
 def uncordon(
@@ -210,7 +216,7 @@ def uncordon(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _switch(api, choice.find(api), "cordon", {"cordoned": False}, form).check()
+        _set_cordoned(api, choice.find(api), {"cordoned": False}, form).check()
 
 
 def label(
@@ -239,7 +245,7 @@ def label(
     names, labels = split(words, "=")
     if not labels:
         raise typer.BadParameter("expected labels after the nodes, as KEY=VALUE")
-    change = {"set": options.labels(labels, "KEY=VALUE")}
+    change: LabelsChange = {"set": options.labels(labels, "KEY=VALUE")}
     choice = NodeChoice(names, selector, state)
     with remote.connect() as api:
         _change_labels(api, choice, change, form)
@@ -277,22 +283,29 @@ def unlabel(
         _change_labels(api, choice, {"unset": found}, form)
 
 
-def _switch(api: Api, found: Found, path: str, body: dict[str, Any], form: Format) -> Found:
-    """Switch the first field of `body` for nodes; return those for which it is done."""
-    field = next(iter(body))
-
+def _set_draining(api: Api, found: Found[Node], body: Draining, form: Format) -> Found[Node]:
     def change(node: Node) -> tuple[Any, str]:
-        answer = api.put(f"{NODES}/{int(node['id'])}/{path}", body)
-        return answer, f"{field if answer[field] else f'no longer {field}'} {named([node])}"
+        answer = api.nodes_drain(node["id"], body)
+        state = "draining" if answer["draining"] else "no longer draining"
+        return answer, f"{state} {named([node])}"
 
     return change_each(found, form, change)
 
 
-def _change_labels(api: Api, choice: NodeChoice, change: dict[str, Any], form: Format) -> None:
+def _set_cordoned(api: Api, found: Found[Node], body: Cordoned, form: Format) -> Found[Node]:
+    def change(node: Node) -> tuple[Any, str]:
+        answer = api.nodes_cordon(node["id"], body)
+        state = "cordoned" if answer["cordoned"] else "no longer cordoned"
+        return answer, f"{state} {named([node])}"
+
+    return change_each(found, form, change)
+
+
+def _change_labels(api: Api, choice: NodeChoice, change: LabelsChange, form: Format) -> None:
     def change_one(node: Node) -> tuple[Any, str]:
-        path = f"{NODES}/{int(node['id'])}"
-        answer = api.put(f"{path}/labels", change)
-        after = api.get(path, {"consistency": "linearizable"})  # A follower may lack the change.
+        answer = api.nodes_label(node["id"], change)
+        # A follower may not have the change yet.
+        after = api.nodes_show(node["id"], consistency="linearizable")
         labels = ", ".join(f"{key}={value}" for key, value in after["labels"].items())
         return answer, f"labels of {named([node])}: {labels or 'none'}"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -11,7 +11,6 @@ from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.verbs.node.choice import (
     Found,
-    Node,
     NodeChoice,
     Nodes,
     Selector,
@@ -23,9 +22,11 @@ from zlayer_native.cli.verbs.node.choice import (
 from zlayer_native.client.admin import pruning
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import NODES
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Node
 
 _DryRun = Annotated[
     bool,
@@ -142,7 +143,7 @@ def prune(
 def _remove(
     api: Api,
     choice: NodeChoice,
-    found: Found,
+    found: Found[Node],
     yes: bool,
     dry_run: bool,
     form: Format,
@@ -159,12 +160,11 @@ def _remove(
         confirm(f"Remove {count}{named(found.nodes, _with_state)} for good?")
 
     def change(node: Node) -> tuple[Any, str]:
-        path = f"{NODES}/{int(node['id'])}"
         try:
             if choice.states and (state := pruning.state_if_changed(api, node)):
                 kept = f"kept {id_and_name(node)}: it has become {state}"
                 return {"id": node["id"], "removed": False}, kept
-            answer = api.delete(path, {"force": "true"} if force else None)
+            answer = api.nodes_remove(node["id"], force=force)
             return answer, f"removed {id_and_name(node)}"
         except ApiError as error:
             if found.is_one or error.code != "node_not_found":

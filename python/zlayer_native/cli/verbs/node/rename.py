@@ -11,7 +11,6 @@ from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.node.choice import named
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import Directory
-from zlayer_native.client.http.paths import NODES
 
 
 def rename(
@@ -36,5 +35,5 @@ def rename(
     """
     with remote.connect() as api:
         found = Directory(api).identity(node)
-        answer = api.put(f"{NODES}/{int(found['id'])}/name", {"name": name})
+        answer = api.nodes_rename(found["id"], {"name": name})
     output.outcome(form, answer, answer["id"], f"{named([found])} is {answer['name']} now")

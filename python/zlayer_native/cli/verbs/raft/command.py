@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -21,7 +21,9 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.model import optional_core
 from zlayer_native.model.text import text
 
-RAFT = "/api/v1/raft"
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Member, NewServer, ServerList
+
 
 #: Seconds; a new server gets the whole log before it votes, and a follower waits 75 for that.
 _CHANGE_SECS = 90.0
@@ -48,14 +50,14 @@ def peers(
         zlayerd raft peers --watch
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: api.get(f"{RAFT}/peers"), partial(_show, form))
+        watching.show(api, watch, form, api.servers_index, partial(_show, form))
 
 
-def _show(form: Format, seen: dict[str, Any]) -> None:
+def _show(form: Format, seen: ServerList) -> None:
     output.show(form, seen, (item["id"] for item in seen["items"]), lambda _: _print(seen))
 
 
-def _print(seen: dict[str, Any]) -> None:
+def _print(seen: ServerList) -> None:
     """Print the servers, and remarks on what is unusual."""
     output.table(
         _HEADERS,
@@ -84,9 +86,9 @@ def _print(seen: dict[str, Any]) -> None:
 _HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "VERSION", "HEALTH", "NOTE")
 
 
-def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
+def _row(item: Member, leader: int | None) -> list[Cell]:
     # An earlier release names no role.
-    role = item.get("role", "voter" if item["voter"] else "learner")
+    role: str = item.get("role", "voter" if item["voter"] else "learner")
     role = "leader" if item["id"] == leader else role
     return [
         Cell(item["id"]),
@@ -96,7 +98,7 @@ def _row(item: dict[str, Any], leader: int | None) -> list[Cell]:
         Cell(item["api_addr"]),
         Cell("-" if item["id"] == leader else text.ago(item.get("silent_ms"))),
         Cell(item.get("lag")),
-        Cell("+".join(item[key] for key in ("version", "commit") if key in item)),
+        Cell("+".join(filter(None, (item.get("version"), item.get("commit"))))),
         health_cell(item),
         Cell(reason_cell(item, item.get("refused")).value or ""),
     ]
@@ -134,9 +136,9 @@ def add(
     Example:
         zlayerd raft add 4 --raft 10.0.0.4:3671 --api 10.0.0.4:3669
     """
-    body = {"id": server, "raft_addr": raft, "api_addr": api_addr, "learner": learner}
+    body: NewServer = {"id": server, "raft_addr": raft, "api_addr": api_addr, "learner": learner}
     with remote.connect() as api:
-        answer = api.post(f"{RAFT}/peers", body)
+        answer = api.servers_add(body)
     told = f"server {server} {'gets the log' if learner else 'votes'}"
     output.outcome(form, answer, server, told)
 
@@ -180,9 +182,9 @@ def remove(
         check_can_ask(yes)
         confirm(f"Remove server {server} for good?")
     with remote.connect() as api:
-        given = {"even_without_quorum": even_without_quorum, "abandon_volumes": abandon_volumes}
-        query = {key: "true" for key, is_given in given.items() if is_given}
-        answer = api.delete(f"{RAFT}/peers/{server}", query or None)
+        answer = api.servers_remove(
+            server, even_without_quorum=even_without_quorum, abandon_volumes=abandon_volumes
+        )
     output.outcome(form, answer, server, f"removed server {server}")
 
 
@@ -274,5 +276,5 @@ def transfer_leadership(
         zlayerd raft transfer-leadership --to 2
     """
     with remote.connect() as api:
-        answer = api.post(f"{RAFT}/leader", {} if to is None else {"to": to})
+        answer = api.servers_transfer({} if to is None else {"to": to})
     output.outcome(form, answer, answer["leader"], f"server {answer['leader']} is the leader")

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.client.http.connection import Remote
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import FeatureLevel
+
 app = options.new_app(
     "Show, hold or release the feature level, which controls rollback after an upgrade.", group=True
 )
-
-_PATH = "/api/v1/raft/feature-level"
 
 
 @app.command()
@@ -23,7 +24,7 @@ def show(remote: Remote, form: options.Output = Format.TABLE) -> None:
         zlayerd raft feature-level show
     """
     with remote.connect() as api:
-        found = api.get(_PATH)
+        found = api.servers_feature_level()
     _print(found, form)
 
 
@@ -52,15 +53,15 @@ def release(remote: Remote, form: options.Output = Format.TABLE) -> None:
 
 def _set_held(held: bool, form: Format, remote: Remote) -> None:
     with remote.connect() as api:
-        found = api.put(_PATH, {"held": held})
+        found = api.servers_hold_feature_level({"held": held})
     _print(found, form)
 
 
-def _print(found: dict[str, Any], form: Format) -> None:
+def _print(found: FeatureLevel, form: Format) -> None:
     output.show(form, found, [found["level"]], lambda _: _draw(found))
 
 
-def _draw(found: dict[str, Any]) -> None:
+def _draw(found: FeatureLevel) -> None:
     level, servers = found["level"], found["servers"]
     output.facts([("level", Cell(level)), ("held", Cell("yes" if found["held"] else "no"))])
     if servers:

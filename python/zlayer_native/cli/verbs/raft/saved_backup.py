@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.raft.restored_work import volumes_of
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import VOLUMES
 from zlayer_native.errors import ApiError, CoreError
 from zlayer_native.model import backup_frame, optional_core
 
@@ -42,7 +41,7 @@ def checked(file: Path, api: Api) -> BackupHeader:
 
 def _volumes_now(api: Api) -> list[str]:
     try:
-        return [one["name"] for one in api.everywhere().get(VOLUMES)["items"]]
+        return [one["name"] for one in api.everywhere().volumes_index()["items"]]
     except ApiError as error:
         output.note(f"the backup contains no data of volumes, which could not be listed: {error}")
         return []

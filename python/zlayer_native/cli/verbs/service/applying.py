@@ -51,15 +51,15 @@ def one_after_another(
     `follow_up` gets each outcome before the next part is applied. If it fails, the parts that are
     left are named.
     """
-    answers = []
+    answers: list[dict[str, object]] = []
     try:
         with contextlib.closing(
             outcomes(api, parts, replace(how, on_packed=uploading.warn))
         ) as applied:
             for outcome in applied:
-                answers.append(outcome.answer)
+                answers.append({**outcome.answer})
                 if how.dry_run and (packed := outcome.part.shipment.artifact):
-                    outcome.answer["artifact"] = uploading.described(packed)
+                    answers[-1]["artifact"] = uploading.described(packed)
                     if not output.is_document(form) and form is not Format.NAME:
                         uploading.show_files(outcome.part.name, packed)
                 try:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -16,11 +17,14 @@ from zlayer_native.cli.verbs.service.lookup import (
     Name,
     Wait,
     WaitTimeout,
-    path_of,
     wait_until_done,
     wait_until_gone,
 )
+from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Moves, NewScale, ServiceChanged, Target
 
 _SCALE = re.compile(r"(?P<name>[^=]+)=(?P<sign>[-+]?)(?P<count>[0-9]{1,6})")
 
@@ -50,8 +54,10 @@ def scale(
         raise typer.BadParameter(f"{wanted!r} is not of the form web=6, web=+1 or web=-1")
     count = int(match["count"])
     by = {"+": count, "-": -count}.get(match["sign"])
-    body = {"replicas": count} if by is None else {"by": by}
-    _change(match["name"], "scale", body, form, wait, timeout, remote)
+    body: NewScale = {"replicas": count} if by is None else {"by": by}
+    _change(
+        "scale", lambda api: api.services_scale(match["name"], body), form, wait, timeout, remote
+    )
 
 
 def restart(
@@ -66,7 +72,7 @@ def restart(
     Example:
         zlayerd service restart web
     """
-    _change(name, "restart", {}, form, wait, timeout, remote)
+    _change("restart", lambda api: api.services_restart(name), form, wait, timeout, remote)
 
 
 def stop(
@@ -81,7 +87,7 @@ def stop(
     Example:
         zlayerd service stop web
     """
-    _change(name, "stop", {}, form, wait, timeout, remote)
+    _change("stop", lambda api: api.services_stop(name), form, wait, timeout, remote)
 
 
 def start(
@@ -96,7 +102,7 @@ def start(
     Example:
         zlayerd service start web
     """
-    _change(name, "start", {}, form, wait, timeout, remote)
+    _change("start", lambda api: api.services_start(name), form, wait, timeout, remote)
 
 
 def pause(remote: ChangingRemote, name: Name, form: options.Output = Format.TABLE) -> None:
@@ -106,7 +112,7 @@ def pause(remote: ChangingRemote, name: Name, form: options.Output = Format.TABL
         zlayerd service pause web
     """
     with remote.connect() as api:
-        service_output.change(form, api.post(f"{path_of(name)}/pause", {}))
+        service_output.change(form, api.services_pause(name))
 
 
 def resume(
@@ -121,7 +127,7 @@ def resume(
     Example:
         zlayerd service resume web
     """
-    _change(name, "resume", {}, form, wait, timeout, remote)
+    _change("resume", lambda api: api.services_resume(name), form, wait, timeout, remote)
 
 
 def rollback(
@@ -149,8 +155,8 @@ def rollback(
         zlayerd service rollback web
         zlayerd service rollback web --to 3
     """
-    body = {} if to is None else {"to": to}
-    _change(name, "rollback", body, form, wait, timeout, remote)
+    body: Target = {} if to is None else {"to": to}
+    _change("rollback", lambda api: api.services_roll_back(name, body), form, wait, timeout, remote)
 
 
 def rebalance(
@@ -175,12 +181,14 @@ def rebalance(
     """
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    body = {"max_moves": max_moves}
+    body: Moves = {"max_moves": max_moves}
     if not dry_run:
-        _change(name, "rebalance", body, form, wait, timeout, remote)
+        _change(
+            "rebalance", lambda api: api.services_rebalance(name, body), form, wait, timeout, remote
+        )
         return
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/rebalance", body, {"dry_run": "true"})
+        answer = api.services_rebalance(name, body, dry_run=True)
     service_output.change(form, answer, dry_run=True)
 
 
@@ -213,25 +221,23 @@ def remove(
     limit = options.seconds(deadline, "--deadline")
     check_can_ask(yes)
     with remote.connect() as api:
-        path = path_of(name)
         if not yes:
-            running = api.get(path)["running"]
+            running = api.services_show(name)["running"]
             confirm(f"Remove service {name} and stop its {running} replicas?")
-        answer = api.delete(path, {"force": "true"} if force else None)
+        answer = api.services_remove(name, force=force)
         output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
         if not output.is_document(form):
             # Older servers also give advice on updates here.
             own = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
-            notes = [note for note in answer["notes"] if note.startswith(own)]
-            service_output.draw_notes({**answer, "notes": notes})
+            answer["notes"] = [note for note in answer["notes"] if note.startswith(own)]
+            service_output.draw_notes(answer)
         if wait:
             wait_until_gone(api, name, limit)
 
 
 def _change(
-    name: str,
     verb: str,
-    body: dict[str, int],
+    request: Callable[[Api], ServiceChanged],
     form: Format,
     wait: bool,
     timeout: str,
@@ -240,7 +246,7 @@ def _change(
     """Change a service; with `wait` return once its replicas are as they should be."""
     limit = options.seconds(timeout, "--timeout")
     with remote.connect() as api:
-        answer = api.post(f"{path_of(name)}/{verb}", body)
+        answer = request(api)
         service_output.change(form, answer)
         if wait:
             wait_until_done(api, answer, limit, verb)

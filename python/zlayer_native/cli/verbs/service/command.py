@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -26,11 +26,17 @@ from zlayer_native.cli.verbs.service.change import (
 from zlayer_native.cli.verbs.service.endpoints import endpoints
 from zlayer_native.cli.verbs.service.file import apply, diff
 from zlayer_native.cli.verbs.service.logs import logs
-from zlayer_native.cli.verbs.service.lookup import Name, list_services, path_of
+from zlayer_native.cli.verbs.service.lookup import Name
 from zlayer_native.client.http.connection import Remote
+from zlayer_native.client.http.paging import list_services
 from zlayer_native.model.reporting.origins import dotted, leaves
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
+
+if TYPE_CHECKING:
+    from zlayer_native.cli.verbs.service.display import ListedService
+    from zlayer_native.client.generated.documents import ServiceShown
+    from zlayer_native.client.http.paging import Page
 
 app = options.new_app("Deploy services and manage their replicas.", group=True)
 
@@ -60,14 +66,18 @@ def list_command(
         zlayerd service ls --watch
         zlayerd service ls -A
     """
+
+    def fetch() -> Page[ListedService]:
+        page = list_services(api, limit, all_projects)
+        listed = cast("Page[ListedService]", page)
+        for service in listed["items"]:
+            if ports := page.get("published", {}).get(service["name"]):
+                service["publish"] = ports
+        return listed
+
     with remote.connect(all_projects=all_projects) as api:
-        watching.show(
-            api,
-            watch,
-            form,
-            lambda: list_services(api, limit, all_projects),
-            partial(projects.across(service_output.SERVICES, api, all_projects).show, form),
-        )
+        listing = projects.across(service_output.SERVICES, api, all_projects)
+        watching.show(api, watch, form, fetch, partial(listing.show, form))
 
 
 @app.command()
@@ -80,22 +90,22 @@ def inspect(
         zlayerd service inspect web -o yaml
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: api.get(path_of(name)), partial(_show, form))
+        watching.show(api, watch, form, lambda: api.services_show(name), partial(_show, form))
 
 
-def _show(form: Format, found: dict[str, Any]) -> None:
+def _show(form: Format, found: ServiceShown) -> None:
     output.show(form, found, [found["name"]], lambda _: _print(found))
 
 
-def _print(found: dict[str, Any]) -> None:
+def _print(found: ServiceShown) -> None:
     versions = [
         f"{one['version']} ({text.since(one['at_ms'])} by {one['by']}"
         f"{service_output.version_note(one)})"
         for one in found["versions"]
     ]
-    spec = found["spec"]
-    if "exec" in spec:
-        spec = {**spec, "exec": shlex.join(spec["exec"])}
+    spec = {**found["spec"]}
+    if (command := found["spec"].get("exec")) is not None:
+        spec["exec"] = shlex.join(command)
     output.facts(
         [
             ("health", verdict_cell(found)),
@@ -135,13 +145,12 @@ def ps(
     Example:
         zlayerd service ps web --why
     """
-    query = {"why": "true"} if why else None
     with remote.connect() as api:
         watching.show(
             api,
             watch,
             form,
-            lambda: api.get(path_of(name), query),
+            lambda: api.services_show(name, why=why),
             partial(service_output.replicas, form),
         )
 

@@ -2,16 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, NotRequired, TypeVar, cast
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
+from zlayer_native.client.following.backend import Changed
 from zlayer_native.model.services.rollout import reason_text
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import (
+        FormerReplica,
+        LaneView,
+        NodeReason,
+        ReasonCount,
+        ReplicaView,
+        RunSummary,
+        Service,
+        ServiceChanged,
+        ServiceShown,
+        ServiceSummary,
+        SupersededShown,
+        VersionView,
+    )
+
+    class ListedService(ServiceSummary):
+        """A service in `service ls`, which adds the published ports."""
+
+        publish: NotRequired[list[str]]
+
+
+_Ended = TypeVar("_Ended", "FormerReplica", "LaneView")
 
 #: Ended replicas that a line names.
 _ENDS_NAMED = 3
@@ -30,7 +55,7 @@ _STYLES = {
 }
 
 
-def state(service: Mapping[str, Any]) -> Cell:
+def state(service: ServiceSummary) -> Cell:
     """Make the cell of a service's state: its intent or phase, which scripts read. No verdict."""
     if service["intent"] == "remove":
         word = "removing"
@@ -51,7 +76,7 @@ def _state(word: str) -> Cell:
     return Cell(word, _STYLES.get(word, ""))
 
 
-def _row(service: Mapping[str, Any], wide: bool) -> list[Cell]:
+def _row(service: ListedService, wide: bool) -> list[Cell]:
     cells = [
         Cell(service["name"]),
         Cell(service["kind"]),
@@ -63,11 +88,12 @@ def _row(service: Mapping[str, Any], wide: bool) -> list[Cell]:
         health_cell(service),
         reason_cell(service, service["message"]),
     ]
-    more = ("running", "phase", "revision", "message")
-    return cells + [Cell(service[key]) for key in more] * wide
+    if wide:
+        cells += [Cell(service[key]) for key in ("running", "phase", "revision", "message")]
+    return cells
 
 
-SERVICES = Listing(
+SERVICES: Listing[ListedService] = Listing(
     headers=(
         "NAME",
         "KIND",
@@ -81,35 +107,33 @@ SERVICES = Listing(
     ),
     wide_headers=("RUNNING", "PHASE", "REVISION", "WAITS FOR"),
     row=_row,
-    name="name",
+    name=lambda item: item["name"],
     empty="no services; declare one with `zlayerd service apply -f FILE`",
     gives_way=("KIND", "VERSION", "PENDING", "STATE", "PUBLISHED"),
     optional=("PUBLISHED",),
 )
 
 
-def detail_cell(replica: Mapping[str, Any]) -> Cell:
+def detail_cell(replica: ReplicaView | LaneView) -> Cell:
     """Make the cell of why a replica is being stopped, and of what its node says."""
     cause = replica.get("stop_cause")
     return Cell("; ".join(filter(None, (cause and f"cause: {cause}", replica["detail"]))))
 
 
-def note_ends(
-    replicas: Iterable[Mapping[str, Any]], name: Callable[[Mapping[str, Any]], str], wide: bool
-) -> None:
+def note_ends(replicas: Iterable[_Ended], name: Callable[[_Ended], str], wide: bool) -> None:
     """Say why replicas have ended, in a line for each cause. Unless `wide`, name the last few."""
     by_cause: dict[str, list[str]] = {}
     for replica in replicas:
         if cause := replica.get("stop_cause"):
             node = replica["node_name"] or f"node {replica['node_id']}"
             by_cause.setdefault(cause, []).append(f"{name(replica)} on {node}")
-    for cause, names in by_cause.items():
+    for reason, names in by_cause.items():
         shown = names if wide else names[-_ENDS_NAMED:]
         more = f", and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
-        output.note(f"ended earlier ({cause}): {', '.join(shown)}{more}")
+        output.note(f"ended earlier ({reason}): {', '.join(shown)}{more}")
 
 
-def _replica_row(replica: Mapping[str, Any], wide: bool) -> list[Cell]:
+def _replica_row(replica: ReplicaView, wide: bool) -> list[Cell]:
     ports = ",".join(f"{name}={port}" for name, port in sorted(replica["ports"].items()))
     cells = [
         Cell(replica["name"]),
@@ -122,10 +146,12 @@ def _replica_row(replica: Mapping[str, Any], wide: bool) -> list[Cell]:
         Cell(replica.get("address")),
         detail_cell(replica),
     ]
-    return cells + [Cell(replica[key]) for key in ("node_id", "fence")] * wide
+    if wide:
+        cells += [Cell(replica["node_id"]), Cell(replica["fence"])]
+    return cells
 
 
-_REPLICAS = Listing(
+_REPLICAS: Listing[ReplicaView] = Listing(
     headers=(
         "REPLICA",
         "NODE",
@@ -139,7 +165,7 @@ _REPLICAS = Listing(
     ),
     wide_headers=("NODE ID", "FENCE"),
     row=_replica_row,
-    name="name",
+    name=lambda item: item["name"],
     empty="no replicas",
     gives_way=("VERSION", "RESTARTS", "SINCE", "ADDRESS"),
 )
@@ -152,13 +178,13 @@ _NO_WORKERS = (
 )
 
 
-def replicas(form: Format, service: Mapping[str, Any]) -> None:
+def replicas(form: Format, service: ServiceShown) -> None:
     """Print a service's replicas, what is waited for, and why some have no place."""
     names = (one["name"] for one in service["replicas"])
     output.show(form, service, names, lambda wide: _draw_replicas(service, wide))
 
 
-def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
+def _draw_replicas(service: ServiceShown, wide: bool) -> None:
     _REPLICAS.draw(service["replicas"], wide)
     _note_network(service.get("spec", {}))
     note_ends(service.get("former", ()), lambda replica: replica["name"], wide)
@@ -176,21 +202,23 @@ def _draw_replicas(service: Mapping[str, Any], wide: bool) -> None:
         draw_node_reasons(service["nodes"])
 
 
-def _note_network(declared: Mapping[str, Any]) -> None:
+def _note_network(declared: Service) -> None:
     if network := declared.get("network"):
         names = network if isinstance(network, str) else ", ".join(network)
-        published = ", ".join(declared.get("publish", ())) or "nothing"
+        published = ", ".join(cast("list[str]", declared.get("publish", ()))) or "nothing"
         output.note(f"addresses and ports are private to {names}; its nodes publish {published}")
 
 
-def draw_node_reasons(nodes: Sequence[Mapping[str, Any]]) -> None:
+def draw_node_reasons(nodes: Sequence[NodeReason]) -> None:
     """Print for each node why it has no replica."""
-    keys = ("node_id", "node_name", "reason", "text")
-    rows = [[Cell(one[key]) for key in keys] for one in nodes]
+    rows = [
+        [Cell(node["node_id"]), Cell(node["node_name"]), Cell(node["reason"]), Cell(node["text"])]
+        for node in nodes
+    ]
     output.table(("NODE ID", "NODE", "REASON", "TEXT"), rows)
 
 
-def draw_reasons(items: Sequence[Mapping[str, Any]]) -> None:
+def draw_reasons(items: Sequence[ReasonCount]) -> None:
     """Print why nodes have no replica: a line for each reason, with the closest node."""
     if items:
         output.table(
@@ -206,16 +234,15 @@ def draw_reasons(items: Sequence[Mapping[str, Any]]) -> None:
         )
 
 
-def version_note(version: Mapping[str, Any]) -> str:
+def version_note(version: VersionView | RunSummary) -> str:
     """Return the commit and the message of a version or a run, to follow other facts."""
     note = version.get("note") or {"commit": "", "message": ""}
     commit, dash, dirty = note["commit"].partition("-")
-    return (commit and f", commit {commit[:12]}{dash}{dirty}") + (
-        note["message"] and f": {note['message']}"
-    ) or ""
+    commit_text = f", commit {commit[:12]}{dash}{dirty}" if commit else ""
+    return f"{commit_text}: {note['message']}" if note["message"] else commit_text
 
 
-def superseded(lost: Mapping[str, Any] | None) -> str | None:
+def superseded(lost: SupersededShown | None) -> str | None:
     """Say what a part of a cut network had declared, if that does not count."""
     if lost is None:
         return None
@@ -223,14 +250,14 @@ def superseded(lost: Mapping[str, Any] | None) -> str | None:
     return f"node {lost['leader']} {what} during a network partition; -o yaml shows it"
 
 
-def change(form: Format, answer: Mapping[str, Any], *, dry_run: bool = False) -> None:
+def change(form: Format, answer: ServiceChanged, *, dry_run: bool = False) -> None:
     """Print what a change did, or would do."""
     output.show(form, answer, [answer["name"]], lambda _: _draw_change(answer, dry_run))
     if form is Format.NAME:  # The other formats have the notes.
         draw_notes(answer)
 
 
-def _draw_change(answer: Mapping[str, Any], dry_run: bool) -> None:
+def _draw_change(answer: ServiceChanged, dry_run: bool) -> None:
     made = " (new)" if answer["is_new"] else ""
     would = "would be " if dry_run else ""
     moves = f" {answer['move']} to move," if answer["move"] else ""
@@ -242,7 +269,7 @@ def _draw_change(answer: Mapping[str, Any], dry_run: bool) -> None:
     draw_reasons(answer["reasons"])
 
 
-def draw_notes(answer: Mapping[str, Any]) -> None:
+def draw_notes(answer: Changed) -> None:
     """Print the remarks on a change, on standard error."""
     for note in answer["notes"]:
         output.note(f"{answer['name']}: {note}")

@@ -8,23 +8,24 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
-from zlayer_native.cli.verbs.service.lookup import Name, path_of
+from zlayer_native.cli.verbs.service.lookup import Name
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.endpoint_stream import follow_endpoints
 from zlayer_native.errors import ZLayerError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import EndpointsShown
 
 #: Seconds until a command that failed is run again, first and longest. Chosen.
 _RETRY_FIRST, _RETRY_MAX = 1.0, 30.0
 #: Nodes whose warnings are printed. Chosen: a fleet behind one NAT has as many as nodes.
 _NOTES_MAX = 3
-
-_Document = dict[str, Any]
 
 
 def endpoints(
@@ -58,29 +59,28 @@ def endpoints(
         zlayerd service endpoints web --port http
         zlayerd service endpoints web --watch --exec ./update-proxy.sh
     """
-    path = f"{path_of(name)}/endpoints"
     with remote.connect() as api:
         if watch and command is not None:
-            _run_at_each_change(command, form, follow_endpoints(api, path, port))
+            _run_at_each_change(command, form, follow_endpoints(api, name, port))
         elif watch:
-            for found in follow_endpoints(api, path, port):
+            for found in follow_endpoints(api, name, port):
                 _print_change(form, found)
         elif command is not None:
-            if failure := _run(command, _input(form, api.get(path, {"port": port or ""}))):
+            if failure := _run(command, _input(form, api.discovery_endpoints(name, port=port))):
                 raise ZLayerError(failure)
         else:
-            _print(form, api.get(path, {"port": port or ""}))
+            _print(form, api.discovery_endpoints(name, port=port))
 
 
-def _lines(found: _Document) -> list[str]:
+def _lines(found: EndpointsShown) -> list[str]:
     return [item["endpoint"] for item in found["items"]]
 
 
-def _print(form: Format, found: _Document) -> None:
+def _print(form: Format, found: EndpointsShown) -> None:
     output.show(form, found, _lines(found), lambda wide: _draw(found, wide))
 
 
-def _print_change(form: Format, found: _Document) -> None:
+def _print_change(form: Format, found: EndpointsShown) -> None:
     if output.is_document(form):
         output.line(form, found)
     else:
@@ -89,12 +89,12 @@ def _print_change(form: Format, found: _Document) -> None:
     sys.stdout.flush()
 
 
-def _draw(found: _Document, wide: bool) -> None:
+def _draw(found: EndpointsShown, wide: bool) -> None:
     if not found["items"]:
         name = found["service"]
         output.note(f"{name} has no endpoints; `zlayerd service ps {name}` shows its replicas")
     elif wide:
-        keys = ("endpoint", "replica", "version", "node")
+        keys: Final = ("endpoint", "replica", "version", "node")
         rows = [[Cell(item[key]) for key in keys] for item in found["items"]]
         output.table([key.upper() for key in keys], rows)
     else:
@@ -102,7 +102,7 @@ def _draw(found: _Document, wide: bool) -> None:
     _draw_notes(found)
 
 
-def _draw_notes(found: _Document) -> None:
+def _draw_notes(found: EndpointsShown) -> None:
     notes = found.get("notes", [])
     for note in notes[:_NOTES_MAX]:
         output.note(note)
@@ -110,7 +110,7 @@ def _draw_notes(found: _Document) -> None:
         output.note(f"and {len(notes) - _NOTES_MAX} more nodes; -o json lists all")
 
 
-def _input(form: Format, found: _Document) -> str:
+def _input(form: Format, found: EndpointsShown) -> str:
     lines = [json.dumps(found)] if output.is_document(form) else _lines(found)
     return "".join(f"{line}\n" for line in lines)
 
@@ -122,9 +122,9 @@ def _run(command: str, text: str) -> str:
     return f"the command of --exec {how}" if code else ""
 
 
-def _run_at_each_change(command: str, form: Format, changes: Iterator[_Document]) -> None:
+def _run_at_each_change(command: str, form: Format, changes: Iterator[EndpointsShown]) -> None:
     """Run the command with the latest endpoints; what changes while it runs leads to one run."""
-    news: queue.SimpleQueue[_Document | Exception] = queue.SimpleQueue()
+    news: queue.SimpleQueue[EndpointsShown | Exception] = queue.SimpleQueue()
 
     def read() -> None:
         try:
@@ -148,7 +148,9 @@ def _run_at_each_change(command: str, form: Format, changes: Iterator[_Document]
             done, retry = wanted, None
 
 
-def _latest(news: queue.SimpleQueue[_Document | Exception], secs: float | None) -> _Document | None:
+def _latest(
+    news: queue.SimpleQueue[EndpointsShown | Exception], secs: float | None
+) -> EndpointsShown | None:
     """Wait for news, and return the latest; None after `secs`. Raises what the reader met."""
     try:
         found = news.get(timeout=secs)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -22,6 +22,7 @@ from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
     from zlayer_native.client.apply.applying import Outcome
+    from zlayer_native.client.generated.documents import ServiceChanged
 
 
 def unsplit(context: typer.Context, option: typer.CallbackParam, files: list[str]) -> list[str]:
@@ -86,7 +87,7 @@ def apply(
 
     def follow_up(outcome: Outcome) -> None:
         if not output.is_document(form):
-            service_output.change(form, outcome.answer, dry_run=dry_run)
+            service_output.change(form, cast("ServiceChanged", outcome.answer), dry_run=dry_run)
         if wait:
             wait_until_done(api, outcome.answer, seconds, "apply")
 

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from contextlib import closing
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, TypedDict
 
 import typer
 
-from zlayer_native.cli import output, projects, suggestions
+from zlayer_native.cli import output, suggestions
 from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import SERVICES, workload_path
 from zlayer_native.errors import ApiError
 from zlayer_native.model.services import rollout
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
 from zlayer_native.system.processes import exits
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ServiceShown
 
 Name = Annotated[
     str,
@@ -33,24 +34,15 @@ WaitTimeout = Annotated[
 ]
 
 
-def path_of(name: str) -> str:
-    """Return the path of a service; raises as `workload_path`."""
-    return workload_path("services", name)
+class AwaitedChange(TypedDict):
+    """The fields of a change that a wait needs."""
+
+    name: str
+    version: int
+    revision: int
 
 
-def list_services(api: Api, limit: int | None = None, all_projects: bool = False) -> dict[str, Any]:
-    """List services in order of name, as the API's list: all pages, or the first `limit` ones."""
-    query = projects.query(all_projects)
-    page = read_list(
-        api, SERVICES, query, first="", id_of=lambda one: str(one["name"]), limit=limit
-    )
-    for service in page["items"]:
-        if ports := page.get("published", {}).get(service["name"]):
-            service["publish"] = ports
-    return page
-
-
-def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str) -> None:
+def wait_until_done(api: Api, changed: AwaitedChange, timeout: float, verb: str) -> None:
     """Wait until the replicas of a changed service are as the change asks.
 
     Progress, and why replicas are not ready, goes to standard error.
@@ -66,7 +58,7 @@ def wait_until_done(api: Api, changed: dict[str, Any], timeout: float, verb: str
         ApiError: it takes longer; the message names what is waited for.
     """
     name, version = changed["name"], changed["version"]
-    causes, told = ReplicaCauses(api, path_of(name), version), ""
+    causes, told = ReplicaCauses(api, name, version), ""
     with closing(_states(api, name, timeout, causes.show_last)) as states:
         for found in states:
             if found["revision"] < changed["revision"]:
@@ -112,8 +104,8 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
 
 
 def _states(
-    api: Api, name: str, timeout: float, on_late: Callable[[dict[str, Any]], None] | None = None
-) -> Generator[dict[str, Any]]:
+    api: Api, name: str, timeout: float, on_late: Callable[[ServiceShown], None] | None = None
+) -> Generator[ServiceShown]:
     """Yield a service now and after each change; after `timeout`, call `on_late` and raise."""
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.waits import Late, service_states
@@ -126,7 +118,7 @@ def _states(
         raise _late(name, timeout, late.found, late.trouble) from None
 
 
-def _progress(service: dict[str, Any]) -> str:
+def _progress(service: ServiceShown) -> str:
     """Describe a service that is not done."""
     if service["intent"] != "run":
         return f"{service['name']}: stopping, {service['running']} left"
@@ -149,7 +141,7 @@ def _progress(service: dict[str, Any]) -> str:
     return f"{status_line}, {stopping} stopping" if stopping and phase == "waiting" else status_line
 
 
-def _late(name: str, timeout: float, found: dict[str, Any] | None, trouble: str) -> ApiError:
+def _late(name: str, timeout: float, found: ServiceShown | None, trouble: str) -> ApiError:
     """Make the error of a wait that was too short."""
     span = text.span(timeout * 1000)
     if found is None:

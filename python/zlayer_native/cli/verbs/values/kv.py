@@ -8,7 +8,7 @@ import sys
 from errno import EFBIG
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,9 +18,11 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.values.value_changes import follow_values
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paths import VALUES, value_path
 from zlayer_native.errors import ApiError
 from zlayer_native.system.files.limited_input import read_limited
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import NewValue, ValueDocument
 
 app = options.new_app("Read, write and watch keys and values.", group=True)
 
@@ -52,11 +54,11 @@ def get(remote: Remote, key: _Key, form: options.Output = Format.TABLE) -> None:
         zlayerd kv get conf/rate
     """
     with remote.connect() as api:
-        found = api.get(value_path(key))
+        found = api.values_show(key)
     output.show(form, found, [key], lambda _: _print_value(found))
 
 
-def _print_value(found: dict[str, Any]) -> None:
+def _print_value(found: ValueDocument) -> None:
     sys.stdout.buffer.write(base64.b64decode(found["value"]))
     sys.stdout.flush()
 
@@ -88,11 +90,11 @@ def put(
     if value is not None and file is not None:
         raise typer.BadParameter("expected VALUE or --file, not both")
     content = _read_value(file or Path("-")) if value in (None, "-") else os.fsencode(value or "")
-    body: dict[str, Any] = {"value": base64.b64encode(content).decode()}
+    body: NewValue = {"value": base64.b64encode(content).decode()}
     if if_revision is not None:
         body["if_revision"] = if_revision
     with remote.connect() as api:
-        answer = api.put(value_path(key), body)
+        answer = api.values_put(key, body)
     output.outcome(form, answer, key, str(answer["revision"]))
 
 
@@ -120,9 +122,8 @@ def delete(
     Example:
         zlayerd kv del conf/rate
     """
-    query = {} if if_revision is None else {"if_revision": if_revision}
     with remote.connect() as api:
-        answer = api.delete(value_path(key), query)
+        answer = api.values_delete(key, if_revision=if_revision)
     if not answer["revision"]:
         raise ApiError(f"there is no key {key}", status=404, code="value_not_found")
     output.outcome(form, answer, key, str(answer["revision"]))
@@ -147,19 +148,21 @@ def list_command(
         watching.show(api, is_watching, form, lambda: {"items": _list(api, prefix)}, draw)
 
 
-def _row(item: dict[str, Any], _: bool) -> list[Cell]:
+def _row(item: ValueDocument, _: bool) -> list[Cell]:
     size = len(base64.b64decode(item["value"]))
     return [Cell(item["key"]), Cell(size), Cell(item["revision"])]
 
 
-_KEYS = Listing(headers=("KEY", "BYTES", "REVISION"), row=_row, name="key", empty="no keys")
+_KEYS: Listing[ValueDocument] = Listing(
+    headers=("KEY", "BYTES", "REVISION"), row=_row, name=lambda item: item["key"], empty="no keys"
+)
 
 
-def _list(api: Api, prefix: str) -> list[dict[str, Any]]:
-    items: list[dict[str, Any]] = []
+def _list(api: Api, prefix: str) -> list[ValueDocument]:
+    items: list[ValueDocument] = []
     while True:
         after = items[-1]["key"] if items else ""
-        page = api.get(VALUES, {"prefix": prefix, "after": after})["items"]
+        page = api.values_index(prefix=prefix, after=after)["items"]
         if not page:
             return items
         items += page

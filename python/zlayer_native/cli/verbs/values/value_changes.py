@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, cast
 
 from zlayer_native.cli import output
 from zlayer_native.client.coordination.known_values import KnownValues
+from zlayer_native.client.generated.paths import VALUES
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import follow
-from zlayer_native.client.http.paths import VALUES
 from zlayer_native.errors import ApiError
 
 if TYPE_CHECKING:

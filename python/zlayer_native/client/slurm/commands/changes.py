@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING
 
-from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paths import workload_path
 from zlayer_native.client.slurm.commands.notation import ranges
 from zlayer_native.client.slurm.commands.rows import Job, Row
 from zlayer_native.errors import Refused, Unreachable, ZLayerError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import RunToCancel
 
 #: Ranges of tasks in one request, which keeps their list below the API's 4,000 characters.
 _RANGES_MAX = 250
@@ -34,10 +36,9 @@ def change_each(rows: Iterable[Row], change: Callable[[Job, list[Row]], None]) -
         raise Refused("\n".join(problems), code="failed")
 
 
-def post(api: Api, job: Job, verb: str, rows: Sequence[Row] = (), **body: object) -> None:
-    """Apply a verb of the API to the array's tasks in `rows`; without any, to the whole job."""
-    path = f"{workload_path('jobs', job.number)}/{verb}"
+def task_batches(rows: Sequence[Row]) -> list[RunToCancel]:
+    """Return request bodies that select the array tasks in `rows`; if none, the whole job."""
     if not (listed := ranges(sorted(task for row in rows for task in row.tasks))):
-        api.post(path, body)
-    for at in reversed(range(0, len(listed), _RANGES_MAX)):
-        api.post(path, {**body, "tasks": ",".join(listed[at : at + _RANGES_MAX])})
+        return [{}]
+    starts = reversed(range(0, len(listed), _RANGES_MAX))
+    return [{"tasks": ",".join(listed[start : start + _RANGES_MAX])} for start in starts]

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.slurm.commands.notation import host_order
 from zlayer_native.client.slurm.commands.rows import NO_PARTITION
 from zlayer_native.client.slurm.placement import default_partition, partitions_of
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated import documents
 
 #: The short form of each state.
 SHORT_STATES = {
@@ -21,9 +23,10 @@ SHORT_STATES = {
 class Node:
     """A worker that runs tasks. Its memory is in MiB."""
 
-    def __init__(self, view: Mapping[str, Any]) -> None:
+    def __init__(self, view: documents.Node) -> None:
         self.view, self.name = view, str(view["name"])
-        offered, reserved = view["inventory"], view.get("reserved") or {}
+        self.inventory = offered = cast("documents.Inventory", view["inventory"])
+        reserved = view.get("reserved") or {"cpu_millicores": 0, "memory_bytes": 0, "devices": {}}
         self.partitions = partitions_of(view["labels"]) or [NO_PARTITION]
         self.cpus: int = offered["cpu_millicores"] // 1000
         self.reserved_cpus: int = min(self.cpus, -(-reserved.get("cpu_millicores", 0) // 1000))
@@ -64,7 +67,7 @@ class Node:
     @property
     def gres(self) -> str:
         """Its GPUs, with the type that `--gres` takes."""
-        kind = self.view["labels"].get("gpu") or self.view["inventory"].get("gpu_model")
+        kind = self.view["labels"].get("gpu") or self.inventory.get("gpu_model")
         return f"gpu:{f'{kind}:' if kind else ''}{self.gpus}" if self.gpus else "(null)"
 
     @property

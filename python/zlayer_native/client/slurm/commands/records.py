@@ -63,7 +63,7 @@ def of_node(node: Node) -> Record:
     """Describe a node."""
     flags = "+DRAIN" * node.is_closed + "+NOT_RESPONDING" * bool(node.mark)
     return [
-        {"NodeName": node.name, "Arch": node.view["inventory"]["arch"]},
+        {"NodeName": node.name, "Arch": node.inventory["arch"]},
         {"CPUAlloc": node.reserved_cpus, "CPUTot": node.cpus},
         {"AvailableFeatures": node.features},
         {"Gres": node.gres},

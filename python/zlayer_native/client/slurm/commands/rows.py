@@ -5,10 +5,11 @@ from __future__ import annotations
 import bisect
 import contextlib
 import posixpath
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
+from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.commands import notation
@@ -18,6 +19,9 @@ from zlayer_native.client.slurm.launcher.files import file_name
 from zlayer_native.client.slurm.options import BY_NAME
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.jobs.runs import exit_code
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobSummary, TaskEndSignal, TaskRow
 
 #: Shown for a job or a node that is in no partition.
 NO_PARTITION = "none"
@@ -41,9 +45,9 @@ class Job:
         parallel: the limit after the `%` of `--array`, or 0.
     """
 
-    def __init__(self, view: Mapping[str, Any], now_ms: int) -> None:
+    def __init__(self, view: JobSummary, now_ms: int) -> None:
         self.view, self.now_ms = view, now_ms
-        self.run: Mapping[str, Any] = view["run"]
+        self.run = run_of(view)
         self.facts = read_facts(view["declared"]["env"])
         self.number: str = view["name"]
         self.name: str = self.run.get("note", {}).get("message") or self.number
@@ -111,7 +115,7 @@ class Job:
         for state, tasks in unstarted.items():
             if tasks:
                 is_range = only is None or len(tasks) > 1
-                yield Row(self, state, tasks, {}, (), is_range=is_range)
+                yield Row(self, state, tasks, None, (), is_range=is_range)
 
     def _whole(self) -> Row:
         spans = self.view["tasks"]
@@ -119,7 +123,7 @@ class Job:
         return Row(self, state_of(span), (), span, _nodes(spans))
 
 
-def _nodes(spans: Sequence[Mapping[str, Any]]) -> list[str]:
+def _nodes(spans: Sequence[TaskRow]) -> list[str]:
     names = (span.get("node_name") for span in spans if span["state"] != "pending")
     return [*dict.fromkeys(filter(None, names))]
 
@@ -130,7 +134,7 @@ class Row:
 
     Attributes:
         tasks: the numbers of its tasks in an array; otherwise empty.
-        span: the API's range of tasks that it is from; empty for tasks that have not started.
+        span: the API's range of tasks that it is from; None for tasks that have not started.
         is_range: its id lists indices in brackets.
         is_step: it is the step `batch` of `sacct`.
     """
@@ -138,7 +142,7 @@ class Row:
     job: Job
     state: str
     tasks: Sequence[int]
-    span: Mapping[str, Any]
+    span: TaskRow | None
     nodes: Sequence[str]
     is_range: bool = False
     is_step: bool = False
@@ -183,13 +187,12 @@ class Row:
         """When it started. The ended tasks of a large array have only the times of the whole."""
         if self.state == "PENDING" or not self.span:
             return None
-        started: int | None = self.span.get("started_ms") or self.job.run["started_ms"]
-        return started
+        return self.span.get("started_ms") or self.job.run["started_ms"]
 
     @property
     def ended_ms(self) -> int | None:
         """When it ended; None if it has not, or if that is unknown."""
-        ended: int | None = self.span.get("ended_ms") or self.job.run["ended_ms"]
+        ended = (self.span.get("ended_ms") if self.span else None) or self.job.run["ended_ms"]
         return None if self.state in UNFINISHED else ended
 
     @property
@@ -213,16 +216,17 @@ class Row:
     @property
     def restarts(self) -> int:
         """How often it was requeued."""
-        return int(self.span.get("restarts", 0))
+        return self.span.get("restarts", 0) if self.span else 0
 
     @property
     def exit(self) -> str:
         """`CODE:SIGNAL`. As under Slurm, only the state tells of a time limit or a cancellation."""
         if self.state != "FAILED":
             return "0:125" if self.state == "OUT_OF_MEMORY" else "0:0"
-        end = self.span.get("end", "failed")
-        is_signal = isinstance(end, dict) and "signal" in end
-        return f"0:{end['signal']}" if is_signal else f"{exit_code(end)}:0"
+        end = self.span.get("end", "failed") if self.span else "failed"
+        if not isinstance(end, str) and "signal" in end:
+            return f"0:{cast('TaskEndSignal', end)['signal']}"
+        return f"{exit_code(end)}:0"
 
     @property
     def reason(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from zlayer_native.client.slurm.arguments import quoted
 from zlayer_native.client.slurm.commands.columns import escaped, read_width, unsupported_field
@@ -21,6 +21,9 @@ from zlayer_native.client.slurm.commands.selection import Selection, read_ids
 from zlayer_native.client.slurm.commands.states import read_states
 from zlayer_native.client.slurm.commands.syntax import CLUSTER, CommandLine, Syntax
 from zlayer_native.errors import ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Usage
 
 _DEFAULT = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode"
 _BRIEF = "JobID,State,ExitCode"
@@ -62,9 +65,9 @@ def _state(row: Row) -> str:
     return "CANCELLED" if row.is_step and is_killed else row.state
 
 
-def _usage(row: Row) -> dict[str, int]:
+def _usage(row: Row) -> Usage | None:
     """Usage is recorded for a whole run, so the tasks of an array have none."""
-    return {} if row.job.indices[1:2] else row.job.run.get("usage") or {}
+    return None if row.job.indices[1:2] else row.job.run.get("usage")
 
 
 def _peak_memory(row: Row) -> object:

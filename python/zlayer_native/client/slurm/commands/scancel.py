@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zlayer_native.client.slurm import launching, values
 from zlayer_native.client.slurm.arguments import Given, quoted
-from zlayer_native.client.slurm.commands.changes import change_each, post
+from zlayer_native.client.slurm.commands.changes import change_each, task_batches
 from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.commands.rows import Job, Row
 from zlayer_native.client.slurm.commands.selection import INVALID_ID, Selection, read_ids
@@ -54,8 +54,8 @@ def run(line: CommandLine, context: Context) -> list[str]:
 
     def cancel(job: Job, selected: list[Row]) -> None:
         is_whole = selection.is_whole(job) and "state" not in line and "nodelist" not in line
-        how = {"now": True} if signal else {}
-        post(context.api(), job, "cancel", () if is_whole else selected, **how)
+        for batch in task_batches(() if is_whole else selected):
+            context.api().jobs_cancel(job.number, {**batch, "now": True} if signal else batch)
 
     is_cancel = signal in (None, _SIGKILL)
     for row in rows if "verbose" in line else ():

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from zlayer_native.client.slurm.arguments import quoted
 from zlayer_native.client.slurm.commands import records
-from zlayer_native.client.slurm.commands.changes import change_each, post
+from zlayer_native.client.slurm.commands.changes import change_each, task_batches
 from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.commands.nodes import read_partitions
 from zlayer_native.client.slurm.commands.notation import host_order, hostlist, read_hosts
@@ -114,15 +114,16 @@ def _requeue(ids: list[str], line: CommandLine, context: Context) -> None:
         if states <= UNFINISHED:
             if not (started := [row for row in rows if row.state != "PENDING"]):
                 raise Refused("it is pending, so it is in the queue already", code="not_running")
-            post(context.api(), job, "requeue", started)
+            for batch in task_batches(started):
+                context.api().jobs_requeue(job.number, batch)
         elif (
             run["ended_ms"]
             and "COMPLETED" not in states
             and task_count == run["count"] - run["succeeded"]
         ):
-            post(context.api(), job, "retry")
+            context.api().jobs_retry(job.number, {})
         elif run["ended_ms"] and task_count == run["count"]:
-            post(context.api(), job, "trigger")
+            context.api().jobs_trigger(job.number)
         else:
             raise Refused(
                 "single tasks that have ended can't be requeued: name running tasks, or run all"

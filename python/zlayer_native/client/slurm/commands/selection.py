@@ -5,10 +5,10 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Collection, Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
+from zlayer_native.client.generated.paths import JOBS
 from zlayer_native.client.http.paging import read_list
-from zlayer_native.client.http.paths import JOBS
 from zlayer_native.client.slurm.arguments import quoted
 from zlayer_native.client.slurm.commands import notation
 from zlayer_native.client.slurm.commands.context import Context
@@ -16,6 +16,9 @@ from zlayer_native.client.slurm.commands.rows import INDEX_DIGITS, Job, Row, rea
 from zlayer_native.client.slurm.commands.syntax import CommandLine, split_list
 from zlayer_native.client.slurm.facts import PREFIX
 from zlayer_native.errors import ApiError, ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import JobsListed, JobSummary
 
 #: For how long `squeue` knows a job after its end: the default of Slurm's `MinJobAge`.
 MIN_JOB_AGE_SECS = 300
@@ -87,7 +90,7 @@ class Selection:
     @functools.cached_property
     def token(self) -> str:
         """The name of the caller's token."""
-        return str(self._context.api().get("/api/v1/whoami")["name"])
+        return self._context.api().sign_in_whoami()["name"]
 
     @property
     def recently_ms(self) -> int:
@@ -117,29 +120,38 @@ class Selection:
         return not self._given_ids or any(one.indices is None for one in self.ids[job.number])
 
     def _read_jobs(self, ended_since_ms: int | None) -> Iterator[Job]:
-        query: dict[str, Any] = {"tasks": "true", "env_prefix": PREFIX}
-        query |= (
-            {"active": "true"} if ended_since_ms is None else {"ended_since_ms": ended_since_ms}
-        )
         names = sorted({each.number for one in self._given_ids for each in (one, one.as_task())})
         batches = [names[at : at + _NAMES_MAX] for at in range(0, len(names), _NAMES_MAX)]
-        for batch in [{"names": ",".join(batch)} for batch in batches] or [{}]:
-            for view in self._read_views(query | batch):
+        for batch in batches or [[]]:
+            for view in self._read_views(batch, ended_since_ms):
                 if view["name"].isdecimal() and view["run"] and "declared" in view:
                     job = Job(view, self.now_ms)
                     if "user" not in job.facts and job.owner == self.token:
                         job.user = self._context.user
                     yield job
 
-    def _read_views(self, query: dict[str, Any]) -> list[Any]:
+    def _read_views(self, names: list[str], ended_since_ms: int | None) -> list[JobSummary]:
+        def read_page(after: str, size: int) -> JobsListed:
+            return api.jobs_index(
+                after=after,
+                limit=size,
+                names=",".join(names),
+                active=ended_since_ms is None,
+                ended_since_ms=ended_since_ms,
+                tasks=True,
+                env_prefix=PREFIX,
+            )
+
         api = self._context.api()
         try:
-            page = read_list(api, JOBS, query, first="", id_of=lambda job: str(job["name"]))
+            page = read_list(
+                JOBS, read_page, first="", last_id=lambda page: page["items"][-1]["name"]
+            )
         except ApiError as error:
             if error.status == 400:
                 error.hint = "this command needs version 0.4.0 on all servers"
             raise
-        return [*page["items"]]
+        return page["items"]
 
     def _resolve_ids(self, jobs: dict[str, Job]) -> None:
         for given in self._given_ids:

@@ -48,6 +48,11 @@ def _closed_since(node: Node) -> str:
     return moment(node.view["since_ms"] if node.is_down else None)
 
 
+def _drained_by(node: Node) -> str:
+    drain = node.view["drain"]
+    return drain["by"] if drain and drain["by"] else "Unknown"
+
+
 def _of_node(
     letter: str, name: str, title: str, value: Callable[[Node], object]
 ) -> Field[Partition]:
@@ -80,7 +85,7 @@ _FIELDS: tuple[Field[Partition], ...] = (
     _of_node("", "GresUsed", "GRES_USED", lambda node: f"gpu:{node.reserved_gpus}"),
     _of_node("f", "Features", "AVAIL_FEATURES", lambda node: node.features),
     _of_node("E", "Reason", "REASON", lambda node: node.reason),
-    _of_node("u", "User", "USER", lambda node: (node.view["drain"] or {}).get("by") or "Unknown"),
+    _of_node("u", "User", "USER", _drained_by),
     _of_node("H", "TimeStamp", "TIMESTAMP", _closed_since),
 )
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.slurm.arguments import quoted
 from zlayer_native.errors import ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import TaskRow
 
 #: The short form of each. No job here has those after OUT_OF_MEMORY, but filters name them.
 SHORT = {
@@ -21,7 +24,7 @@ UNFINISHED = frozenset({"PENDING", "RUNNING", "COMPLETING"})
 _OF_ENDS = {"timed_out": "TIMEOUT", "out_of_memory": "OUT_OF_MEMORY", "cancelled": "CANCELLED"}
 
 
-def state_of(tasks: Mapping[str, Any]) -> str:
+def state_of(tasks: TaskRow) -> str:
     """Return the state of a range of tasks in the API's list of jobs."""
     if tasks["state"] == "failed":
         return _OF_ENDS.get(str(tasks.get("end")), "FAILED")

@@ -1,0 +1,4 @@
+"""The typed client of the HTTP API.
+
+Generated from `api/openapi.json` by `make openapi`; never edited.
+"""
