@@ -16,6 +16,7 @@ import pytest
 
 from tests.harness import ZLAYERD, Process, command_of, eventually, guards
 from tests.patience import PATIENCE
+from zlayer_native import blocking
 
 pytestmark = pytest.mark.cluster
 
@@ -92,6 +93,22 @@ def test_the_death_of_its_server_ends_it_with_that_reason(dev: Process):
     assert "error: the server " in dev.text()
     assert "unexpected" not in dev.text()
     assert not data.exists()
+
+
+@pytest.mark.timeout(300)
+def test_it_keeps_running_when_the_demo_is_replaced_and_removed(dev: Process):
+    addr, token_file = re.findall(r"ZLAYER_ADDR=(\S+) ZLAYER_TOKEN_FILE=(\S+)", dev.text())[0]
+    eventually(lambda: "demo.0" in dev.text(), within=PATIENCE, what="the demo is deployed")
+    with blocking.connect(addr, token_file=token_file) as cluster:
+        cluster.services.apply({"name": "demo", "exec": ["sleep", "600"]})
+        eventually(lambda: "no HTTP port" in dev.text(), within=PATIENCE, what="it is replaced")
+        cluster.services.remove("demo")
+        eventually(lambda: not cluster.services.list(), within=PATIENCE, what="it is removed")
+        cluster.drain("worker-1", detach=True)
+        eventually(lambda: "worker-1: Draining" in dev.text(), within=PATIENCE, what=dev.text)
+        assert not cluster.services.list()
+    dev.signal(signal.SIGTERM)
+    assert dev.wait(PATIENCE) == 0, dev.text()
 
 
 @pytest.mark.timeout(300)

@@ -166,14 +166,6 @@ class LocalCluster:
         except httpx.HTTPStatusError as error:
             raise CoreError(f"{method} {path}: {error.response.text}") from error
 
-    def put(self, path: str, document: object) -> bool:
-        """PUT a document; return whether the server accepted it."""
-        try:
-            self._request("PUT", path, json=document)
-        except httpx.HTTPStatusError:
-            return False
-        return True
-
     def _request(self, method: str, path: str, **options: Any) -> httpx.Response:
         """Send a request to the first server's API.
 

@@ -12,7 +12,11 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import typer
 
 from zlayer_native.cli import options, output
-from zlayer_native.client.generated.paths import NODES, SIGN_IN_CODES, STATUS, service_path
+from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.connection import TIMEOUT_SECS
+from zlayer_native.client.http.target import parse_address, read_secret
+from zlayer_native.errors import ApiError, CoreError
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -26,8 +30,8 @@ app = options.new_app()
 _SETTINGS = {"cluster.heartbeat_min_ttl": 5, "cluster.heartbeat_grace": 5}
 _REFRESH_SECS = 0.25
 _WORKERS_MAX = 50
-#: A web server on each worker, to have something that runs.
-_DEMO = service_path("demo")
+#: Name of the sample service, a web server on each worker.
+_DEMO = "demo"
 
 
 @app.command()
@@ -54,22 +58,27 @@ def dev(
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     try:
-        with LocalCluster(_SETTINGS) as cluster:
+        with LocalCluster(_SETTINGS) as cluster, _connect(cluster) as api:
             cluster.start_workers(names)
-            _print_intro(cluster)
+            _print_intro(cluster, api)
             if output.on_terminal():
-                _watch_live(cluster, _views(cluster, seconds))
+                _watch_live(cluster, _views(cluster, api, seconds))
             else:
-                _watch_plain(_views(cluster, seconds))
+                _watch_plain(_views(cluster, api, seconds))
     except KeyboardInterrupt:
         pass
     print("all stopped, nothing left behind")
 
 
-def _print_intro(cluster: LocalCluster) -> None:
+def _connect(cluster: LocalCluster) -> Api:
+    address = parse_address(cluster.addresses.api)
+    return Api([address], read_secret(cluster.token_file), timeout=TIMEOUT_SECS)
+
+
+def _print_intro(cluster: LocalCluster, api: Api) -> None:
     print(f"server  pid {cluster.server.pid}, API {cluster.addresses.api}")
     print(f"        workers dial {cluster.addresses.workers}, data in {cluster.folder}")
-    code = cluster.change("POST", SIGN_IN_CODES, {})["code"]
+    code = api.sign_in_new_code({})["code"]
     print(f"dashboard: {cluster.addresses.api}/ui/#code={code}")
     print("        the link works once; `zlayerd ui` makes another")
     print("in another terminal:")
@@ -86,24 +95,64 @@ class _View(NamedTuple):
     status: Status
 
 
-def _views(cluster: LocalCluster, seconds: float | None) -> Iterator[_View]:
-    """Poll the cluster. Once all workers are Ready, declare the demo, and end after `seconds`."""
-    is_declared, end = False, math.inf
+def _views(cluster: LocalCluster, api: Api, seconds: float | None) -> Iterator[_View]:
+    """Poll the cluster. Once all workers are Ready, deploy the demo, and stop after `seconds`.
+
+    Raises:
+        CoreError: the server has exited. No other failure ends the polling, because the user's
+            own services would be deleted with the cluster.
+    """
+    is_deployed = False
+    deadline = math.inf
+    last_failure = ""
     while True:
-        nodes = cluster.get(NODES, limit=_WORKERS_MAX)["items"]
-        status = cluster.get(STATUS)
-        if sum(node["state"] == "Ready" for node in nodes) >= len(cluster.workers):
-            is_declared = is_declared or cluster.put(_DEMO, _demo(len(cluster.workers)))
-            end = end if seconds is None else min(end, time.monotonic() + seconds)
-        yield _View(nodes, cluster.get(_DEMO)["replicas"] if is_declared else [], status)
-        if time.monotonic() >= end:
+        try:
+            nodes = api.nodes_index(limit=_WORKERS_MAX)["items"]
+            if sum(node["state"] == "Ready" for node in nodes) >= len(cluster.workers):
+                if seconds is not None:
+                    deadline = min(deadline, time.monotonic() + seconds)
+                if not is_deployed:
+                    _deploy_demo(api, len(cluster.workers))
+                    is_deployed = True
+            view = _View(nodes, _demo_replicas(api) if is_deployed else [], api.overview_status())
+        except ApiError as error:
+            time.sleep(_REFRESH_SECS)  # A dying server closes its connections before it exits.
+            if not cluster.server.is_up:
+                raise CoreError(f"the server exited:\n{cluster.server.log_tail()}") from error
+            if str(error) != last_failure:
+                last_failure = str(error)
+                output.note(f"warning: {error}; trying again")
+            continue
+        last_failure = ""
+        yield view
+        if time.monotonic() >= deadline:
             return
         time.sleep(_REFRESH_SECS)
 
 
+def _deploy_demo(api: Api, replicas: int) -> None:
+    """Create the demo, unless the user has been quicker to take its name."""
+    try:
+        api.services_apply(_DEMO, _demo(replicas), if_revision=0)
+    except ApiError as error:
+        if is_passing(error):
+            raise
+        output.note(f"the service {_DEMO} was not deployed: {error}")
+
+
+def _demo_replicas(api: Api) -> list[ReplicaView]:
+    """Return the demo's replicas; none if the user has removed it."""
+    try:
+        return api.services_show(_DEMO)["replicas"]
+    except ApiError as error:
+        if is_passing(error):
+            raise
+        return []
+
+
 def _demo(replicas: int) -> Service:
     return {
-        "name": "demo",
+        "name": _DEMO,
         "replicas": replicas,
         "exec": [sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "${PORT_HTTP}"],
         "ports": {"http": "auto"},
@@ -114,7 +163,9 @@ def _demo(replicas: int) -> Service:
 
 
 def _address(replica: ReplicaView) -> str:
-    return f"http://127.0.0.1:{replica['ports']['http']}/"
+    """The user may have replaced the demo with a service that has other ports."""
+    port = replica["ports"].get("http")
+    return "no HTTP port" if port is None else f"http://127.0.0.1:{port}/"
 
 
 def _watch_plain(views: Iterator[_View]) -> None:
