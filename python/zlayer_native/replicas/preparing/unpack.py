@@ -21,10 +21,11 @@ from typing import IO, Any, Self, cast
 
 from zlayer_native.replicas.preparing import formats
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.system.archives.member_paths import follow_link, safe_parts
 
 _CHUNK_BYTES = 1 << 20
-#: As the kernel has them: links in one path, and bytes of a link.
-_HOPS_MAX, _LINK_BYTES_MAX = 40, 4096
+#: Maximum length of a link's target, as in Linux.
+_LINK_BYTES_MAX = 4096
 #: Folders within folders. Chosen: functions that walk a tree are recursive.
 _DEPTH_MAX = 100
 #: Errors of the system that an archive's names cause.
@@ -223,37 +224,19 @@ class _Tree:
     def make_links(self) -> None:
         for parts, target in self._links.items():
             self.current = "/".join(parts)
-            if not target or not self._stays_inside(parts):
+            destination = follow_link(parts, self._links) if target else "outside"
+            if destination == "loop":
+                raise self.refusal(f"the link {self.current!r} is part of a loop")
+            if destination == "outside":
                 raise self.refusal(
                     f"the link {self.current!r} leads outside the archive, to {target!r}"
                 )
             self._root.joinpath(*parts).symlink_to(target)
 
-    def _stays_inside(self, link: tuple[str, ...]) -> bool:
-        """Follow a link as the kernel would, through the other links."""
-        here, left, hops = [*link[:-1]], [link[-1]], 0
-        while left:
-            part = left.pop()
-            if part == "..":
-                if not here:
-                    return False
-                here.pop()
-            elif (target := self._links.get((*here, part))) is not None:
-                hops += 1
-                if target.startswith("/"):
-                    return False
-                if hops > _HOPS_MAX:
-                    raise self.refusal(f"the link {self.current!r} is part of a loop")
-                left.extend(reversed(target.split("/")))
-            elif part not in ("", "."):
-                here.append(part)
-        return True
-
     def _parts(self, name: str) -> tuple[str, ...]:
         self.current = name
-        parts = tuple(part for part in name.split("/") if part not in ("", "."))
-        if name.startswith("/") or ".." in parts:
-            kind = Failure if ".." in parts else _Refusal
+        if (parts := safe_parts(name)) is None:
+            kind = Failure if ".." in name.split("/") else _Refusal
             raise self.failure(f"the path {name!r} leads outside the archive", kind)
         if len(parts) > _DEPTH_MAX:
             raise self.refusal(f"the path {name[:100]!r} has more than {_DEPTH_MAX} parts")

@@ -20,6 +20,7 @@ from zlayer_native._bridge import syscalls
 from zlayer_native.errors import Refused
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.replicas.storage import extended_attributes
+from zlayer_native.system.archives.member_paths import safe_parts
 from zlayer_native.system.files.folders import Entry, Folder
 
 #: What makes an archive whole. Whoever knows that the copy is good appends it.
@@ -275,8 +276,7 @@ class _Writer:
             raise
 
     def _name(self, written: str) -> str:
-        parts = [part for part in written.split("/") if part not in ("", ".")]
-        if written.startswith("/") or ".." in parts:
+        if (parts := safe_parts(written)) is None:
             raise _bad(f"the archive names {written[:200]!r}, which is outside the volume")
         return "/".join(parts)
 

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
-from zlayer_native.system.files.folders import LINKS_MAX
+from zlayer_native.system.archives.member_paths import follow_link
 
 #: Names, each with the reason why it was left out.
 LeftOut: TypeAlias = dict[str, str]
@@ -44,28 +44,9 @@ def outward_links(links: Mapping[str, str], depth: int = 0) -> LeftOut:
         links: the target of each link, by its name.
         depth: how many parts of each name are the folder that they must stay in.
     """
+    targets = {tuple(name.split("/")): target for name, target in links.items()}
     return {
         name: f"it is a link to {target}, which is absolute or leads outside"
         for name, target in links.items()
-        if _leads_outside(name, links, depth)
+        if follow_link(tuple(name.split("/")), targets, depth) == "outside"
     }
-
-
-def _leads_outside(name: str, links: Mapping[str, str], depth: int) -> bool:
-    *done, last = name.split("/")
-    left, followed = [last], 0
-    if len(done) < depth:
-        return True
-    while left and followed <= LINKS_MAX:  # A circle leads nowhere.
-        if (part := left.pop()) == "..":
-            if len(done) <= depth:
-                return True
-            done.pop()
-        elif (target := links.get("/".join([*done, part]))) is not None:
-            if target.startswith("/"):
-                return True
-            left += reversed(target.split("/"))
-            followed += 1
-        elif part not in ("", "."):
-            done.append(part)
-    return False

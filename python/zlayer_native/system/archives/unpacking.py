@@ -12,12 +12,13 @@ import sys
 import tarfile
 import unicodedata
 from collections.abc import Iterable, Iterator
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from zlayer_native.errors import Refused
 from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_not
 from zlayer_native.system.archives.listing import ENTRIES_MAX, NO_EXCLUDES, Excludes
+from zlayer_native.system.archives.member_paths import safe_parts
 from zlayer_native.system.archives.packing import CHUNK_BYTES, LEFT_OUT_MARK, UNCHANGED
 from zlayer_native.system.files.open_flags import BINARY
 from zlayer_native.system.files.path_folders import local_folder
@@ -117,10 +118,9 @@ def _read_end(rest: bytes) -> LeftOut:
 
 
 def _name(name: str) -> str:
-    path = PurePosixPath(name)
-    if path.is_absolute() or ".." in path.parts or "\0" in name:
+    if (parts := safe_parts(name)) is None:
         raise _refused(f"the name {name!r} leads outside the destination")
-    return "/".join(path.parts)
+    return "/".join(parts)
 
 
 class _Writer:
