@@ -1,1 +1,1 @@
-"""What any process needs of its operating system and of asyncio. Knows nothing of clusters."""
+"""Operating-system and asyncio utilities for any process, with no knowledge of clusters."""

@@ -35,7 +35,7 @@ class Log:
         self._logger = logging.getLogger(name)
 
     def debug(self, event: str, **fields: Any) -> None:
-        """Log details for the search of a fault."""
+        """Log details for debugging."""
         self._write(logging.DEBUG, event, fields)
 
     def info(self, event: str, **fields: Any) -> None:
@@ -61,13 +61,13 @@ class Log:
 
 
 def write_record(name: str, level: int, event: str, fields: dict[str, Any], created: float) -> None:
-    """Write a record that was made elsewhere.
+    """Write a record that was created elsewhere, such as in the core.
 
     Args:
         name: name of the logger.
         level: level of `logging`.
         event: text.
-        fields: fields beside the text.
+        fields: the record's structured fields.
         created: when it was made, in seconds since 1970.
     """
     logger = logging.getLogger(name)
@@ -95,9 +95,9 @@ class RepeatFilter:
         self._suppressed = 0
 
     def due(self, text: str) -> int | None:
-        """Return the number of repeats since the last line if a line is due; else None.
+        """Return the number of suppressed repeats if this text should be logged now, or else None.
 
-        A text that differs from the last one is due at once, the same one once a minute.
+        A text that differs from the last one is logged immediately, a repeated one once a minute.
         """
         now = self._monotonic()
         if self._last is not None and self._last[0] == text and now - self._last[1] < _REPEAT_SECS:

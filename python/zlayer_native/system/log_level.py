@@ -11,16 +11,16 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
-#: Words for all records.
+#: Valid default levels.
 LEVELS = ("debug", "info", "warning", "error")
-#: Words for one module.
+#: Valid levels for one module.
 MODULE_LEVELS = ("trace", *LEVELS, "off")
 EXPECTED = (
     f"one of {', '.join(LEVELS)}, optionally with levels per module"
     f" ({', '.join(MODULE_LEVELS)}), such as info,zlayer_raft=debug"
 )
 
-#: Modules of a list. Chosen: a person writes some.
+#: Maximum number of modules in a list.
 _MODULES_MAX = 32
 _MODULE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(?:(?:\.|::)[A-Za-z0-9_]+)*")
 _CORE_WORDS = {"warning": "warn"}
@@ -40,10 +40,10 @@ class LogLevel:
 
     @classmethod
     def parse(cls, text: str) -> LogLevel:
-        """Parse a level as the module describes it.
+        """Parse a level in the format that this module's docstring describes.
 
         Raises:
-            ValueError: it can't be read; the message names the part.
+            ValueError: the text is invalid; the message names the part.
         """
         base: str | None = None
         modules: dict[str, str] = {}

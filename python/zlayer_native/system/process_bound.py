@@ -1,4 +1,4 @@
-"""Objects with threads or connections: they work in the process that opened them, and say so."""
+"""Objects with threads or connections, which only work in the process that opened them."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from zlayer_native.errors import Closed, ForkedProcess, ZLayerError
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
-#: Errors whose frames in here say nothing: those that are raised on purpose, and Ctrl-C.
+#: Errors whose library frames are dropped from tracebacks: deliberate errors, and Ctrl-C.
 _CUT = (ZLayerError, KeyboardInterrupt)
-#: Methods that Python calls for a program: their errors are seen as those of the others.
+#: Special methods that get short tracebacks too, like the public ones.
 _SPECIAL = {"__init__", "__enter__", "__exit__", "__aenter__", "__aexit__"}
 
 
 def check_process(opened_in: int, way_out: str = "open another one there, after the fork") -> None:
-    """Refuse to be used in a forked child, where the threads do not exist.
+    """Check that this is not a forked child, where the object's threads do not exist.
 
     Args:
         opened_in: id of the process that opened the object.
-        way_out: what the child is to do instead.
+        way_out: advice on what the child should do instead.
 
     Raises:
         ForkedProcess: this is another process.
@@ -38,14 +38,14 @@ def check_process(opened_in: int, way_out: str = "open another one there, after 
 class ProcessBound:
     """Base of public objects that a program opens, as opposed to data that it is given.
 
-    Their errors have short tracebacks: an error that is raised on purpose says what is wrong, and
-    the frames in here would only hide the program's own line.
+    Their errors have short tracebacks: a deliberate error says what is wrong, and the library's
+    frames would only hide the program's own line.
     """
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         if not cls.__module__.startswith("zlayer_native."):
-            return  # A program's own class, whose lines it wants to see.
+            return  # A user's subclass keeps its full tracebacks.
         for name, value in list(vars(cls).items()):
             if name in _SPECIAL or not name.startswith("_"):
                 if inspect.isfunction(value):
@@ -75,8 +75,8 @@ class ProcessBound:
 def short_traceback(function: _Function) -> _Function:
     """Decorate a function so that tracebacks of its errors, and of Ctrl-C, end with its call.
 
-    An iterator that has begun ends when the program closes what it reads: background tasks that
-    follow something are no failures then.
+    An iterator that has started ends normally when the program closes its source, so that
+    background tasks which follow it don't fail.
     """
     call: Callable[..., Any]
     if inspect.iscoroutinefunction(function):
@@ -120,10 +120,10 @@ def short_traceback(function: _Function) -> _Function:
 
 
 class _Items(AsyncIterator[Any]):
-    """What an asynchronous generator yields.
+    """Wraps an asynchronous generator to shorten its tracebacks.
 
-    No generator of its own: an event loop that ends closes all of them at once, and one that
-    another one is about to close is an error.
+    This is not itself a generator: a closing event loop closes all generators at once, and it is an
+    error if one of them is closing another.
     """
 
     def __init__(self, items: AsyncGenerator[Any, None]) -> None:

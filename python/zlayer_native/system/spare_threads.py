@@ -1,4 +1,4 @@
-"""Threads that are reused, and that neither another call nor the program's end waits for."""
+"""Reusable threads that never delay another call or the program's exit."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import queue
 import threading
 from collections.abc import Callable
 
-#: Threads that stay while there is no work. They serve when the system gives no new ones.
+#: Number of idle threads to keep. They are still available if the system refuses new ones.
 _IDLE_MAX = 4
 
-#: Does the work, and returns what announces its end. Neither may raise.
+#: Does the work, and returns a callback that announces its completion. Neither may raise.
 Work = Callable[[], Callable[[], None]]
 
 _idle: list[tuple[threading.Thread, queue.SimpleQueue[Work | None]]] = []
@@ -21,10 +21,10 @@ if hasattr(os, "register_at_fork"):
 
 
 def submit(work: Work) -> None:
-    """Begin work at once, in an idle thread or a new one.
+    """Start work immediately, in an idle thread or a new one.
 
     Raises:
-        OSError: the system gives no new thread.
+        OSError: the system refuses a new thread.
     """
     try:
         _, inbox = _idle.pop()
@@ -51,7 +51,7 @@ def _serve(inbox: queue.SimpleQueue[Work | None]) -> None:
     stays = True
     while stays and (work := inbox.get()) is not None:
         announce = work()
-        # First, so that the caller's next call finds this thread.
+        # Become idle before announcing, so that the caller's next call can reuse this thread.
         if stays := len(_idle) < _IDLE_MAX:
             _idle.append((threading.current_thread(), inbox))
         announce()

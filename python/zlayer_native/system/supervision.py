@@ -1,8 +1,8 @@
-"""Tasks in the background whose end somebody sees.
+"""Background tasks whose failures are always noticed.
 
-A task of an asyncio program that fails is heard of when its result is asked for, if ever. Those
-that run beside everything else are started here: their errors are logged when they happen, and
-what should run for ever is started again.
+asyncio only reports a failed task when its result is requested, if ever. Background tasks are
+therefore started here: their errors are logged when they happen, and those that should run forever
+are restarted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from zlayer_native.errors import CoreStopped
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds until a task that failed is started again: the first time, and at most.
+#: Initial and maximum seconds before a failed task is restarted.
 _RESTART_FIRST_SECS, _RESTART_MAX_SECS = 1.0, 60.0
 
 _P = ParamSpec("_P")
@@ -43,7 +43,7 @@ def spawn(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
 
 
 def start(work: Coroutine[Any, Any, _T], name: str | None = None) -> asyncio.Task[_T]:
-    """Start a task whose result the caller awaits; an error is the caller's alone."""
+    """Start a task that the caller will await; its error is left to the caller."""
     task = asyncio.get_running_loop().create_task(work, name=name)
     task.add_done_callback(_retrieve)
     return task
@@ -71,7 +71,7 @@ def restarted(
                 try:
                     return await function(*args, **kwargs)
                 except CoreStopped:
-                    return  # Whoever owns the core sees that.
+                    return  # The core's owner handles that.
                 except Exception as error:
                     _log.error(
                         "a background task has failed; restarting it",
@@ -81,7 +81,7 @@ def restarted(
                     )
                     task = asyncio.current_task()
                     if task is not None and task.cancelling():
-                        raise asyncio.CancelledError from error  # It failed while it ended.
+                        raise asyncio.CancelledError from error  # It failed while being cancelled.
                 await sleep(wait)
                 wait = min(wait * 2, _RESTART_MAX_SECS)
 
@@ -92,7 +92,7 @@ def restarted(
 
 @contextlib.asynccontextmanager
 async def background_tasks(*works: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Run coroutines beside the block, log the error of one that ends, end them with the block."""
+    """Run coroutines during the block, log their errors, and cancel them when it exits."""
     tasks = [spawn(work, getattr(work, "__qualname__", "background task")) for work in works]
     try:
         yield
@@ -108,7 +108,7 @@ def _note_end(task: asyncio.Task[Any]) -> None:
 
 
 def _retrieve(task: asyncio.Task[Any]) -> None:
-    """Take the error: a caller that was cancelled meanwhile does not ask for it any more."""
+    """Retrieve the error, which a caller that was cancelled meanwhile will never do."""
     if not task.cancelled():
         task.exception()
 
@@ -137,10 +137,10 @@ async def all_of(*works: Coroutine[Any, Any, None]) -> None:
 
 
 async def start_process(*command: str | PathLike[str], **options: Any) -> Process:
-    """Do what `asyncio.create_subprocess_exec` does, without hanging at the end of `asyncio.run`.
+    """Like `asyncio.create_subprocess_exec`, but does not hang at the end of `asyncio.run`.
 
-    That cancels asyncio's own task that connects the pipes, and the start then waits for ever
-    unless it is cancelled a second time.
+    `asyncio.run` cancels asyncio's own task that connects the pipes, and the start then waits
+    forever unless it is cancelled a second time.
     """
     starting = start(asyncio.create_subprocess_exec(*command, **options))
     try:
@@ -173,8 +173,8 @@ _SIGKILL = getattr(signal, "SIGKILL", signal.SIGTERM)
 async def end_process(child: Process) -> None:
     """Kill a process unless it has ended, and close its pipes.
 
-    Pipes that outlive their event loop print an error when they are collected. A process that the
-    kernel holds, as a GPU driver can, is not waited for beyond a second.
+    Pipes that outlive their event loop print an error when they are collected. A process that is
+    stuck in the kernel, such as in a GPU driver, is awaited for at most a second.
     """
     try:
         if child.returncode is None:

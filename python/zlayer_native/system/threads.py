@@ -1,4 +1,4 @@
-"""Blocking calls beside an event loop, which never hold up a cancellation or the program's end."""
+"""Blocking calls off the event loop, which never delay a cancellation or the program's exit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _T = TypeVar("_T")
 
 
 async def in_thread(work: Callable[[], _T], discard: Callable[[_T], object] | None = None) -> _T:
-    """Do what `asyncio.to_thread` does, in a thread that nobody waits for after a cancellation.
+    """Like `asyncio.to_thread`, but nothing waits for the thread after a cancellation.
 
     Args:
         work: the blocking call.

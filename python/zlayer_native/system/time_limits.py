@@ -41,7 +41,7 @@ class TimeLimit:
 
 
 def time_limit(seconds: float | None) -> TimeLimit:
-    """Limit a block to so many seconds; `None` sets no limit."""
+    """Limit a block to `seconds`; `None` sets no limit."""
     return TimeLimit(asyncio.timeout(seconds))
 
 

@@ -1,4 +1,4 @@
-"""What a copy or an archive lacks: each name with the reason, and the rule for links."""
+"""The files that a copy or an archive omits, each with its reason, and the rule for links."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from zlayer_native.system.archives.member_paths import follow_link
 LeftOut: TypeAlias = dict[str, str]
 
 SHRANK = "it became shorter while it was read"
-#: Names that a message lists; the others are counted.
+#: Maximum names that a message lists; the rest are counted.
 _NAMED_MAX = 10
 
 
 def why_not(error: OSError) -> str:
-    """Return the reason for something that can't be read or written."""
+    """Return the reason to report for a file that can't be read or written."""
     if isinstance(error, FileNotFoundError):
         return "it was deleted before it was read"
     return error.strerror or str(error)
@@ -38,11 +38,12 @@ def describe(left_out: Mapping[str, str]) -> Iterator[str]:
 
 
 def outward_links(links: Mapping[str, str], depth: int = 0) -> LeftOut:
-    """Return the links that are absolute or lead outside, also by way of other links.
+    """Return the links that are absolute or lead outside, including through other links.
 
     Args:
         links: the target of each link, by its name.
-        depth: how many parts of each name are the folder that they must stay in.
+        depth: number of leading components of each name that form the folder which links must stay
+            in.
     """
     targets = {tuple(name.split("/")): target for name, target in links.items()}
     return {

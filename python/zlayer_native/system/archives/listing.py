@@ -1,4 +1,4 @@
-"""Which files of a folder go into an archive: patterns, exclusions, and all below a name."""
+"""Selects the files of a folder for an archive, by patterns, exclusions and subtrees."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_n
 from zlayer_native.system.files.folders import Entry, Folder, LinkRefused
 from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
-#: Most files, folders and links of an archive.
+#: Maximum number of files, folders and links in an archive.
 ENTRIES_MAX = 1_000_000
-#: Most patterns that exclude files, and most characters of one.
+#: Maximum number of exclusion patterns, and maximum characters of each.
 EXCLUDES_MAX = 100
 _EXCLUDE_CHARACTERS_MAX = 1024
 
@@ -31,7 +31,7 @@ class Item(NamedTuple):
     mode: int
     size: int
     mtime: int
-    #: Of a link.
+    #: The target, if it is a link.
     target: str
 
 
@@ -39,7 +39,7 @@ class Excludes:
     """Patterns for what a copy leaves out. Each matches the end of a name, as in `tar`.
 
     Raises:
-        InvalidRequest: there are too many, or one can match nothing.
+        InvalidRequest: there are too many patterns, or one can't match anything.
     """
 
     def __init__(self, patterns: Sequence[str] = ()) -> None:
@@ -64,15 +64,15 @@ NO_EXCLUDES = Excludes()
 
 
 def has_wildcard(pattern: str) -> bool:
-    """Whether it may stand for other names than itself."""
+    """Whether a pattern can match names other than itself."""
     return any(one in pattern for one in "*?[")
 
 
 def matches(root: Folder, pattern: str, left_out: LeftOut) -> dict[str, str]:
-    """Return the names that a name or pattern stands for, each with its `Item.real`.
+    """Return the names that a name or pattern matches, each with its `Item.real`.
 
-    A wildcard never leads through a link. A link that is spelt out does, if it stays in the folder.
-    A name without wildcards that leads outside is added to `left_out`.
+    A wildcard never follows a link. A link that is named explicitly is followed if it stays in the
+    folder. A name without wildcards that leads outside is added to `left_out`.
     """
     parts = [part for part in pattern.split("/") if part not in ("", ".")]
     name = "/".join(parts)
@@ -100,7 +100,7 @@ def _expand(root: Folder, parts: Sequence[str]) -> Iterator[tuple[str, str]]:
             continue
         seen.add((name, at))
         part, is_last = parts[at], at + 1 == len(parts)
-        with contextlib.suppress(OSError):  # No folder, or one that can't be read.
+        with contextlib.suppress(OSError):  # Not a folder, or unreadable.
             if not has_wildcard(part):
                 root.status(inner := _join(real, part))
                 if is_last:
@@ -134,13 +134,13 @@ def _join(*names: str) -> str:
 def entries(
     root: Folder, names: Mapping[str, str], left_out: LeftOut, excludes: Excludes = NO_EXCLUDES
 ) -> dict[str, Item]:
-    """List these names, given as `matches` returns them, with all that is below them.
+    """List these names, as returned by `matches`, and everything below them.
 
-    Sockets, pipes, devices and what is excluded are skipped. What can't be read, and links that
-    lead outside, are added to `left_out`.
+    Sockets, pipes, devices and excluded names are skipped. Unreadable files, and links that lead
+    outside, are added to `left_out`.
 
     Raises:
-        Refused: there are too many.
+        Refused: there are too many entries.
     """
     found: dict[str, Item] = {}
     for name, real in sorted(names.items()):
@@ -155,7 +155,7 @@ def entries(
     def is_below_link(name: str) -> bool:
         return any(name[:at] in links for at, one in enumerate(name) if one == "/")
 
-    # A link that is listed stands for what is below it.
+    # A listed link already covers the paths below it.
     return {
         name: one
         for name, one in found.items()

@@ -1,4 +1,4 @@
-"""Files as a tar archive, although they may grow, shrink or vanish while they are read."""
+"""Packs files as a tar archive, although they may grow, shrink or vanish while being read."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from zlayer_native.system.files.open_flags import NOCTTY, NONBLOCK
 
 CHUNK_BYTES = 512 << 10
 END = bytes(2 * tarfile.BLOCKSIZE)
-#: In place of the owner's name: a file that a task has left as its artifact had it.
+#: Stored as the owner's name, to mark a file that a task left unchanged from its artifact.
 UNCHANGED = "zlayer:unchanged"
-#: Begins the list of what was left out. It follows the end of the archive, where no tar reads.
+#: Prefix of the list of omitted files. It follows the end of the archive, where tar does not read.
 LEFT_OUT_MARK = b"zlayer left out "
-#: Exit code of a program whose archive has that list. tar never ends with it.
+#: Exit code of a program whose archive has that list. tar itself never uses it.
 LISTED_EXIT_CODE = 3
-#: Most names in that list, and most characters of a name or a reason.
+#: Maximum names in that list, and maximum characters of a name or a reason.
 _LISTED_MAX, _CHARACTERS_MAX = 200, 4096
 
 
@@ -41,7 +41,7 @@ def pack(
 
     A file has the size that it had when it was opened. One that can't be opened is added to
     `left_out`. So is one that becomes shorter after its header was written, with the reason
-    `SHRANK`: it is filled up with zeros, and the reader has to delete it.
+    `SHRANK`: it is padded with zeros, and the reader has to delete it.
     """
     for name, item in found.items():
         member = tarfile.TarInfo("/".join(filter(None, (prefix, name))) or ".")

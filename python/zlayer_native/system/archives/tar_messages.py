@@ -1,4 +1,4 @@
-"""What GNU tar says on standard error of the files that it could not pack whole."""
+"""Parses GNU tar's error output for the files that it could not pack completely."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ import sys
 
 from zlayer_native.system.archives.left_out import SHRANK, LeftOut
 
-#: tar's highest exit code of its own; after it, the archive may still be complete.
+#: tar's own highest exit code. Even with it, the archive may be complete.
 EXIT_CODE_MAX = 2
 
 _ABOUT_A_FILE = re.compile(rb"^tar: \./((?:\\.|[^:\\\n])*): (.*)$", re.MULTILINE)
 _ESCAPE = re.compile(rb"\\([0-3][0-7][0-7]|.)")
 _LETTERS = dict(zip(b"abfnrtv", b"\a\b\f\n\r\t\v", strict=True))
-#: Of a file that has grown, the archive has what was there when tar began to read it.
+#: Of a file that grew, the archive has the contents from when tar began to read it.
 _HARMLESS = ("file changed as we read it", "socket ignored")
 _REASONS = {"File shrank": SHRANK, "File removed": "it was deleted before it was read"}
 
 
 def left_out_by_tar(errors: bytes, exit_code: int) -> LeftOut:
-    """Return what is missing from a complete archive, or is not whole in it."""
+    """Return the files that are missing or incomplete in an otherwise complete archive."""
     said = [
         (_decoded(_ESCAPE.sub(_unescaped, name)), why.decode(errors="replace"))
         for name, why in _ABOUT_A_FILE.findall(errors)

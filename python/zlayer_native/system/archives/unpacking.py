@@ -1,4 +1,4 @@
-"""From a tar archive to files under their final names. No link or `..` leads outside."""
+"""Unpacks a tar archive to files under their final names. No link or `..` leads outside."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ from zlayer_native.system.files.open_flags import BINARY
 from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.windows.names import why_not_here
 
-#: Errors of one name that this file system does not take.
+#: Errors for a name that this file system does not accept.
 _BAD_NAME = (errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL)
-#: Errors of a name that the file system takes for another one.
+#: Errors for a name that the file system treats as equal to another.
 _TAKEN = (errno.EEXIST, errno.ENOTDIR, errno.EISDIR, errno.EACCES, errno.ENOENT)
 _TWIN = "its name differs only in case from another, and this file system ignores that"
 _NO_LINKS = "it is a link, which this account may not make: turn on Windows' Developer Mode"
 _PRIVILEGE_NOT_HELD = 1314
-#: Characters of a folder's path, unless long paths are turned on.
+#: Maximum characters of a folder's path, unless long paths are enabled.
 _WINDOWS_PATH_MAX = 247
-#: Most bytes that are read after the end of an archive.
+#: Maximum bytes to read after the end of an archive.
 _TRAILER_BYTES_MAX = 16 << 20
 
 
 class Unpacked(NamedTuple):
-    """What there is to know of an archive beside its files."""
+    """The result of unpacking an archive, apart from its files."""
 
     #: Names of the files that were packed as unchanged.
     unchanged: list[str]
-    #: What its writer or its reader has left out.
+    #: The files that the writer or the reader left out.
     left_out: LeftOut
 
 
@@ -52,7 +52,7 @@ def _refused(why: str) -> Refused:
 
 @contextlib.contextmanager
 def staging(folder: Path) -> Iterator[Path]:
-    """Provide a new folder within another, from which whole files are moved to their names."""
+    """Yield a temporary subfolder, from which complete files are moved to their final names."""
     try:
         made = folder.resolve() / f".zlayer-{os.urandom(6).hex()}"
         # On Windows, files would keep the rights of a private folder when they are moved.
@@ -73,9 +73,9 @@ def unpack(
 
     Args:
         file: the archive.
-        folder: nobody else may write to it.
-        depth: 1 if all is in one folder of the archive, which links must not leave either.
-        excludes: what is skipped.
+        folder: an empty folder that nobody else can write to.
+        depth: 1 if the archive has a single top folder, which links must not leave either.
+        excludes: patterns of the files to skip.
 
     Raises:
         Refused: it is incomplete or malformed, or a name leads outside.
@@ -99,7 +99,7 @@ def unpack(
 
 
 def staged_name(name: str) -> str:
-    """Return a name in an archive of one file or folder, whose own name may be impossible here."""
+    """Return a member's staged name, replacing a top-level name that is invalid on this system."""
     top, slash, rest = name.partition("/")
     return f"data{slash}{rest}" if why_not_here(top) else name
 
@@ -124,7 +124,10 @@ def _name(name: str) -> str:
 
 
 class _Writer:
-    """Makes the members of an archive. Links come last, so that nothing is written through one."""
+    """Creates the members of an archive.
+
+    Links come last, so that nothing is written through one.
+    """
 
     def __init__(self, folder: Path, depth: int) -> None:
         self._folder, self._depth = folder, depth
@@ -194,7 +197,7 @@ class _Writer:
             self._check_links()
 
     def _check_links(self) -> None:
-        """Ask the system where links lead: it may take other spellings for the names of links."""
+        """Let the system resolve each link, since it may accept other spellings of link names."""
         for name in self._links.keys() - self.left_out.keys():
             link, top = self._folder / name, self._folder.joinpath(*name.split("/")[: self._depth])
             if not link.is_symlink():
@@ -205,7 +208,7 @@ class _Writer:
 
 
 def _has_twin(folder: Path, name: str) -> bool:
-    """Whether the file system takes a part of this name for another one that is there."""
+    """Whether the file system confuses a component of this name with an existing one."""
     for part in name.split("/"):
         if not os.path.lexists(folder / part):
             break
@@ -236,7 +239,7 @@ def _write(path: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
 
 
 def discard(folder: Path, names: Iterable[str]) -> None:
-    """Delete the files with these names: their writer has found that they are not whole."""
+    """Delete the named files, which the archive's writer reported as incomplete."""
     with local_folder(folder) as root:
         for name in names:
             with contextlib.suppress(OSError):
@@ -245,7 +248,7 @@ def discard(folder: Path, names: Iterable[str]) -> None:
 
 
 def publish(source: Path, destination: Path) -> None:
-    """Move a file or folder to its name. A folder is merged into one that is there.
+    """Move a file or folder to its final name. A folder is merged into an existing one.
 
     Raises:
         Refused: a file is in the way of a folder, or the other way round; then nothing is moved.

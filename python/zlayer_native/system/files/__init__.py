@@ -1,1 +1,1 @@
-"""Files and folders: private ones, whole ones, and those that others can change meanwhile."""
+"""Files and folders: private files, atomic writes, and folders that others can change."""

@@ -1,4 +1,4 @@
-"""Reading of files and of standard input with a limit, so that `/dev/zero` is refused at once."""
+"""Reads files and standard input with a size limit, so that `/dev/zero` is rejected quickly."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-#: Bytes of a file of certificates or of a key. Chosen: a system's CAs have a quarter of a MiB.
+#: Maximum bytes of a certificate or key file. A system's CA bundle has a quarter of a MiB.
 PEM_BYTES_MAX = 16 * 1024 * 1024
 
 

@@ -13,7 +13,7 @@ from typing import Self
 
 from zlayer_native.errors import ConfigError
 
-#: Errors of `link` on a file system that has no hard links, or lets us make none.
+#: Errors of `link` on a file system that has no hard links, or forbids them.
 _NO_LINKS = frozenset(
     {errno.EPERM, errno.EACCES, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EMLINK}
 )
@@ -22,10 +22,11 @@ _NO_LINKS = frozenset(
 class NewFile:
     """Context manager that writes a new file (mode 0600) under a temporary name, then renames it.
 
-    The temporary file is new and nobody else's, whoever can write to the directory.
+    The temporary file is created exclusively, so this is safe even if others can write to the
+    directory.
 
     Raises:
-        ConfigError: it is there already, or can't be written; what was written is removed.
+        ConfigError: the file already exists, or can't be written; partial output is removed.
     """
 
     def __init__(self, path: Path) -> None:
@@ -66,13 +67,13 @@ class NewFile:
             os.close(descriptor)
 
     def _publish(self) -> None:
-        """Give the file its name. Neither way replaces a file that is there."""
+        """Give the file its final name, without ever replacing an existing file."""
         try:
             os.link(self._part, self._path)
         except OSError as error:
             if error.errno not in _NO_LINKS:
                 raise
-            os.close(create_private(self._path))  # An empty file of ours takes the name first.
+            os.close(create_private(self._path))  # Claim the name with an empty file first.
             try:
                 self._part.replace(self._path)
             except OSError:

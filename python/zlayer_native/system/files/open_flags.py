@@ -1,4 +1,4 @@
-"""Flags of `os.open` that some system lacks. There they are zero."""
+"""Flags of `os.open` that some systems lack; there they are zero."""
 
 import os
 import sys

@@ -14,8 +14,8 @@ from typing import Any, Literal, NotRequired
 def read_state(file: Path, shape: Any) -> Any:
     """Return the JSON in a file; None if it is missing, or does not have the type `shape`.
 
-    A `TypedDict` or a dataclass stands for an object, which may have further keys of a later
-    release. A tuple or a `NamedTuple` stands for an array.
+    A `TypedDict` or a dataclass matches an object, which may have further keys from a later
+    release. A tuple or a `NamedTuple` matches an array.
 
     Raises:
         OSError: it can't be read now, which says nothing about its content.

@@ -11,7 +11,7 @@ from typing import BinaryIO
 from zlayer_native.errors import IdentityError
 
 TOKEN_CHARACTERS_MAX = 4096
-#: A line with the mark, blanks and line ends that editors and shells put around it. Chosen.
+#: A token, plus the byte order mark and whitespace that editors and shells put around it.
 _BYTES_MAX = TOKEN_CHARACTERS_MAX + 64
 
 
@@ -33,7 +33,7 @@ def read_token_file(path: Path) -> str:
 
 
 def _advice(path: Path) -> str:
-    """Return what to do if `path` is the credential of a systemd unit; else nothing."""
+    """Return advice if `path` is the credential of a systemd unit; otherwise ""."""
     folder = os.environ.get("CREDENTIALS_DIRECTORY")
     if folder and path.parent == Path(folder):
         return "; check the file that LoadCredential= names in the unit, and start the unit again"

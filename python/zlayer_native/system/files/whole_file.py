@@ -1,4 +1,4 @@
-"""A file that gets its name only once it is whole."""
+"""A file that gets its name only once it is complete."""
 
 from __future__ import annotations
 

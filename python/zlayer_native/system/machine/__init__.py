@@ -1,1 +1,1 @@
-"""What this machine is and has, as its kernel and its cgroups say."""
+"""This machine's identity and resources, as its kernel and cgroups report them."""

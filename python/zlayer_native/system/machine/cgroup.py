@@ -1,8 +1,8 @@
 """Limits that a cgroup sets for this process, as a container runtime or systemd does.
 
-A limit holds for a group and all below it, so the least of those from this process's group up to
-the root of the mounted tree counts. Versions 1 and 2 are read, also side by side; a group that is
-not mounted here, as in some containers, sets no limit that can be seen.
+A limit applies to a group and everything below it, so the effective limit is the lowest between
+this process's group and the root of the mounted tree. Versions 1 and 2 are both read, also side by
+side. The limit of a group that is not mounted here, as in some containers, can't be seen.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _SELF = Path("/proc/self")
 
 @dataclass(frozen=True)
 class MemoryLimit:
-    """The least limit of memory: its group's folder, and the names of its files of that version."""
+    """The lowest memory limit, with its group's folder and that cgroup version's file names."""
 
     limit_bytes: int
     folder: Path
@@ -27,25 +27,25 @@ class MemoryLimit:
     inactive_key: str
 
     def used_bytes(self) -> int:
-        """Return the bytes in use, without file contents that the kernel would drop at once."""
+        """Return the bytes in use, excluding page cache that the kernel can drop immediately."""
         used = _number(self.folder / self.usage_file) or 0
         return max(0, used - _stat(self.folder / "memory.stat", self.inactive_key))
 
 
 @dataclass(frozen=True)
 class CpuLimit:
-    """The least limit of CPU time, in cores, and how the use of the group is read."""
+    """The lowest CPU limit, in cores, and a reader of the group's usage."""
 
     cores: float
     _usage: Callable[[], float]
 
     def seconds(self) -> tuple[float, float]:
-        """Return the core seconds that were used and that could have been, since some start."""
+        """Return the cumulative core-seconds that were used, and that were available."""
         return self._usage(), time.monotonic() * self.cores
 
 
 def memory_limit(process: Path = _SELF) -> MemoryLimit | None:
-    """Return the least limit of memory of this process's groups; None without one."""
+    """Return the lowest memory limit of this process's groups, or None."""
     found = [
         MemoryLimit(limit, folder, "memory.current", "inactive_file")
         for folder in _groups(process, "")
@@ -60,7 +60,7 @@ def memory_limit(process: Path = _SELF) -> MemoryLimit | None:
 
 
 def cpu_limit(process: Path = _SELF) -> CpuLimit | None:
-    """Return the least limit of CPU time of this process's groups; None without one."""
+    """Return the lowest CPU limit of this process's groups, or None."""
     found: list[CpuLimit] = []
     for folder in _groups(process, ""):
         quota, _, period = _text(folder / "cpu.max").partition(" ")
@@ -125,7 +125,7 @@ def _number(file: Path) -> int | None:
 
 
 def _stat(file: Path, key: str) -> int:
-    """Return the number beside a key; 0 without it."""
+    """Return the value of a key in a stat file; 0 if it is missing."""
     for line in _text(file).splitlines():
         name, _, value = line.partition(" ")
         if name == key and value.isdigit():

@@ -1,4 +1,4 @@
-"""Whether what a folder holds outlives the machine's, or the container's, next start."""
+"""Whether a folder's contents survive a restart of the machine or the container."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _MOUNTS = Path("/proc/self/mountinfo")
 
 
 def why_passing(folder: Path, mounts: Path = _MOUNTS) -> str | None:
-    """Return why the contents of a folder will be lost; None if they are kept, as far as is known.
+    """Return why a folder's contents will be lost, or None if they seem to be durable.
 
     Args:
-        folder: need not be there yet.
+        folder: the folder, which need not exist yet.
         mounts: the table of mounts.
     """
     kind = _file_system(folder.resolve(), mounts)
@@ -31,7 +31,7 @@ def _file_system(folder: Path, mounts: Path) -> str:
     """Return the type of the file system that holds a folder; empty if it is not known."""
     found, depth = "", -1
     for mount in read_mounts(mounts):
-        # Of two at one place the later one hides the other.
+        # Of two mounts at the same point, the later one hides the other.
         if folder.is_relative_to(mount.point) and len(mount.point.parts) >= depth:
             found, depth = mount.kind, len(mount.point.parts)
     return found

@@ -1,4 +1,4 @@
-"""What tells this machine and a folder on it from their copies."""
+"""Ids that distinguish this machine, and a folder on it, from their copies."""
 
 from __future__ import annotations
 

@@ -17,9 +17,9 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit
 
-#: Wait for the driver, seconds. Chosen: it may take two for each GPU that nobody uses yet.
+#: Seconds to wait for the driver, which may need two for each idle GPU.
 _DRIVER_SECS = 30.0
-#: Is there where the driver is loaded.
+#: Exists if the driver is loaded.
 CONTROL_DEVICE = Path("/dev/nvidiactl")
 
 #: The id of each GPU, with its index in the order of the PCI bus; an instance of a divided GPU has
@@ -38,7 +38,7 @@ class FoundGpus(dict[str, int | None]):
 async def find_gpus(*, secs: float = _DRIVER_SECS) -> FoundGpus:
     """Return the GPUs that this process may use: all, or those of its `CUDA_VISIBLE_DEVICES`.
 
-    Whatever is wrong with the driver is logged; GPUs that are not known are left out.
+    Driver problems are logged, and GPUs that can't be queried are left out.
 
     Args:
         secs: longest wait for the driver.
@@ -61,7 +61,7 @@ async def find_gpus(*, secs: float = _DRIVER_SECS) -> FoundGpus:
 
 
 def _model(gpu: Mapping[str, Any]) -> str:
-    """Turn `NVIDIA A100 80GB PCIe` into `A100-80GB-PCIe`. An instance is not the whole model."""
+    """Turn `NVIDIA A100 80GB PCIe` into `A100-80GB-PCIe`. MIG GPUs get a suffix."""
     words = re.findall(r"[A-Za-z0-9]+", gpu.get("name", "").removeprefix("NVIDIA "))
     model = "-".join(words)[:59].rstrip("-")
     return f"{model}-MIG" if model and gpu["instances"] is not None else model
@@ -79,7 +79,8 @@ def _devices(gpu: Mapping[str, Any]) -> Gpus:
 def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
     """Yield what each entry of a `CUDA_VISIBLE_DEVICES` names; NVML itself ignores the variable.
 
-    An entry is an index or the beginning of a UUID. As in CUDA, the first wrong one ends the list.
+    An entry is an index or the beginning of a UUID. As in CUDA, the first invalid entry ends the
+    list.
     """
     by_index = {str(gpu["index"]): _devices(gpu) for gpu in gpus}
     by_id = {gpu["uuid"]: _devices(gpu) for gpu in gpus}
@@ -97,7 +98,7 @@ def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
 
 
 def _has_extra() -> bool:
-    """Whether the extra is installed; where it is missing beside a driver, the log says so."""
+    """Whether the extra is installed. Logs a warning if it is missing but a driver is loaded."""
     if importlib.util.find_spec("pynvml") is not None:
         return True
     if CONTROL_DEVICE.exists():

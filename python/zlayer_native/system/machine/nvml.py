@@ -1,7 +1,7 @@
 """Program that prints the ids of this machine's NVIDIA GPUs as JSON; `gpus` runs it.
 
-Calls of the driver may hang, and a process with a thread in such a call can't end: so they are made
-in a process that nobody has to wait for.
+Driver calls may hang, and a process with a thread in such a call can't exit. So they are made in a
+separate process that nobody has to wait for.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def main() -> None:
     for index in range(count):
         try:
             gpus.append(_describe(pynvml, index))
-        except pynvml.NVMLError as error:  # One that is lost does not take the others along.
+        except pynvml.NVMLError as error:  # One lost GPU must not hide the others.
             problems.append(f"GPU {index}: {error}")
     print(json.dumps({"gpus": gpus, "problems": problems}))
 
@@ -37,7 +37,7 @@ def _describe(nvml: Any, index: int) -> dict[str, Any]:
     gpu = nvml.nvmlDeviceGetHandleByIndex(index)
     instances = list(_instances(nvml, gpu)) if _is_divided(nvml, gpu) else None
     found = {"index": index, "uuid": nvml.nvmlDeviceGetUUID(gpu), "instances": instances}
-    with contextlib.suppress(Exception):  # A GPU without a name can be used all the same.
+    with contextlib.suppress(Exception):  # A GPU without a name is still usable.
         found["name"] = str(nvml.nvmlDeviceGetName(gpu))
     return found
 
@@ -54,7 +54,7 @@ def _instances(nvml: Any, gpu: Any) -> Iterator[str]:
     for index in range(nvml.nvmlDeviceGetMaxMigDeviceCount(gpu)):
         try:
             instance = nvml.nvmlDeviceGetMigDeviceHandleByIndex(gpu, index)
-        except nvml.NVMLError_NotFound:  # There is room for one more.
+        except nvml.NVMLError_NotFound:  # An unused instance slot.
             continue
         yield nvml.nvmlDeviceGetUUID(instance)
 

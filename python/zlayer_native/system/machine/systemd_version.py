@@ -1,4 +1,4 @@
-"""The version of this machine's systemd, and what that can do."""
+"""The version of this machine's systemd, and the features that depend on it."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ import subprocess
 CREDENTIALS_SINCE = 247
 #: First version with `DelegateSubgroup=`.
 SUBGROUPS_SINCE = 254
-#: Seconds to wait for `systemctl --version`, which asks no daemon.
+#: Seconds to wait for `systemctl --version`, which contacts no daemon.
 _ANSWER_SECS = 10.0
 
 
 def installed_version() -> int | None:
-    """Return the version of this machine's systemd; None if it has none, or it does not say."""
+    """Return the version of this machine's systemd; None if it is missing or unknown."""
     try:
         said = subprocess.run(
             ["systemctl", "--version"],  # noqa: S607 - the one that the operator would run

@@ -1,7 +1,7 @@
-"""Dialling of all addresses of a name, each a little after the one before (RFC 8305).
+"""Dials all addresses of a name, each shortly after the previous one (RFC 8305).
 
-Not asyncio's `happy_eyeballs_delay`: uvloop lacks it, and it stays with an address that accepts
-connections and says nothing, as that of a stopped process does.
+asyncio's `happy_eyeballs_delay` is not used: uvloop lacks it, and it settles on an address that
+accepts connections but never responds, like that of a stopped process.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ async def first_address(
         probe: dials one IP address. It is cancelled when another one wins; several may succeed.
 
     Raises:
-        ssl.SSLCertVerificationError: at once, so that a silent address does not hide it.
+        ssl.SSLCertVerificationError: raised immediately, so that a silent address does not hide it.
         OSError: the name is unknown, or all probes failed.
     """
     return await first_of(await _resolve(host, port), probe)
@@ -64,7 +64,7 @@ async def first_of(ips: Sequence[str], probe: Callable[[str], Coroutine[Any, Any
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
-    # The error of an address that answered says more than that of one where nothing listens.
+    # Prefer the error of an address that responded to that of one where nothing listens.
     raise max(errors, key=lambda each: isinstance(each, ssl.SSLError | ConnectionResetError))
 
 
@@ -77,7 +77,7 @@ async def _resolve(host: str, port: int) -> list[str]:
 
 
 def ips_of(found: Sequence[tuple[Any, ...]]) -> list[str]:
-    """Return the IP addresses in an answer of `getaddrinfo`, in its order, each once."""
-    # `getnameinfo` keeps the zone of a link-local address; with these flags it asks nobody.
+    """Return the distinct IP addresses in a result of `getaddrinfo`, in its order."""
+    # `getnameinfo` keeps the zone of a link-local address; with these flags it makes no DNS query.
     numeric = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
     return list(dict.fromkeys(socket.getnameinfo(entry[4], numeric)[0] for entry in found))

@@ -1,4 +1,4 @@
-"""The system's words for an error of a socket."""
+"""The operating system's message for a socket error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a host's name stands for on this machine, and whether an address is this machine's."""
+"""Resolves host names, and checks whether an address belongs to this machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The proxy that the environment names for an address: `https_proxy`, `no_proxy` and their kin."""
+"""Finds the proxy for a URL from `https_proxy`, `no_proxy` and related variables."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 def find_proxy(url: str) -> str | None:
     """Return the URL of the proxy for `http(s)://host:port`; None to connect directly.
 
-    Entries of `no_proxy` are names (with all below them), addresses, networks such as `10.0.0.0/8`
-    or `fd00::/8`, each with `:port` where it has one, and `*`. One that is none of these matches
+    Entries of `no_proxy` are names (including their subdomains), addresses, or networks such as
+    `10.0.0.0/8` or `fd00::/8`, each with an optional `:port`; or `*`. Any other entry matches
     nothing.
     """
     if not any(name.lower().endswith("_proxy") for name in os.environ):

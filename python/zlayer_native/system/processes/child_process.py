@@ -1,4 +1,4 @@
-"""Child daemons of a command: they end with it, however it ends."""
+"""Child daemons of a command, which exit with it however it ends."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ZLAYERD = (sys.executable, "-m", "zlayer_native.cli")
 _PARENT = "ZLAYER_PARENT_PID"
 #: From linux/prctl.h.
 _PR_SET_PDEATHSIG = 1
-#: Seconds for a child to stop by itself.
+#: Seconds for a child to stop after SIGTERM.
 _STOP_SECS = 10.0
 
 
@@ -27,12 +27,12 @@ def die_with_parent() -> None:
     if not parent.isdigit():
         return
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
-    if os.getppid() != int(parent):  # It died before the kernel was asked.
+    if os.getppid() != int(parent):  # The parent died before the `prctl` call.
         sys.exit(0)
 
 
 def as_child(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment with which a child's `die_with_parent` knows this process."""
+    """Return the environment that tells a child's `die_with_parent` about this process."""
     return {**environment, _PARENT: str(os.getpid())}
 
 
@@ -95,7 +95,7 @@ class LoggedProcess:
             self.popen.terminate()
 
     def kill(self) -> None:
-        """Send SIGKILL, and wait for the end."""
+        """Send SIGKILL, and wait for the process to exit."""
         self.popen.kill()
         self.popen.wait()
 
@@ -119,7 +119,8 @@ class ChildProcess(LoggedProcess):
 
     def __init__(self, args: Sequence[str], log: Path, *, piped: bool = False) -> None:
         environment = plain_environment()
-        # The kernel's signal comes when the starting thread ends; only this one lasts long enough.
+        # The kernel sends the signal when the spawning thread ends; only the main thread lasts long
+        # enough.
         if threading.current_thread() is threading.main_thread():
             environment = as_child(environment)
         super().__init__([*ZLAYERD, *args], log, environment, piped=piped, own_session=True)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import gc
 
-#: New objects between two collections during a start. Chosen: a server starts with fewer.
+#: New objects between collections during a start. A server's start creates fewer.
 _START_OBJECTS = 200_000
 _USUAL = gc.get_threshold()
 
@@ -18,7 +18,7 @@ def starting() -> None:
 
 
 def started() -> None:
-    """Collect as usual, except among the objects that exist by now: most of them stay."""
+    """Restore normal collection, but freeze the existing objects, most of which are permanent."""
     if gc.get_threshold()[0] == _START_OBJECTS:
         gc.freeze()
         gc.set_threshold(*_USUAL)

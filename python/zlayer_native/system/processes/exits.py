@@ -34,7 +34,7 @@ MEANINGS = {
 #: Code of an API error whose request may have been carried out.
 UNKNOWN_CODE = "outcome_unknown"
 
-#: First match counts, so a subclass stands before its base.
+#: The first match wins, so a subclass comes before its base.
 _BY_CLASS: tuple[tuple[type[errors.ZLayerError], int], ...] = (
     (errors.NotSupported, USAGE),
     (errors.NodeNotFound, NOT_FOUND),
@@ -61,7 +61,7 @@ def code_of(error: errors.ZLayerError) -> int:
     if code := _code_of_class(type(error)):
         return code
     if isinstance(error, errors.ApiError):
-        # What a server refused, we would refuse alike.
+        # A server's refusal gets the same exit code as a local one.
         of_refusal = _code_of_class(errors.REFUSALS.get(error.code, errors.Refused))
         of_status = _BY_HTTP_STATUS.get(error.status, ERROR)
         return _BY_API_CODE.get(error.code) or of_refusal or of_status

@@ -18,13 +18,13 @@ _PYTHON = re.compile(r"(python|pypy)[0-9.]*t?d?(\.exe)?", re.IGNORECASE)
 def find_interpreter() -> str:
     """Return the path of the Python interpreter that this process runs.
 
-    `sys.executable` is that of another program where Python is embedded (uWSGI) or frozen: to start
-    that program would run it again. What was set by `multiprocessing.set_executable` is believed.
+    Where Python is embedded (uWSGI) or frozen, `sys.executable` is the host program, and starting
+    it would run that program again. A value set with `multiprocessing.set_executable` is trusted.
 
     Raises:
-        ZLayerError: none is found; with the way to name one.
+        ZLayerError: no interpreter is found; the message says how to set one.
     """
-    spawn: Any = sys.modules.get("multiprocessing.spawn")  # Loaded by those who name one.
+    spawn: Any = sys.modules.get("multiprocessing.spawn")  # Loaded if an executable was set.
     named = os.fsdecode((spawn and spawn.get_executable()) or "")
     own = sys.executable or ""
     if named and named != own:
@@ -39,7 +39,7 @@ def find_interpreter() -> str:
 
 
 def _installed() -> Iterator[str]:
-    """Yield where an interpreter of this version is installed, that of the environment first."""
+    """Yield the likely paths of this version's interpreter, the environment's first."""
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     for prefix in dict.fromkeys((sys.exec_prefix, sys.base_exec_prefix)):
         for name in (version, "python3", "python"):

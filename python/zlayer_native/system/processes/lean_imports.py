@@ -1,4 +1,4 @@
-"""Imports without the parts of a library that this process does not use."""
+"""Imports that skip the parts of a library which this process does not use."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from collections.abc import Iterator
 
 @contextlib.contextmanager
 def without(name: str) -> Iterator[None]:
-    """Import what the block imports as where the module `name` is not installed.
+    """Run the block's imports as if the module `name` were not installed.
 
-    For libraries that do without it then. It can be imported afterwards.
+    This suits libraries for which the module is optional. It can still be imported afterwards.
     """
-    if name in sys.modules:  # Its memory is spent.
+    if name in sys.modules:  # Already loaded, so there is nothing to save.
         yield
         return
-    sys.modules[name] = None  # type: ignore[assignment]  # what Python takes for "not there"
+    sys.modules[name] = None  # type: ignore[assignment]  # makes its import fail
     try:
         yield
     finally:
@@ -28,20 +28,20 @@ def without(name: str) -> Iterator[None]:
 def defer_init(name: str, **homes: str) -> None:
     """Let a module be imported, and a package's submodules too, without running its code.
 
-    That runs when one of its names is first asked for. Nothing happens if the module is imported
-    already, or not installed. The packages above it are imported.
+    The code runs when one of the module's names is first accessed. Nothing happens if the module is
+    already imported, or is not installed. Its parent packages are imported.
 
     Args:
-        name: of the module or package.
-        homes: names that it only passes on, each with the submodule that they come from.
+        name: name of the module or package.
+        homes: names that it only re-exports, each with the submodule that defines it.
     """
     try:
         spec = None if name in sys.modules else importlib.util.find_spec(name)
-    except ModuleNotFoundError:  # A package above it.
+    except ModuleNotFoundError:  # A parent package is missing.
         return
     if spec is None or (loader := spec.loader) is None or name in sys.modules:
         return
-    if homes and spec.submodule_search_locations is None:  # It is no package.
+    if homes and spec.submodule_search_locations is None:  # It is not a package.
         return
     module = importlib.util.module_from_spec(spec)
     names, running, has_begun = vars(module), threading.RLock(), False
@@ -50,7 +50,8 @@ def defer_init(name: str, **homes: str) -> None:
         nonlocal has_begun
         if attribute in homes:
             return getattr(importlib.import_module(f"{name}.{homes[attribute]}"), attribute)
-        # `inspect` and the like ask every module for such names, and `from . import _x` a package.
+        # `inspect` probes every module for dunder names, and `from . import _x` probes the package.
+        # Neither should run the code.
         skipped = "_" if homes else "__"
         if not attribute.startswith(skipped) or attribute in ("__all__", "__version__"):
             with running:  # Other threads wait for the whole module.

@@ -12,11 +12,11 @@ _at_start: dict[str, int] = {}
 
 
 def remember() -> None:
-    """Note the limits, before the daemon changes them. A second call changes nothing."""
+    """Record the limits before the daemon changes them. A second call does nothing."""
     for name, kind in _CHANGED.items():
         _at_start.setdefault(name, resource.getrlimit(kind)[0])
 
 
 def at_start() -> Mapping[str, int]:
-    """Return the limits that were noted, by name; -1 is no limit."""
+    """Return the recorded limits by name; -1 means unlimited."""
     return _at_start

@@ -1,4 +1,4 @@
-"""Makes a daemon turn text into the same bytes as the core and the guard do, whatever the locale.
+"""Makes a daemon encode text as the core and the guard do, whatever the locale.
 
 Under Latin-1, Python would otherwise check one path, and the guard would enter another.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import sys
 
-#: An option of the interpreter which says that the variable is ours, and not the user's.
+#: The interpreter option marks the variable as set by us, and not by the user.
 OPTION, VARIABLE = "zlayer_utf8", "PYTHONUTF8"
 
 

@@ -1,4 +1,4 @@
-"""The modes and links' targets that files of Windows get on Linux."""
+"""The Linux modes and link targets for files from Windows."""
 
 from __future__ import annotations
 

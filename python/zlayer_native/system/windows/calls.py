@@ -1,4 +1,4 @@
-"""Calls of the functions of Windows that Python does not offer."""
+"""Calls of Windows API functions that Python does not offer."""
 
 from __future__ import annotations
 
@@ -39,6 +39,6 @@ def wait_for_process(pid: int) -> None:
         if isinstance(error, PermissionError):
             raise
         return
-    if sys.platform == "win32":  # Zero is its success, so `call` does not fit.
+    if sys.platform == "win32":  # It returns zero on success, so `call` can't be used.
         ctypes.windll.kernel32.WaitForSingleObject(process, for_ever)
     call("kernel32.CloseHandle", process)

@@ -33,12 +33,12 @@ def _mode(descriptor: int) -> int | None:
 
 
 def _set_mode(descriptor: int, mode: int) -> None:
-    with contextlib.suppress(OSError):  # It has been closed, or is older than Windows 10.
+    with contextlib.suppress(OSError):  # The console is closed, or is older than Windows 10.
         call("kernel32.SetConsoleMode", _handle(descriptor), mode)
 
 
 def is_console(descriptor: int) -> bool:
-    """Whether a standard stream is a console. `os.isatty` also says so of NUL."""
+    """Whether a standard stream is a console. `os.isatty` is also true for NUL."""
     return _mode(descriptor) is not None
 
 
@@ -54,7 +54,7 @@ def prepare_output() -> None:
 
 @contextlib.contextmanager
 def utf8_output() -> Iterator[None]:
-    """Let the console take bytes as UTF-8, in place of its code page."""
+    """Make the console decode output as UTF-8 instead of its code page."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # There is no console.
             before = call("kernel32.GetConsoleOutputCP")
@@ -65,7 +65,7 @@ def utf8_output() -> Iterator[None]:
 
 @contextlib.contextmanager
 def raw_terminal() -> Iterator[None]:
-    """Pass every key on, Ctrl-C and Ctrl-Z too."""
+    """Pass every key through, including Ctrl-C and Ctrl-Z."""
     with contextlib.ExitStack() as stack:
         for descriptor, off, on in ((0, _COOKED, _KEY_SEQUENCES), (1, 0, _NO_AUTO_RETURN)):
             if (mode := _mode(descriptor)) is not None:
@@ -79,7 +79,7 @@ def read_input(most: int) -> bytes:
     if (mode := _mode(0)) is None:
         return os.read(0, most)
     keys = _read_console()
-    if keys and "\ud800" <= keys[-1] <= "\udbff":  # Half a character.
+    if keys and "\ud800" <= keys[-1] <= "\udbff":  # The first half of a surrogate pair.
         keys += _read_console()
     if mode & _COOKED:
         keys = "" if keys.startswith("\x1a") else keys.replace("\r\n", "\n")  # Ctrl-Z ends it.

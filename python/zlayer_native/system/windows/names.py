@@ -1,4 +1,4 @@
-"""File names that Linux has and Windows can't have."""
+"""File names that are valid on Linux but not on Windows."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _DEVICE = re.compile(r"(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[1-9¹²³]) *
 
 
 def why_not_on_windows(name: str) -> str:
-    """Return why Windows can't have a name, whose parts are separated by `/`; empty if it can."""
+    """Return why a `/`-separated name is invalid on Windows; empty if it is valid."""
     if found := _CHARACTER.search(name):
         return f"names on Windows can't contain {found[0]}"
     if re.search("[\ud800-\udfff]", name):
@@ -25,5 +25,5 @@ def why_not_on_windows(name: str) -> str:
 
 
 def why_not_here(name: str) -> str:
-    """Return why this system can't have a name; empty if only its file system can tell."""
+    """Return why a name is invalid on this system; empty if only its file system can tell."""
     return why_not_on_windows(name) if sys.platform == "win32" else ""

@@ -13,7 +13,7 @@ SLICE_SECS = 0.2
 
 
 class InterruptibleSocket:
-    """Stands in for a socket, for a reader that calls only `makefile`, as `http.client` does."""
+    """Wraps a socket for a reader that only calls `makefile`, as `http.client` does."""
 
     def __init__(self, own: socket.socket) -> None:
         self._socket = own
@@ -26,7 +26,7 @@ class InterruptibleSocket:
 class _Reader(io.RawIOBase):
     def __init__(self, own: socket.socket) -> None:
         self._socket = own
-        # Keeps the socket open. It can't do the reading: it refuses to go on after a timeout.
+        # Only keeps the socket open. It can't do the reading, as it is unusable after a timeout.
         self._file = own.makefile("rb", buffering=0)
 
     def readable(self) -> bool:
