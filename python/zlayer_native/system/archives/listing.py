@@ -93,13 +93,15 @@ def matches(root: Folder, pattern: str, left_out: LeftOut) -> dict[str, str]:
 
 
 def _expand(root: Folder, parts: Sequence[str]) -> Iterator[tuple[str, str]]:
-    waiting, seen = [("", "", 0)], set[tuple[str, int]]()
+    waiting = [("", "", 0)]
+    seen: set[tuple[str, int]] = set()
     while waiting:
         name, real, at = waiting.pop()
         if (name, at) in seen:
             continue
         seen.add((name, at))
-        part, is_last = parts[at], at + 1 == len(parts)
+        part = parts[at]
+        is_last = at + 1 == len(parts)
         with contextlib.suppress(OSError):  # Not a folder, or unreadable.
             if not has_wildcard(part):
                 root.status(inner := _join(real, part))

@@ -47,7 +47,7 @@ def pack(
         member = tarfile.TarInfo("/".join(filter(None, (prefix, name))) or ".")
         member.mode, member.mtime = item.mode & 0o777, item.mtime
         if stat.S_ISREG(item.mode):
-            member.uname = UNCHANGED * (name in unchanged)
+            member.uname = UNCHANGED if name in unchanged else ""
             yield from _pack_file(root, name, item, member, left_out)
             continue
         if stat.S_ISDIR(item.mode):  # A folder that is read-only could not be moved or deleted.
@@ -63,7 +63,8 @@ def _pack_file(
     with contextlib.ExitStack() as opened:
         try:
             file = opened.enter_context(_open(root, item.real))
-            size, chunk = os.fstat(file.fileno()).st_size, file.read(CHUNK_BYTES)
+            size = os.fstat(file.fileno()).st_size
+            chunk = file.read(CHUNK_BYTES)
         except OSError as error:
             left_out[name] = why_not(error)
             return
@@ -75,7 +76,8 @@ def _pack_file(
             with contextlib.suppress(OSError):
                 chunk = b"" if name in left_out else file.read(min(left, CHUNK_BYTES))
             if not chunk:
-                left_out[name], chunk = SHRANK, bytes(min(left, CHUNK_BYTES))
+                left_out[name] = SHRANK
+                chunk = bytes(min(left, CHUNK_BYTES))
             left -= len(chunk)
             yield chunk
         yield bytes(-member.size % tarfile.BLOCKSIZE)

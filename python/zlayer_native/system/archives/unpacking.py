@@ -171,7 +171,8 @@ class _Writer:
                 self._add_name(name, self._staged(_name(member.linkname)))
             elif member.isfile() and (content := archive.extractfile(member)):
                 _write(path, member, content)
-                self.unchanged += [name] * (member.uname == UNCHANGED)
+                if member.uname == UNCHANGED:
+                    self.unchanged.append(name)
             else:
                 self._special.add(name)
 
@@ -258,7 +259,8 @@ def publish(source: Path, destination: Path) -> None:
 
 
 def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
-    waiting, spellings = [(source, destination)], functools.cache(_spellings)
+    waiting = [(source, destination)]
+    spellings = functools.cache(_spellings)
     while waiting:
         old, new = waiting.pop()
         is_folder = [one.is_dir() and not one.is_symlink() for one in (old, new)]

@@ -52,7 +52,8 @@ async def find_gpus(*, secs: float = _DRIVER_SECS) -> FoundGpus:
         return FoundGpus()
     for problem in answer["problems"]:
         _log.warning("NVML could not query some GPUs", why=problem)
-    gpus, visible = answer["gpus"], os.environ.get("CUDA_VISIBLE_DEVICES")
+    gpus = answer["gpus"]
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
     offered = map(_devices, gpus) if visible is None else _visible(gpus, visible)
     found = FoundGpus(pair for devices in offered for pair in devices.items())
     models = {_model(gpu) for gpu in gpus if found.keys() & _devices(gpu).keys()}

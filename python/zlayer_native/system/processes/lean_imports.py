@@ -44,7 +44,9 @@ def defer_init(name: str, **homes: str) -> None:
     if homes and spec.submodule_search_locations is None:  # It is not a package.
         return
     module = importlib.util.module_from_spec(spec)
-    names, running, has_begun = vars(module), threading.RLock(), False
+    names = vars(module)
+    running = threading.RLock()
+    has_begun = False
 
     def finish(attribute: str) -> object:
         nonlocal has_begun

@@ -20,4 +20,5 @@ def linux_mode(path: str, mode: int) -> int:
 def linux_target(target: str) -> str:
     """Return a link's target with slashes. One with a drive becomes absolute."""
     path = PureWindowsPath(target)
-    return target and "/" * bool(path.drive) + path.as_posix()
+    root = "/" if path.drive else ""
+    return target and root + path.as_posix()
