@@ -14,7 +14,7 @@ from zlayer_native.errors import Closed, ForkedProcess, ZLayerError
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 #: Errors whose library frames are dropped from tracebacks: deliberate errors, and Ctrl-C.
-_CUT = (ZLayerError, KeyboardInterrupt)
+_SHORTENED = (ZLayerError, KeyboardInterrupt)
 #: Special methods that get short tracebacks too, like the public ones.
 _SPECIAL = {"__init__", "__enter__", "__exit__", "__aenter__", "__aexit__"}
 
@@ -29,9 +29,9 @@ def check_process(opened_in: int, way_out: str = "open another one there, after 
     Raises:
         ForkedProcess: this is another process.
     """
-    if (here := os.getpid()) != opened_in:
+    if (pid := os.getpid()) != opened_in:
         raise ForkedProcess(
-            f"this object was opened in process {opened_in} and used in its child {here}: {way_out}"
+            f"this object was opened in process {opened_in} and used in its child {pid}: {way_out}"
         )
 
 
@@ -84,14 +84,14 @@ def short_traceback(function: _Function) -> _Function:
         async def call(*args: Any, **kwargs: Any) -> Any:
             try:
                 return await function(*args, **kwargs)
-            except _CUT as error:
+            except _SHORTENED as error:
                 error.__traceback__ = None
                 raise
 
     elif inspect.isasyncgenfunction(function):
 
         def call(*args: Any, **kwargs: Any) -> AsyncIterator[Any]:
-            return _Items(function(*args, **kwargs))
+            return _ShortTracebackIterator(function(*args, **kwargs))
 
     elif inspect.isgeneratorfunction(function):
 
@@ -102,7 +102,7 @@ def short_traceback(function: _Function) -> _Function:
                     for item in items:
                         has_begun = True
                         yield item
-                except _CUT as error:
+                except _SHORTENED as error:
                     if not _is_end(error, has_begun):
                         error.__traceback__ = None
                         raise
@@ -112,14 +112,14 @@ def short_traceback(function: _Function) -> _Function:
         def call(*args: Any, **kwargs: Any) -> Any:
             try:
                 return function(*args, **kwargs)
-            except _CUT as error:
+            except _SHORTENED as error:
                 error.__traceback__ = None
                 raise
 
     return cast("_Function", functools.wraps(function)(call))
 
 
-class _Items(AsyncIterator[Any]):
+class _ShortTracebackIterator(AsyncIterator[Any]):
     """Wraps an asynchronous generator to shorten its tracebacks.
 
     This is not itself a generator: a closing event loop closes all generators at once, and it is an
@@ -133,7 +133,7 @@ class _Items(AsyncIterator[Any]):
     async def __anext__(self) -> Any:
         try:
             item = await anext(self._items)
-        except _CUT as error:
+        except _SHORTENED as error:
             if _is_end(error, self._has_begun):
                 raise StopAsyncIteration from None
             error.__traceback__ = None

@@ -33,8 +33,8 @@ def submit(work: Work) -> None:
         try:
             threading.Thread(target=_serve, args=[inbox], name="zlayer-files", daemon=True).start()
         except RuntimeError:
-            why = "can't start a thread: the daemon has reached its limit of processes"
-            raise OSError(errno.EAGAIN, why) from None
+            reason = "can't start a thread: the daemon has reached its limit of processes"
+            raise OSError(errno.EAGAIN, reason) from None
     inbox.put(work)
 
 

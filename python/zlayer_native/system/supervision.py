@@ -38,7 +38,7 @@ def spawn(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
         name: what it does, for the log.
     """
     task = asyncio.get_running_loop().create_task(work, name=name)
-    task.add_done_callback(_note_end)
+    task.add_done_callback(_log_failure)
     return task
 
 
@@ -91,9 +91,9 @@ def restarted(
 
 
 @contextlib.asynccontextmanager
-async def background_tasks(*works: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+async def background_tasks(*coroutines: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     """Run coroutines during the block, log their errors, and cancel them when it exits."""
-    tasks = [spawn(work, getattr(work, "__qualname__", "background task")) for work in works]
+    tasks = [spawn(work, getattr(work, "__qualname__", "background task")) for work in coroutines]
     try:
         yield
     finally:
@@ -102,7 +102,7 @@ async def background_tasks(*works: Coroutine[Any, Any, None]) -> AsyncIterator[N
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _note_end(task: asyncio.Task[Any]) -> None:
+def _log_failure(task: asyncio.Task[Any]) -> None:
     if not task.cancelled() and (error := task.exception()) is not None:
         _log.error("a background task has failed", exc_info=error, task=task.get_name())
 
@@ -113,9 +113,9 @@ def _retrieve(task: asyncio.Task[Any]) -> None:
         task.exception()
 
 
-async def first_of(*works: Coroutine[Any, Any, _T]) -> _T:
+async def first_of(*coroutines: Coroutine[Any, Any, _T]) -> _T:
     """Run coroutines until one ends; cancel the others, and return or raise as that one did."""
-    tasks = [start(work) for work in works]
+    tasks = [start(work) for work in coroutines]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -125,9 +125,9 @@ async def first_of(*works: Coroutine[Any, Any, _T]) -> _T:
     return next(task for task in tasks if task in done).result()
 
 
-async def all_of(*works: Coroutine[Any, Any, None]) -> None:
+async def all_of(*coroutines: Coroutine[Any, Any, None]) -> None:
     """Run coroutines until all have ended. The first error cancels the others, and is raised."""
-    tasks = [start(work) for work in works]
+    tasks = [start(work) for work in coroutines]
     try:
         await asyncio.gather(*tasks)
     finally:

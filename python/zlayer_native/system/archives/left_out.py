@@ -26,13 +26,13 @@ def why_not(error: OSError) -> str:
 def printable(name: str) -> str:
     """Return a name with its control characters, and bytes that are not UTF-8, escaped."""
     text = os.fsencode(name).decode(errors="backslashreplace")
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
 def describe(left_out: Mapping[str, str]) -> Iterator[str]:
     """Yield a line for each of the first names, and one that counts the others."""
-    for name, why in [*left_out.items()][:_NAMED_MAX]:
-        yield printable(f"left out {name}: {why}")
+    for name, reason in [*left_out.items()][:_NAMED_MAX]:
+        yield printable(f"left out {name}: {reason}")
     if len(left_out) > _NAMED_MAX:
         yield f"left out {len(left_out) - _NAMED_MAX} more"
 

@@ -43,17 +43,23 @@ class Excludes:
     """
 
     def __init__(self, patterns: Sequence[str] = ()) -> None:
-        self.patterns = [one.removeprefix("./").rstrip("/").replace("[^", "[!") for one in patterns]
+        self.patterns = [
+            pattern.removeprefix("./").rstrip("/").replace("[^", "[!") for pattern in patterns
+        ]
         if len(patterns) > EXCLUDES_MAX:
             raise InvalidRequest(f"exclude: at most {EXCLUDES_MAX} patterns", code="invalid")
-        for given, one in zip(patterns, self.patterns, strict=True):
-            is_plain = one.isprintable() and len(one) <= _EXCLUDE_CHARACTERS_MAX
-            if not is_plain or {"", ".", ".."}.intersection(one.split("/")):
+        for given, pattern in zip(patterns, self.patterns, strict=True):
+            is_plain = pattern.isprintable() and len(pattern) <= _EXCLUDE_CHARACTERS_MAX
+            if not is_plain or {"", ".", ".."}.intersection(pattern.split("/")):
                 expected = "a name or pattern within the copied folder, such as .venv or '*.log'"
-                why = f"exclude: expected {expected}, got {given[:80]!r}"
-                raise InvalidRequest(why, code="invalid")
-        each = (fnmatch.translate(f"*/{one}{end}") for one in self.patterns for end in ("", "/*"))
-        self._matches = re.compile("|".join(each)).match
+                reason = f"exclude: expected {expected}, got {given[:80]!r}"
+                raise InvalidRequest(reason, code="invalid")
+        expressions = (
+            fnmatch.translate(f"*/{pattern}{end}")
+            for pattern in self.patterns
+            for end in ("", "/*")
+        )
+        self._matches = re.compile("|".join(expressions)).match
 
     def __contains__(self, name: str) -> bool:
         """Whether a name below the copied folder is excluded, or a folder that it is in."""
@@ -65,7 +71,7 @@ NO_EXCLUDES = Excludes()
 
 def has_wildcard(pattern: str) -> bool:
     """Whether a pattern can match names other than itself."""
-    return any(one in pattern for one in "*?[")
+    return any(char in pattern for char in "*?[")
 
 
 def matches(root: Folder, pattern: str, left_out: LeftOut) -> dict[str, str]:
@@ -88,39 +94,43 @@ def matches(root: Folder, pattern: str, left_out: LeftOut) -> dict[str, str]:
         pass
     if not has_wildcard(pattern):
         return {}
-    found = dict(_expand(root, parts))
-    return {a: b for a, b in found.items() if not pattern.endswith("/") or _is_folder(root, b)}
+    expanded = dict(_expand(root, parts))
+    return {
+        match: real_name
+        for match, real_name in expanded.items()
+        if not pattern.endswith("/") or _is_folder(root, real_name)
+    }
 
 
 def _expand(root: Folder, parts: Sequence[str]) -> Iterator[tuple[str, str]]:
     waiting = [("", "", 0)]
     seen: set[tuple[str, int]] = set()
     while waiting:
-        name, real, at = waiting.pop()
-        if (name, at) in seen:
+        name, real, index = waiting.pop()
+        if (name, index) in seen:
             continue
-        seen.add((name, at))
-        part = parts[at]
-        is_last = at + 1 == len(parts)
+        seen.add((name, index))
+        part = parts[index]
+        is_last = index + 1 == len(parts)
         with contextlib.suppress(OSError):  # Not a folder, or unreadable.
             if not has_wildcard(part):
                 root.status(inner := _join(real, part))
                 if is_last:
                     yield _join(name, part), inner
                 else:
-                    waiting.append((_join(name, part), root.resolve(inner), at + 1))
+                    waiting.append((_join(name, part), root.resolve(inner), index + 1))
                 continue
             children = root.children(real)
             if part == "**" and is_last and name == real:
                 yield name, real
                 continue
             if part == "**" and not is_last:
-                waiting.append((name, real, at + 1))
+                waiting.append((name, real, index + 1))
             for base in fnmatch.filter(children, part):
                 if is_last:
                     yield _join(name, base), _join(real, base)
                 elif children[base]:
-                    waiting.append((_join(name, base), _join(real, base), at + (part != "**")))
+                    waiting.append((_join(name, base), _join(real, base), index + (part != "**")))
 
 
 def _is_folder(root: Folder, real: str) -> bool:
@@ -144,29 +154,29 @@ def entries(
     Raises:
         Refused: there are too many entries.
     """
-    found: dict[str, Item] = {}
+    items: dict[str, Item] = {}
     for name, real in sorted(names.items()):
-        if name not in found:
+        if name not in items:
             try:
-                _add_tree(root, name, real, found, left_out, excludes)
+                _add_tree(root, name, real, items, left_out, excludes)
             except OSError as error:
                 left_out[name] = why_not(error)
-    links = {name: one.target for name, one in found.items() if stat.S_ISLNK(one.mode)}
+    links = {name: item.target for name, item in items.items() if stat.S_ISLNK(item.mode)}
     left_out |= (outward := outward_links(links))
 
     def is_below_link(name: str) -> bool:
-        return any(name[:at] in links for at, one in enumerate(name) if one == "/")
+        return any(name[:index] in links for index, char in enumerate(name) if char == "/")
 
     # A listed link already covers the paths below it.
     return {
-        name: one
-        for name, one in found.items()
-        if name not in outward and (name == one.real or not is_below_link(name))
+        name: item
+        for name, item in items.items()
+        if name not in outward and (name == item.real or not is_below_link(name))
     }
 
 
 def _add_tree(
-    root: Folder, top: str, real: str, found: dict[str, Item], left_out: LeftOut, skipped: Excludes
+    root: Folder, top: str, real: str, items: dict[str, Item], left_out: LeftOut, skipped: Excludes
 ) -> None:
     def name_of(inner: str) -> str:
         return _join(top, inner[len(real) :].lstrip("/"))
@@ -179,21 +189,23 @@ def _add_tree(
         if sys.platform == "win32":
             mode, target = linux_mode(entry.base, mode), linux_target(target)
         size = entry.status.st_size if stat.S_ISREG(mode) else 0
-        found[name] = Item(entry.name, mode, size, int(entry.status.st_mtime), target)
-        if len(found) > ENTRIES_MAX:
+        items[name] = Item(entry.name, mode, size, int(entry.status.st_mtime), target)
+        if len(items) > ENTRIES_MAX:
             raise Refused(
                 f"there are more than {ENTRIES_MAX} files: pack them with tar first", code="invalid"
             )
 
-    def note(inner: str, error: OSError) -> None:
+    def record_error(inner: str, error: OSError) -> None:
         left_out[name_of(inner)] = why_not(error)
 
     with root.at(real) as (parent, base):
         add(first := Entry(real, os.lstat(base, dir_fd=parent), parent, base))
     if stat.S_ISDIR(first.status.st_mode):
-        walk = root.walk(real, enters=lambda one: name_of(one.name) not in skipped, on_error=note)
+        walk = root.walk(
+            real, enters=lambda child: name_of(child.name) not in skipped, on_error=record_error
+        )
         for entry in walk:
             try:
                 add(entry)
             except OSError as error:
-                note(entry.name, error)
+                record_error(entry.name, error)

@@ -32,7 +32,7 @@ _LISTED_MAX, _CHARACTERS_MAX = 200, 4096
 
 def pack(
     root: Folder,
-    found: Mapping[str, Item],
+    items: Mapping[str, Item],
     left_out: LeftOut,
     prefix: str = "",
     unchanged: Container[str] = (),
@@ -43,7 +43,7 @@ def pack(
     `left_out`. So is one that becomes shorter after its header was written, with the reason
     `SHRANK`: it is padded with zeros, and the reader has to delete it.
     """
-    for name, item in found.items():
+    for name, item in items.items():
         member = tarfile.TarInfo("/".join(filter(None, (prefix, name))) or ".")
         member.mode, member.mtime = item.mode & 0o777, item.mtime
         if stat.S_ISREG(item.mode):
@@ -70,15 +70,15 @@ def _pack_file(
             return
         member.size = len(chunk) if len(chunk) < CHUNK_BYTES else max(size, len(chunk))
         yield member.tobuf(tarfile.GNU_FORMAT) + chunk
-        left = member.size - len(chunk)
-        while left:
+        remaining = member.size - len(chunk)
+        while remaining:
             chunk = b""
             with contextlib.suppress(OSError):
-                chunk = b"" if name in left_out else file.read(min(left, CHUNK_BYTES))
+                chunk = b"" if name in left_out else file.read(min(remaining, CHUNK_BYTES))
             if not chunk:
                 left_out[name] = SHRANK
-                chunk = bytes(min(left, CHUNK_BYTES))
-            left -= len(chunk)
+                chunk = bytes(min(remaining, CHUNK_BYTES))
+            remaining -= len(chunk)
             yield chunk
         yield bytes(-member.size % tarfile.BLOCKSIZE)
 
@@ -96,21 +96,21 @@ def end(left_out: Mapping[str, str], prefix: str = "") -> bytes:
     """Return the end of an archive, followed by the list of what was left out of it."""
     if not left_out:
         return END
-    first = sorted(left_out.items(), key=lambda one: one[1] != SHRANK)
-    kept = max(_LISTED_MAX, sum(why == SHRANK for why in left_out.values()))
+    ordered = sorted(left_out.items(), key=lambda item: item[1] != SHRANK)
+    count = max(_LISTED_MAX, sum(reason == SHRANK for reason in left_out.values()))
     listed = {
-        "/".join(filter(None, (prefix, name)))[:_CHARACTERS_MAX]: why[:_CHARACTERS_MAX]
-        for name, why in first[:kept]
+        "/".join(filter(None, (prefix, name)))[:_CHARACTERS_MAX]: reason[:_CHARACTERS_MAX]
+        for name, reason in ordered[:count]
     }
-    if len(first) > kept:
-        listed[f"{len(first) - kept} further files"] = "they are too many to name"
+    if len(ordered) > count:
+        listed[f"{len(ordered) - count} further files"] = "they are too many to name"
     text = LEFT_OUT_MARK + json.dumps(listed).encode() + b"\0"
     return END + text + bytes(-len(text) % tarfile.BLOCKSIZE)
 
 
-def is_same_file(one: Folder, other: Folder, name: str) -> bool:
+def is_same_file(folder: Folder, other: Folder, name: str) -> bool:
     """Whether both folders have a regular file of this name, with the same bytes."""
-    with contextlib.suppress(OSError), _open(one, name) as ours, _open(other, name) as theirs:
+    with contextlib.suppress(OSError), _open(folder, name) as ours, _open(other, name) as theirs:
         if os.fstat(ours.fileno()).st_size == os.fstat(theirs.fileno()).st_size:
             while (chunk := ours.read(CHUNK_BYTES)) == theirs.read(CHUNK_BYTES):
                 if not chunk:
@@ -123,8 +123,8 @@ def write_copy(root: Folder, real: str, excludes: Excludes) -> int:
     left_out: LeftOut = {}
     top = real.rpartition("/")[2] or "data"
     try:
-        found = entries(root, {"": real}, left_out, excludes)
-        sys.stdout.buffer.writelines(pack(root, found, left_out, top))
+        items = entries(root, {"": real}, left_out, excludes)
+        sys.stdout.buffer.writelines(pack(root, items, left_out, top))
         sys.stdout.buffer.write(end(left_out, top))
         sys.stdout.flush()
     except (Refused, BrokenPipeError) as error:

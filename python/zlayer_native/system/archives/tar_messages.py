@@ -20,16 +20,16 @@ _REASONS = {"File shrank": SHRANK, "File removed": "it was deleted before it was
 
 def left_out_by_tar(errors: bytes, exit_code: int) -> LeftOut:
     """Return the files that are missing or incomplete in an otherwise complete archive."""
-    said = [
-        (_decoded(_ESCAPE.sub(_unescaped, name)), why.decode(errors="replace"))
-        for name, why in _ABOUT_A_FILE.findall(errors)
+    messages = [
+        (_decoded(_ESCAPE.sub(_unescaped, name)), reason.decode(errors="replace"))
+        for name, reason in _ABOUT_A_FILE.findall(errors)
     ]
     left_out = {
-        name.rstrip("/"): _REASONS.get(" ".join(why.split()[:2]), why)
-        for name, why in said
-        if why not in _HARMLESS
+        name.rstrip("/"): _REASONS.get(" ".join(reason.split()[:2]), reason)
+        for name, reason in messages
+        if reason not in _HARMLESS
     }
-    if exit_code and not left_out and (exit_code == EXIT_CODE_MAX or not said):
+    if exit_code and not left_out and (exit_code == EXIT_CODE_MAX or not messages):
         first = errors.decode(errors="replace").strip().partition("\n")[0]
         return {"some files": first or f"tar has ended with {exit_code}"}
     return left_out
@@ -40,6 +40,6 @@ def _decoded(name: bytes) -> str:
     return name.decode(sys.getfilesystemencoding(), "surrogateescape")
 
 
-def _unescaped(found: re.Match[bytes]) -> bytes:
-    code = found[1]
+def _unescaped(match: re.Match[bytes]) -> bytes:
+    code = match[1]
     return bytes([int(code, 8) if len(code) == 3 else _LETTERS.get(code[0], code[0])])

@@ -46,22 +46,22 @@ class Unpacked(NamedTuple):
     left_out: LeftOut
 
 
-def _refused(why: str) -> Refused:
-    return Refused(why, code="invalid")
+def _refused(reason: str) -> Refused:
+    return Refused(reason, code="invalid")
 
 
 @contextlib.contextmanager
 def staging(folder: Path) -> Iterator[Path]:
     """Yield a temporary subfolder, from which complete files are moved to their final names."""
     try:
-        made = folder.resolve() / f".zlayer-{os.urandom(6).hex()}"
+        staged = folder.resolve() / f".zlayer-{os.urandom(6).hex()}"
         # On Windows, files would keep the rights of a private folder when they are moved.
-        made.mkdir(0o777 if sys.platform == "win32" else 0o700)
+        staged.mkdir(0o777 if sys.platform == "win32" else 0o700)
         try:
-            yield made
+            yield staged
         finally:
-            with local_folder(made.parent) as around:
-                around.delete(made.name)
+            with local_folder(staged.parent) as parent:
+                parent.delete(staged.name)
     except OSError as error:
         raise Refused(f"can't write to {folder}: {error.strerror}", code="failed") from None
 
@@ -92,7 +92,7 @@ def unpack(
             listed = _read_end(stream.read(_TRAILER_BYTES_MAX))
     except tarfile.TarError as error:
         raise _refused(f"the archive is incomplete or malformed: {error}") from None
-    listed = {staged_name(name) if depth else name: why for name, why in listed.items()}
+    listed = {staged_name(name) if depth else name: reason for name, reason in listed.items()}
     discard(folder, listed)
     writer.make_links()
     return Unpacked(writer.unchanged, listed | writer.left_out)
@@ -112,7 +112,10 @@ def _read_end(rest: bytes) -> LeftOut:
         return {}
     try:
         listed = json.loads(rest[len(LEFT_OUT_MARK) :].partition(b"\0")[0])
-        return {os.fsdecode(os.fsencode(a)): os.fsdecode(os.fsencode(b)) for a, b in listed.items()}
+        return {
+            os.fsdecode(os.fsencode(name)): os.fsdecode(os.fsencode(reason))
+            for name, reason in listed.items()
+        }
     except (ValueError, TypeError, AttributeError, RecursionError):
         raise tarfile.ReadError("its list of missing files can't be read") from None
 
@@ -157,8 +160,8 @@ class _Writer:
         return staged_name(name) if self._depth else name
 
     def add(self, archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> None:
-        if why := why_not_here(name := self._staged(name)):
-            self.left_out[name] = why
+        if reason := why_not_here(name := self._staged(name)):
+            self.left_out[name] = reason
             return
         path = self._folder / name
         with self._making(name):
@@ -168,7 +171,7 @@ class _Writer:
             elif member.isdir():
                 path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
             elif member.islnk():
-                self._add_name(name, self._staged(_name(member.linkname)))
+                self._add_hard_link(name, self._staged(_name(member.linkname)))
             elif member.isfile() and (content := archive.extractfile(member)):
                 _write(path, member, content)
                 if member.uname == UNCHANGED:
@@ -176,13 +179,17 @@ class _Writer:
             else:
                 self._special.add(name)
 
-    def _add_name(self, name: str, of: str) -> None:
-        if of in self._links:
-            self._links[name] = self._links[of]
-        elif of not in self.left_out and not why_not_here(of) and (self._folder / of).is_file():
-            (self._folder / name).hardlink_to(self._folder / of)
-        elif of not in self._special:
-            self.left_out[name] = f"it is another name of {of}, which was left out"
+    def _add_hard_link(self, name: str, original: str) -> None:
+        if original in self._links:
+            self._links[name] = self._links[original]
+        elif (
+            original not in self.left_out
+            and not why_not_here(original)
+            and (self._folder / original).is_file()
+        ):
+            (self._folder / name).hardlink_to(self._folder / original)
+        elif original not in self._special:
+            self.left_out[name] = f"it is another name of {original}, which was left out"
 
     def make_links(self) -> None:
         self.left_out |= (outward := outward_links(self._links, self._depth))
@@ -220,7 +227,7 @@ def _has_twin(folder: Path, name: str) -> bool:
 
 
 def _spellings(folder: Path) -> set[str]:
-    return {_composed(one.name) for one in folder.iterdir()}
+    return {_composed(path.name) for path in folder.iterdir()}
 
 
 def _composed(name: str) -> str:
@@ -263,7 +270,7 @@ def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
     spellings = functools.cache(_spellings)
     while waiting:
         old, new = waiting.pop()
-        is_folder = [one.is_dir() and not one.is_symlink() for one in (old, new)]
+        is_folder = [path.is_dir() and not path.is_symlink() for path in (old, new)]
         if os.path.lexists(new) and is_folder[0] != is_folder[1]:
             what = "is a folder" if is_folder[1] else "is a file or a link"
             raise _refused(f"{new} {what}, and is in the way: choose another destination")
@@ -272,6 +279,6 @@ def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
             continue
         may_have_twin = sys.platform != "linux" and os.path.lexists(new)
         if may_have_twin and _composed(new.name) not in spellings(new.parent):
-            why = "would replace a file whose name differs only in case"
-            raise _refused(f"{new} {why}: choose another destination")
+            reason = "would replace a file whose name differs only in case"
+            raise _refused(f"{new} {reason}: choose another destination")
         yield old, new

@@ -41,11 +41,11 @@ class NewFile:
             self._descriptor = create_private(self._part)
         return self
 
-    def write(self, piece: bytes) -> None:
+    def write(self, chunk: bytes) -> None:
         """Append bytes."""
         with self._mapped_errors():
-            while piece:
-                piece = piece[os.write(self._descriptor, piece) :]
+            while chunk:
+                chunk = chunk[os.write(self._descriptor, chunk) :]
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         try:

@@ -46,35 +46,35 @@ class CpuLimit:
 
 def memory_limit(process: Path = _SELF) -> MemoryLimit | None:
     """Return the lowest memory limit of this process's groups, or None."""
-    found = [
+    limits = [
         MemoryLimit(limit, folder, "memory.current", "inactive_file")
         for folder in _groups(process, "")
         if (limit := _number(folder / "memory.max")) is not None
     ]
-    found += [
+    limits += [
         MemoryLimit(limit, folder, "memory.usage_in_bytes", "total_inactive_file")
         for folder in _groups(process, "memory")
         if (limit := _number(folder / "memory.limit_in_bytes")) is not None
     ]
-    return min(found, key=lambda one: one.limit_bytes, default=None)
+    return min(limits, key=lambda candidate: candidate.limit_bytes, default=None)
 
 
 def cpu_limit(process: Path = _SELF) -> CpuLimit | None:
     """Return the lowest CPU limit of this process's groups, or None."""
-    found: list[CpuLimit] = []
+    limits: list[CpuLimit] = []
     for folder in _groups(process, ""):
         quota, _, period = _text(folder / "cpu.max").partition(" ")
         if quota.isdigit() and period.isdigit():
             usage = _usage_reader(folder / "cpu.stat", "usage_usec", 1e6)
-            found.append(CpuLimit(int(quota) / int(period), usage))
+            limits.append(CpuLimit(int(quota) / int(period), usage))
     accounts = next(_groups(process, "cpuacct"), None)
     for folder in _groups(process, "cpu"):
         quota_us = _number(folder / "cpu.cfs_quota_us")
         period_us = _number(folder / "cpu.cfs_period_us")
         if quota_us is not None and period_us:
             usage = _usage_reader((accounts or folder) / "cpuacct.usage", None, 1e9)
-            found.append(CpuLimit(quota_us / period_us, usage))
-    return min(found, key=lambda one: one.cores, default=None)
+            limits.append(CpuLimit(quota_us / period_us, usage))
+    return min(limits, key=lambda candidate: candidate.cores, default=None)
 
 
 def _usage_reader(file: Path, key: str | None, unit: float) -> Callable[[], float]:

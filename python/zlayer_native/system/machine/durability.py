@@ -7,7 +7,7 @@ from pathlib import Path
 from zlayer_native.system.machine.mounts import read_mounts
 
 #: Types of file systems, and what becomes of their contents.
-_PASSING = {
+_VOLATILE = {
     "tmpfs": "it is in memory (tmpfs), and lost when the machine restarts",
     "ramfs": "it is in memory (ramfs), and lost when the machine restarts",
     "overlay": "it is in the container's own layer (overlay), and lost with the container",
@@ -24,14 +24,14 @@ def why_passing(folder: Path, mounts: Path = _MOUNTS) -> str | None:
         mounts: the table of mounts.
     """
     kind = _file_system(folder.resolve(), mounts)
-    return _PASSING.get(kind)
+    return _VOLATILE.get(kind)
 
 
 def _file_system(folder: Path, mounts: Path) -> str:
     """Return the type of the file system that holds a folder; empty if it is not known."""
-    found, depth = "", -1
+    kind, depth = "", -1
     for mount in read_mounts(mounts):
         # Of two mounts at the same point, the later one hides the other.
         if folder.is_relative_to(mount.point) and len(mount.point.parts) >= depth:
-            found, depth = mount.kind, len(mount.point.parts)
-    return found
+            kind, depth = mount.kind, len(mount.point.parts)
+    return kind

@@ -46,19 +46,19 @@ async def find_gpus(*, secs: float = _DRIVER_SECS) -> FoundGpus:
     if not _has_extra():
         return FoundGpus()
     try:
-        answer = json.loads(await _ask(secs))
+        response = json.loads(await _run_nvml_helper(secs))
     except (ZLayerError, OSError, ValueError) as error:
         _log.warning("GPU detection failed, so services get no GPUs on this node", why=str(error))
         return FoundGpus()
-    for problem in answer["problems"]:
+    for problem in response["problems"]:
         _log.warning("NVML could not query some GPUs", why=problem)
-    gpus = answer["gpus"]
+    gpus = response["gpus"]
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
     offered = map(_devices, gpus) if visible is None else _visible(gpus, visible)
-    found = FoundGpus(pair for devices in offered for pair in devices.items())
-    models = {_model(gpu) for gpu in gpus if found.keys() & _devices(gpu).keys()}
-    found.model = "mixed" if len(models) > 1 else "".join(models)
-    return found
+    usable = FoundGpus(pair for devices in offered for pair in devices.items())
+    models = {_model(gpu) for gpu in gpus if usable.keys() & _devices(gpu).keys()}
+    usable.model = "mixed" if len(models) > 1 else "".join(models)
+    return usable
 
 
 def _model(gpu: Mapping[str, Any]) -> str:
@@ -87,7 +87,7 @@ def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
     by_id = {gpu["uuid"]: _devices(gpu) for gpu in gpus}
     by_id |= {name: {name: None} for gpu in gpus for name in gpu["instances"] or ()}
     for entry in map(str.strip, visible.split(",")):
-        named = [found for name, found in by_id.items() if entry and name.startswith(entry)]
+        named = [devices for name, devices in by_id.items() if entry and name.startswith(entry)]
         if entry in by_index:
             yield by_index[entry]
         elif len(named) == 1:
@@ -110,7 +110,7 @@ def _has_extra() -> bool:
     return False
 
 
-async def _ask(secs: float) -> bytes:
+async def _run_nvml_helper(secs: float) -> bytes:
     child = await start_process(
         find_interpreter(),
         *("-m", "zlayer_native.system.machine.nvml"),
@@ -120,7 +120,7 @@ async def _ask(secs: float) -> bytes:
     )
     try:
         async with time_limit(secs):
-            answer, errors = await child.communicate()
+            response, errors = await child.communicate()
     except TimeoutError:
         raise ZLayerError(
             f"the GPU driver has not answered for {secs:g} s; check that `nvidia-smi` works, then"
@@ -131,4 +131,4 @@ async def _ask(secs: float) -> bytes:
     if child.returncode != 0:
         last = errors.decode(errors="replace").strip().rpartition("\n")[2]
         raise ZLayerError(f"the NVML helper process exited with {child.returncode}: {last}")
-    return answer
+    return response

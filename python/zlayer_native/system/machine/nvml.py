@@ -36,10 +36,10 @@ def _describe(nvml: Any, index: int) -> dict[str, Any]:
     """Return a GPU's ids and its model's name. `instances` is None unless it is divided (MIG)."""
     gpu = nvml.nvmlDeviceGetHandleByIndex(index)
     instances = list(_instances(nvml, gpu)) if _is_divided(nvml, gpu) else None
-    found = {"index": index, "uuid": nvml.nvmlDeviceGetUUID(gpu), "instances": instances}
+    description = {"index": index, "uuid": nvml.nvmlDeviceGetUUID(gpu), "instances": instances}
     with contextlib.suppress(Exception):  # A GPU without a name is still usable.
-        found["name"] = str(nvml.nvmlDeviceGetName(gpu))
-    return found
+        description["name"] = str(nvml.nvmlDeviceGetName(gpu))
+    return description
 
 
 def _is_divided(nvml: Any, gpu: Any) -> bool:

@@ -10,22 +10,22 @@ CREDENTIALS_SINCE = 247
 #: First version with `DelegateSubgroup=`.
 SUBGROUPS_SINCE = 254
 #: Seconds to wait for `systemctl --version`, which contacts no daemon.
-_ANSWER_SECS = 10.0
+_TIMEOUT_SECS = 10.0
 
 
 def installed_version() -> int | None:
     """Return the version of this machine's systemd; None if it is missing or unknown."""
     try:
-        said = subprocess.run(
+        result = subprocess.run(
             ["systemctl", "--version"],  # noqa: S607 - the one that the operator would run
             capture_output=True,
-            timeout=_ANSWER_SECS,
+            timeout=_TIMEOUT_SECS,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired):
         return None
-    found = re.match(rb"systemd (\d{1,6})", said.stdout)
-    return int(found[1]) if found else None
+    match = re.match(rb"systemd (\d{1,6})", result.stdout)
+    return int(match[1]) if match else None
 
 
 def credentials_warning(user: str) -> str:

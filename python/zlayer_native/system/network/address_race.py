@@ -65,19 +65,19 @@ async def first_of(ips: Sequence[str], probe: Callable[[str], Coroutine[Any, Any
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
     # Prefer the error of an address that responded to that of one where nothing listens.
-    raise max(errors, key=lambda each: isinstance(each, ssl.SSLError | ConnectionResetError))
+    raise max(errors, key=lambda failure: isinstance(failure, ssl.SSLError | ConnectionResetError))
 
 
 async def _resolve(host: str, port: int) -> list[str]:
     try:
         return [str(ipaddress.ip_address(host))]
     except ValueError:
-        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    return ips_of(found)
+        resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return ips_of(resolved)
 
 
-def ips_of(found: Sequence[tuple[Any, ...]]) -> list[str]:
+def ips_of(resolved: Sequence[tuple[Any, ...]]) -> list[str]:
     """Return the distinct IP addresses in a result of `getaddrinfo`, in its order."""
     # `getnameinfo` keeps the zone of a link-local address; with these flags it makes no DNS query.
     numeric = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
-    return list(dict.fromkeys(socket.getnameinfo(entry[4], numeric)[0] for entry in found))
+    return list(dict.fromkeys(socket.getnameinfo(entry[4], numeric)[0] for entry in resolved))

@@ -20,9 +20,9 @@ def find_proxy(url: str) -> str | None:
 
     parts = urlsplit(url)
     host, port = (parts.hostname or "").lower(), parts.port
-    found = urllib.request.getproxies_environment()
-    proxy = found.get(parts.scheme) or found.get("all")
-    entries = found.get("no", "").replace(",", " ").split()
+    proxies = urllib.request.getproxies_environment()
+    proxy = proxies.get(parts.scheme) or proxies.get("all")
+    entries = proxies.get("no", "").replace(",", " ").split()
     if not proxy or any(_matches(entry.lower(), host, port) for entry in entries):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"

@@ -62,9 +62,9 @@ def code_of(error: errors.ZLayerError) -> int:
         return code
     if isinstance(error, errors.ApiError):
         # A server's refusal gets the same exit code as a local one.
-        of_refusal = _code_of_class(errors.REFUSALS.get(error.code, errors.Refused))
-        of_status = _BY_HTTP_STATUS.get(error.status, ERROR)
-        return _BY_API_CODE.get(error.code) or of_refusal or of_status
+        refusal_code = _code_of_class(errors.REFUSALS.get(error.code, errors.Refused))
+        status_code = _BY_HTTP_STATUS.get(error.status, ERROR)
+        return _BY_API_CODE.get(error.code) or refusal_code or status_code
     if isinstance(error, errors.EnrollmentError):
         return UNREACHABLE if error.retryable else NOT_ALLOWED
     return ERROR

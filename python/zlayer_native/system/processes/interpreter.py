@@ -26,15 +26,15 @@ def find_interpreter() -> str:
     """
     spawn: Any = sys.modules.get("multiprocessing.spawn")  # Loaded if an executable was set.
     named = os.fsdecode((spawn and spawn.get_executable()) or "")
-    own = sys.executable or ""
-    if named and named != own:
+    executable = sys.executable or ""
+    if named and named != executable:
         return named
-    for path in (own, *_installed()):
+    for path in (executable, *_installed()):
         if path and _PYTHON.fullmatch(Path(path).name) and os.access(path, os.X_OK):
             return path
     raise ZLayerError(
-        f"no Python interpreter was found for a helper process: sys.executable is {own!r}; set one"
-        " with multiprocessing.set_executable()"
+        f"no Python interpreter was found for a helper process: sys.executable is {executable!r};"
+        " set one with multiprocessing.set_executable()"
     )
 
 

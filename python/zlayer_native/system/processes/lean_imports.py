@@ -62,8 +62,8 @@ def defer_init(name: str, **homes: str) -> None:
                     loader.exec_module(module)
         if attribute in names:
             return names[attribute]
-        if (own := names["__getattr__"]) is not finish:
-            return own(attribute)
+        if (module_getattr := names["__getattr__"]) is not finish:
+            return module_getattr(attribute)
         raise AttributeError(f"module {name!r} has no attribute {attribute!r}")
 
     names["__getattr__"] = finish

@@ -74,10 +74,10 @@ def raw_terminal() -> Iterator[None]:
         yield
 
 
-def read_input(most: int) -> bytes:
+def read_input(bytes_max: int) -> bytes:
     """Wait for standard input, and return it as a Linux terminal would; empty at its end."""
     if (mode := _mode(0)) is None:
-        return os.read(0, most)
+        return os.read(0, bytes_max)
     keys = _read_console()
     if keys and "\ud800" <= keys[-1] <= "\udbff":  # The first half of a surrogate pair.
         keys += _read_console()

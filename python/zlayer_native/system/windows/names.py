@@ -12,8 +12,8 @@ _DEVICE = re.compile(r"(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[1-9¹²³]) *
 
 def why_not_on_windows(name: str) -> str:
     """Return why a `/`-separated name is invalid on Windows; empty if it is valid."""
-    if found := _CHARACTER.search(name):
-        return f"names on Windows can't contain {found[0]}"
+    if match := _CHARACTER.search(name):
+        return f"names on Windows can't contain {match[0]}"
     if re.search("[\ud800-\udfff]", name):
         return "its name is not UTF-8"
     for part in name.split("/"):

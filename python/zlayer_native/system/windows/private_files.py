@@ -38,8 +38,15 @@ def create(path: Path | str) -> int:
     call(convert, rights, 1, ctypes.byref(descriptor), None)
     try:
         attributes = _SecurityAttributes(ctypes.sizeof(_SecurityAttributes), descriptor, False)
-        how = (_GENERIC_WRITE, 0, ctypes.byref(attributes), _CREATE_NEW, _ATTRIBUTE_NORMAL, None)
-        file = handle("kernel32.CreateFileW", os.fspath(path), *how)
+        options = (
+            _GENERIC_WRITE,
+            0,
+            ctypes.byref(attributes),
+            _CREATE_NEW,
+            _ATTRIBUTE_NORMAL,
+            None,
+        )
+        file = handle("kernel32.CreateFileW", os.fspath(path), *options)
     finally:
         ctypes.windll.kernel32.LocalFree(descriptor)
     return msvcrt.open_osfhandle(file.value or 0, os.O_WRONLY | os.O_BINARY | os.O_NOINHERIT)
@@ -52,8 +59,8 @@ def _own_sid() -> str:
     user = (ctypes.c_void_p * 32)()  # A pointer to the id, and room for the longest one.
     call("advapi32.OpenProcessToken", ctypes.c_void_p(-1), _TOKEN_QUERY, ctypes.byref(token))
     try:
-        room = (user, ctypes.sizeof(user), ctypes.byref(size))
-        call("advapi32.GetTokenInformation", token, _TOKEN_USER, *room)
+        buffer = (user, ctypes.sizeof(user), ctypes.byref(size))
+        call("advapi32.GetTokenInformation", token, _TOKEN_USER, *buffer)
         call("advapi32.ConvertSidToStringSidW", ctypes.c_void_p(user[0]), ctypes.byref(text))
         return text.value or ""
     finally:

@@ -15,8 +15,8 @@ SLICE_SECS = 0.2
 class InterruptibleSocket:
     """Wraps a socket for a reader that only calls `makefile`, as `http.client` does."""
 
-    def __init__(self, own: socket.socket) -> None:
-        self._socket = own
+    def __init__(self, wrapped: socket.socket) -> None:
+        self._socket = wrapped
 
     def makefile(self, _mode: str) -> io.BufferedReader:
         """Return a file for reading, with the socket's timeout."""
@@ -24,10 +24,10 @@ class InterruptibleSocket:
 
 
 class _Reader(io.RawIOBase):
-    def __init__(self, own: socket.socket) -> None:
-        self._socket = own
+    def __init__(self, wrapped: socket.socket) -> None:
+        self._socket = wrapped
         # Only keeps the socket open. It can't do the reading, as it is unusable after a timeout.
-        self._file = own.makefile("rb", buffering=0)
+        self._file = wrapped.makefile("rb", buffering=0)
 
     def readable(self) -> bool:
         return True
