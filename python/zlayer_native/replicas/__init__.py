@@ -1,1 +1,1 @@
-"""Replicas of services on this machine: what is assigned, run by the guard, and reported."""
+"""Replicas on this machine: receives their assignments, runs them, and reports their state."""

@@ -23,11 +23,11 @@ class Ids:
 class Root(NamedTuple):
     """The image or the sandbox that an account's programs run in."""
 
-    #: As the container sees it.
+    #: The user as the container sees it.
     user: Ids
     #: Paths of the host that are hidden in it.
     private: Sequence[str]
-    #: Of an image: the folders of its layers, the top one first, and settings such as `Cmd`.
+    #: For an image: the folders of its layers, top one first; then its settings, such as `Cmd`.
     layers: Sequence[str]
     image: Mapping[str, Any]
 
@@ -37,9 +37,10 @@ class Account:
     """An account of this machine, or of an image.
 
     Attributes:
-        variables: `HOME`, `USER`, `LOGNAME` and `SHELL`, as far as they are known; and an image's.
-        ids: None if the replica keeps the worker's own.
-        root: None outside a container.
+        variables: those of `HOME`, `USER`, `LOGNAME` and `SHELL` that are known, and an image's
+            variables.
+        ids: the user and groups to switch to; None if the replica runs as the worker's account.
+        root: the container's root; None outside a container.
     """
 
     variables: dict[str, str]
@@ -48,7 +49,7 @@ class Account:
 
 
 def account_of(name: str | None) -> Account:
-    """Look up a service's `user`; None is the worker's own. A directory service may block it.
+    """Look up a service's `user`; None means the worker's. May block on a directory service.
 
     Raises:
         Unsupported: there is no such user, or this worker can't become it.
@@ -60,7 +61,7 @@ def account_of(name: str | None) -> Account:
     except KeyError:
         raise Unsupported(f"there is no user {name} on this machine") from None
     if os.geteuid() == 0:
-        # Asked for by user: a directory service need not list all of its groups.
+        # Query by user, since a directory service need not enumerate its groups.
         groups = os.getgrouplist(entry.pw_name, entry.pw_gid)
         return Account(_variables(entry), Ids(entry.pw_uid, entry.pw_gid, groups))
     if os.geteuid() != entry.pw_uid:
@@ -76,7 +77,7 @@ def is_kept_apart(spec: Mapping[str, Any], ids: Ids | None) -> bool:
 def _own_account() -> Account:
     try:
         variables = _variables(pwd.getpwuid(os.geteuid()))
-    except KeyError:  # A container may run as any number.
+    except KeyError:  # In a container, the uid may have no account.
         variables = {}
     if "HOME" in os.environ:
         variables["HOME"] = os.environ["HOME"]

@@ -1,4 +1,4 @@
-"""What is prepared for a replica before its start, and the hook that adds to it."""
+"""What is prepared for a replica before it starts, and the providers that add to it."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from typing import NamedTuple, Protocol
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 
-#: Among the variables of providers, the addresses of a container's needs by name, as JSON. No
-#: variable can have this name.
+#: Key among the providers' variables for the addresses of a container's needs by name, as JSON. No
+#: real variable can have this name.
 HOSTS = "=hosts"
 
 
 class Additions(NamedTuple):
-    """What a replica gets beside its declaration.
+    """The folders, variables and account that a replica gets in addition to its declaration.
 
     Attributes:
         folder: its copy of the unpacked artifact.
         environment: the virtual environment with its requirements.
-        variables: from providers; they override the service's `env`.
+        variables: variables from providers; they override the service's `env`.
         packages: its copy of the artifact's own installed packages, with `bin` and `lib`.
-        warnings: about its installation.
-        account: with its container, if it has one.
-        host_paths: where its `workdir` and its volumes' paths lead, without links.
+        warnings: warnings from its installation.
+        account: the account that it runs as, with its container, if any.
+        host_paths: its `workdir` and its volumes' paths, with links resolved.
         anchors: for each of those paths, the folder from which its account must reach it.
-        first_data: the copies that its image has filled for new volumes, by their names.
+        first_data: for new volumes by name, the copies that were seeded from its image.
         private_address: its address in its networks.
     """
 
@@ -50,7 +50,7 @@ class Provider(Protocol):
     """Gives replicas variables and files of their own, after the fetch and the installation."""
 
     def wants(self, replica: NewReplica) -> bool:
-        """Return whether the replica's service asks for something of this provider."""
+        """Return whether the replica's service needs this provider."""
 
     async def provide(self, replica: NewReplica, ids: Ids | None) -> Mapping[str, str]:
         """Write the replica's files, and return its variables. May be called again.
@@ -60,12 +60,12 @@ class Provider(Protocol):
             ids: the user that it runs as; None for this process's own.
 
         Raises:
-            CannotStart: with `is_early`, it is called again.
-            OSError: a fault of the node; it is called again.
+            CannotStart: the replica can't start; with `is_early`, the call is retried.
+            OSError: a fault of the node; the call is retried.
         """
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
-        """Remove what belongs to other replicas than these. Called after each step."""
+        """Remove the files of all replicas except these. Called after each step."""
 
     async def close(self) -> None:
         """Wait a while for those removals."""

@@ -1,4 +1,4 @@
-"""What an assignment says to the replica: its name, ports and variables."""
+"""Derives a replica's names, ports and variables from its assignment."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def slot_of(replica: NewReplica) -> str:
 
 
 def own_account_of(replica: NewReplica) -> str:
-    """Return the account that a replica runs as if that is its owner's; otherwise nothing."""
+    """Return the replica's account if it is its owner's personal one; otherwise ""."""
     return (replica["spec"]["user"] or "") if replica["spec"].get("owner") else ""
 
 
@@ -68,22 +68,24 @@ def variables_of(
     inherited: Mapping[str, str],
     prepared: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Return a replica's environment: what it inherits, what it is and has, and what is declared.
+    """Return a replica's environment: inherited, cluster-provided and declared variables.
 
     Args:
         replica: the assignment.
         node_id: id of this worker.
-        gpus: all that this worker counts.
+        gpus: all GPUs of this worker.
         inherited: variables of the replica's account and worker.
         prepared: its folders, and the variables of providers.
     """
     visible = visible_gpus(replica, gpus)
-    if visible and replica["spec"].get("image"):  # It has no other devices, and counts from 0.
+    # An image sees only its own GPUs, numbered from 0.
+    if visible and replica["spec"].get("image"):
         whole = [one for one in visible if gpus.get(one) is not None]
         gpus = {one: at for at, one in enumerate(sorted(whole, key=lambda one: gpus[one] or 0))}
     given = {**_given(replica, node_id, gpus), **(prepared or {})}
     variables = {**inherited, **given, **_cuda(visible, gpus)}
-    # There the indices stand for the default, in a form that every program reads.
+    # In a declared `CUDA_VISIBLE_DEVICES`, the indices match the default, in a form that every
+    # program reads.
     special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]
     return variables | {
@@ -123,7 +125,7 @@ def _indices(ids: Iterable[str], gpus: Gpus) -> str:
 
 
 def _cuda(visible: list[str], gpus: Gpus) -> dict[str, str]:
-    """Return the variables that keep CUDA to these GPUs. Unset would mean all."""
+    """Return the variables that limit CUDA to these GPUs. Leaving them unset would mean all."""
     if visible:
         return {_VISIBLE: ",".join(visible), "CUDA_DEVICE_ORDER": "PCI_BUS_ID"}
     return {_VISIBLE: ""} if gpus else {}
@@ -142,6 +144,6 @@ def volume_slot(replica: NewReplica, name: str) -> tuple[str, int]:
 
 
 def volume_slots(replica: NewReplica) -> set[tuple[str, int]]:
-    """Return those of all its named volumes."""
+    """Return the service and slot of each of a replica's named volumes."""
     declared = replica["spec"].get("volumes", {})
     return {volume_slot(replica, name) for name, one in declared.items() if not one.get("host")}

@@ -1,4 +1,4 @@
-"""What is to blame for a replica that does not run. The leader decides by it, not by any text."""
+"""The cause of a replica's failure. The leader decides by this code, never by a message."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Unsupported(ZLayerError):
 
 
 def cause_of(end: Mapping[str, Any]) -> ReplicaCause:
-    """Return what is to blame for the end of a run, as the guard describes it."""
+    """Return the cause of a run's end, given the guard's description of it."""
     match end["reason"]:
         case "machine" | "fence" | "stopped":
             return "node"

@@ -1,4 +1,4 @@
-"""Finds the logs and folders that the lanes of release a44bb0f0 left, which recorded neither."""
+"""Finds the logs and folders left by lanes of release a44bb0f0, which did not record them."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _SLACK_SECS = 1.0
 
 
 def find_leftovers(folder: Path) -> tuple[list[str], list[str]]:
-    """Return the names of the lanes that have a log, and the slots whose folder is only a job's.
+    """Return the lanes that have a log, and the slots whose folder holds only a job's files.
 
-    That is so if no log of the slot may be a service's, and either nothing in the folder is older
-    than its first lane, or its name was generated.
+    A slot qualifies if none of its logs can be a service's, and either nothing in its folder is
+    older than its first lane, or its name was generated.
     """
     lanes: list[str] = []
     began: dict[str, float] = {}

@@ -1,4 +1,4 @@
-"""What the runner asks of that which runs replicas: the guard, or the program around the worker."""
+"""The interface through which the runner runs replicas: by the guard, or by embedded handlers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def boot_ms() -> int:
 
 
 class CannotStart(ZLayerError):
-    """A replica can't be started here. `is_early`: not yet; else it never can."""
+    """A replica can't be started here: not yet if `is_early`, and otherwise never."""
 
     def __init__(
         self, message: str, *, is_early: bool = False, cause: ReplicaCause = "version"
@@ -40,7 +40,7 @@ class CannotStart(ZLayerError):
 
     @classmethod
     def of(cls, error: Exception) -> CannotStart:
-        """Return what any error means for a start. A bug fails it; a node's fault may pass."""
+        """Classify an error during a start. A bug fails the start; a node's fault is retried."""
         if isinstance(error, CannotStart):
             return error
         if isinstance(error, Unsupported):
@@ -50,13 +50,13 @@ class CannotStart(ZLayerError):
 
 
 class Driver(Protocol):
-    """Runs replicas, and knows what became of them.
+    """Runs replicas, and tracks their statuses.
 
-    Every method may raise: the runner then takes that step again. Starts, stops and removals of
-    different replicas run at the same time.
+    Every method may raise; the runner then retries that step. Starts, stops and removals of
+    different replicas run concurrently.
 
     Attributes:
-        changed: set when a status has changed, and by the runner for a reason of its own.
+        changed: set when a status has changed. The runner also sets it to wake itself.
         faults: the errors of single replicas, which the runner adds to their statuses.
     """
 
@@ -73,38 +73,42 @@ class Driver(Protocol):
         """Return `service.slot.fence` of each replica that has not ended, by fence."""
 
     async def adopt(self) -> None:
-        """Take over what an earlier process of this worker has started. Called before each step."""
+        """Adopt the replicas that an earlier process of this worker started.
+
+        Called before each step.
+        """
 
     def needs_lease(self) -> bool:
-        """Return whether a replica is there that must not outlive the worker's lease."""
+        """Return whether any replica must not outlive the worker's lease."""
 
     async def follow_address(self, address: str) -> None:
-        """Give this address of the node to all that starts from now on. Called in each step."""
+        """Use this node address for everything that starts from now on. Called in each step."""
 
     async def hold_lease(self, until: int) -> None:
-        """Take note that the worker holds its lease up to this time of `boot_ms`; 0: it has ended.
+        """Record that the worker's lease lasts until this `boot_ms` time; 0 if it has ended.
 
-        Replicas with `disconnect.stop_on_worker_after` are ended so long after its end, and not
-        started without it. Called each second while there are some.
+        Replicas with `disconnect.stop_on_worker_after` are stopped that long after the lease ends,
+        and are not started without a lease. Called every second while there are any.
         """
 
     async def start(self, replica: NewReplica, additions: Additions = NOTHING) -> None:
         """Start a replica, with what was prepared for it.
 
-        If cancelled, it ends only once `statuses` has the replica, or that will never run.
+        If cancelled, it returns only once `statuses` has the replica, or the replica will never
+        run.
 
         Raises:
-            CannotStart: it is not started; all else stays as it is.
+            CannotStart: the replica was not started, and nothing else changed.
         """
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:
         """Give the replicas of jobs their tasks. Called in each step with all of them."""
 
     def outcomes(self) -> list[TaskOutcome]:
-        """Return how the tasks have ended that were last handed to their lanes."""
+        """Return the outcomes of the tasks that were last handed to their lanes."""
 
     def left_files(self) -> list[LeftFiles]:
-        """Return what there is to say of the files that tasks have left."""
+        """Return the reports on the files that tasks have left."""
 
     async def stop(self, fence: int) -> None:
         """Ask a replica to stop; it is done when its state is `ended`."""
@@ -113,23 +117,23 @@ class Driver(Protocol):
         """Drop an ended replica."""
 
     async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:
-        """Return the part of a replica's output that is asked for, and its data.
+        """Return the requested part of a replica's output, and its data.
 
         `options` are further arguments of `GuardClient.logs`.
         """
 
     async def stop_all(self) -> None:
-        """Stop every replica, and wait for their ends. What can't be ended keeps its status."""
+        """Stop every replica, and wait for them. One that can't be stopped keeps its status."""
 
     async def wait_until_stored(self) -> None:
         """Wait until the servers have the checkpoints and outputs of the tasks that have ended."""
 
     async def close(self) -> None:
-        """Let go of the replicas without ending them."""
+        """Detach from the replicas without stopping them."""
 
 
 def no_logs(asked: LogsAsked, why: str) -> LogsAnswer:
-    """Return the answer to a request for output that is not there."""
+    """Return the response to a request for output that does not exist."""
     return {
         "id": asked["id"],
         "fence": asked["fence"],

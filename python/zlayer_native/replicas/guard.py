@@ -23,7 +23,7 @@ from zlayer_native.system.time_limits import time_limit
 VERSION = 1
 #: Version of the specification from which a guard has `hold`, `exec` and `attach`.
 STREAMS_FROM = 3
-#: Seconds in which the guard has to answer a request. It waits for no replica to do so.
+#: Timeout of a request in seconds. The guard never waits for a replica before it responds.
 ANSWER_SECS = 30.0
 _SOCKET = "guard.sock"
 #: The longest path that a socket's address holds, in bytes.
@@ -39,7 +39,10 @@ class GuardRefused(ZLayerError):
 
 
 class GuardGone(ZLayerError):
-    """The connection to the guard ended. Connect again: its state is told anew."""
+    """The connection to the guard ended.
+
+    After reconnecting, the guard sends its full state again.
+    """
 
 
 class GuardSilent(ZLayerError):
@@ -67,9 +70,9 @@ class LogChunk:
 
     fence: int
     next: int
-    #: Bytes that were rotated away between the asked cursor and the first record.
+    #: Bytes that were rotated away between the requested cursor and the first record.
     skipped: int
-    #: Nothing will follow.
+    #: The log is complete; no more records will follow.
     ended: bool
     records: tuple[LogRecord, ...]
     #: The search for a task's records has paused at `next`, before the end of the log.
@@ -77,18 +80,18 @@ class LogChunk:
 
 
 class GuardClient:
-    """One connection to a guard. Requests may be under way at the same time."""
+    """One connection to a guard. Several requests may be in flight at once."""
 
     def __init__(self, stream: SocketStream) -> None:
         self._stream = stream
         self._ids = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[tuple[Any, bytes]]] = {}
-        #: Changed replicas by name, None for a forgotten one: of each the latest state alone.
+        #: The latest state of each changed replica by name; None for one that was forgotten.
         self._changed: dict[str, dict[str, Any] | None] = {}
         self._woken = asyncio.Event()
         self._gone = False
         self._receiver = spawn(self._receive(), "zlayer-guard-client")
-        #: What the guard said of itself.
+        #: The guard's response to `hello`.
         self.hello: dict[str, Any] = {}
 
     @classmethod
@@ -96,8 +99,8 @@ class GuardClient:
         """Connect to the guard that listens in a folder.
 
         Raises:
-            OSError: none does.
-            GuardRefused: it speaks another version.
+            OSError: no guard is listening.
+            GuardRefused: the guard uses another protocol version.
         """
         with socket_path(folder) as path:
             _, stream = await asyncio.get_running_loop().create_unix_connection(SocketStream, path)
@@ -114,7 +117,7 @@ class GuardClient:
         """Connect to the guard of a folder; start one if none listens.
 
         Raises:
-            ZLayerError: it could not start, or speaks another version.
+            ZLayerError: the guard could not start, or uses another protocol version.
         """
         with contextlib.suppress(FileNotFoundError, ConnectionRefusedError):
             return await cls.connect(folder)
@@ -132,7 +135,7 @@ class GuardClient:
         return self.hello.get("until_released_ms")
 
     async def start(self, spec: Mapping[str, Any]) -> dict[str, Any]:
-        """Start a replica and return its state; the same again changes nothing."""
+        """Start a replica and return its state. Repeating the request changes nothing."""
         return self._object(await self._ask("start", spec=dict(spec)))
 
     async def stop(
@@ -151,7 +154,7 @@ class GuardClient:
         await self._ask("forget", replica=replica, fence=fence)
 
     async def release(self, replica: str, fence: int) -> None:
-        """Delete the log of an ended replica, unless that has set a time to keep it."""
+        """Delete the log of an ended replica, unless it has a retention time."""
         if self.until_released_ms is not None:
             await self._ask("release", replica=replica, fence=fence)
 
@@ -169,7 +172,7 @@ class GuardClient:
         return answer
 
     async def renew_lease(self, until_boot_ms: int) -> int:
-        """Tell the guard up to when the worker holds its lease; return what it goes by."""
+        """Tell the guard when the worker's lease ends; return the deadline that it will use."""
         answer: int = await self._ask("lease", until_boot_ms=until_boot_ms)
         return answer
 
@@ -178,7 +181,7 @@ class GuardClient:
         await self._ask("address", ip=address)
 
     async def upgrade(self, program: Path) -> None:
-        """Let the guard go on as another program. Replicas and this connection stay."""
+        """Make the guard re-exec as another program. Replicas and this connection survive."""
         await self._ask("upgrade", path=str(program))
         await self._greet()
 
@@ -200,7 +203,7 @@ class GuardClient:
     ) -> LogChunk:
         """Return a part of a log; wait for it up to `wait_ms` if there is none yet.
 
-        With `hold`, tasks that wait for a reader learn that it has all before `cursor`.
+        With `hold`, tasks that wait for a reader learn that it has read everything before `cursor`.
         """
         head, data = await self._request(
             "logs",
@@ -225,7 +228,7 @@ class GuardClient:
         Raises:
             GuardGone: the connection ended.
         """
-        with contextlib.suppress(GuardSilent):  # The states follow when it goes on.
+        with contextlib.suppress(GuardSilent):  # The states arrive once the guard responds again.
             await self._ask("watch")
         while True:
             while self._changed:
@@ -237,7 +240,7 @@ class GuardClient:
             await self._woken.wait()
 
     async def close(self) -> None:
-        """End the connection. The guard and its replicas go on."""
+        """Close the connection. The guard and its replicas keep running."""
         self._receiver.cancel()
         self._stream.close()
         with contextlib.suppress(asyncio.CancelledError):
@@ -300,7 +303,7 @@ class GuardClient:
 
 
 def _records(head: Mapping[str, Any], data: bytes) -> Iterator[LogRecord]:
-    """Yield the records of an answer, task by task."""
+    """Yield the records of a response, task by task."""
     places = head["records"]
     if "tasks" not in head:
         yield from _joined(places, data)
@@ -318,7 +321,7 @@ def _joined(
 ) -> Iterator[LogRecord]:
     """Yield the records of one task; neighbours with the same time and stream become one.
 
-    A program without a buffer has a record for each line, so nothing here runs once per record.
+    An unbuffered program has a record for each line, so no Python code here runs once per record.
     """
     at = 0
     for (unix_ms, stream), neighbours in itertools.groupby(places, itemgetter(0, 1)):
@@ -344,7 +347,7 @@ def socket_path(folder: Path) -> Iterator[str]:
 
 
 async def end_guard(folder: Path, *, timeout_ms: int | None = None) -> None:
-    """End the guard that listens in a folder, if one does, once it has stopped its replicas."""
+    """Shut down the guard in a folder, if any, and wait until it has stopped its replicas."""
     with contextlib.suppress(FileNotFoundError, ConnectionRefusedError, GuardGone):
         guard = await GuardClient.connect(folder)
         try:

@@ -1,4 +1,4 @@
-"""What the worker reports of the guard itself: that it does not answer, or that it has died."""
+"""The worker's reports on the guard itself: that it does not respond, or that it has died."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import GuardDeath, NodeReport, Plan
 
-#: Seconds between two probes, and for the answer to each.
+#: Seconds between probes, and the timeout of each.
 _PROBE_SECS = 5.0
-#: Probes in a row without an answer that make a guard silent. A pause of this process costs one.
+#: Consecutive missed probes after which a guard is silent. A pause of this process costs one.
 _MISSES_MAX = 3
-#: Seconds for which reports repeat a death. Chosen: it outlasts most outages of the servers.
+#: Seconds for which reports repeat a death, to outlast most outages of the servers.
 _DEATH_SECS = 3600.0
 
 _log = get_logger(__name__)
@@ -35,7 +35,8 @@ class GuardHealth:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        #: How often replicas have vanished without an end: with a guard, or after outliving one.
+        #: How often replicas vanished without a recorded end: with their guard, or after outliving
+        #: it.
         self.losses = 0
         self._misses = 0
         self._death: GuardDeath | None = None
@@ -63,13 +64,13 @@ class GuardHealth:
         self._died_at = time.monotonic()
 
     def _save(self) -> None:
-        with contextlib.suppress(OSError):  # Then only this process knows.
+        with contextlib.suppress(OSError):  # On failure, the counts are only kept in memory.
             new = self._file.with_suffix(".new")
             new.write_text(json.dumps([*self._earlier_starts.items()]))
             new.replace(self._file)
 
     def add_to(self, report: NodeReport, plan: Plan) -> None:
-        """Complete the report on a plan."""
+        """Add the guard's health and earlier restarts to the report on a plan."""
         if self._misses >= _MISSES_MAX:
             report["guard_silent"] = True
         if self._death and time.monotonic() - self._died_at < _DEATH_SECS:
@@ -104,7 +105,7 @@ class GuardHealth:
             async with time_limit(_PROBE_SECS):
                 guard = await GuardClient.connect(self._folder)
         except (FileNotFoundError, ConnectionRefusedError, GuardRefused):
-            return False  # There is no guard, or that was its answer.
+            return False  # There is no guard, or it responded with a refusal.
         except TimeoutError:
             return True
         except (ZLayerError, OSError):

@@ -1,4 +1,4 @@
-"""Finds the guard's program, and starts a guard where none listens."""
+"""Finds the guard's executable, and starts a guard if none is listening."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from zlayer_native.system.processes import own_package, soft_limits
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit
 
-#: Names another program, for packagers that keep programs elsewhere. Replicas find their guard's
-#: own name in ZLAYER_GUARD.
+#: Overrides the guard's path, for packagers that install programs elsewhere. It differs from
+#: ZLAYER_GUARD, in which replicas find their guard's name.
 VARIABLE = "ZLAYER_GUARD_PROGRAM"
-#: Seconds until a new guard has to listen. It first ends what an earlier one has left.
+#: Seconds for a new guard to start listening. It first stops what an earlier guard left behind.
 _START_SECS = 120
 
 
@@ -37,7 +37,7 @@ def find_guard() -> Path:
 
 
 def is_run_by(pid: int, program: Path) -> bool:
-    """Whether a process runs this very file, and not one that it has replaced."""
+    """Whether a process runs this exact file, and not an older one at the same path."""
     try:
         return program.samefile(f"/proc/{pid}/exe")
     except OSError:
@@ -48,7 +48,7 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
     """Start a guard in the background; it outlives this process. Returns when it listens.
 
     Raises:
-        ZLayerError: it could not start; the text is its own.
+        ZLayerError: the guard could not start; the message is the guard's.
     """
     limits = ",".join(f"{name}={soft}" for name, soft in soft_limits.at_start().items())
     try:

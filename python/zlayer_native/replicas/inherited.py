@@ -11,9 +11,9 @@ from zlayer_native.replicas.isolation.faults import printable
 from zlayer_native.system.processes import utf8_mode
 from zlayer_native.system.processes.interpreter import find_interpreter
 
-#: Variables of the worker that every replica gets, beside those of the locale (`LC_…`).
+#: Variables of the worker that every replica gets, besides those of the locale (`LC_…`).
 _NAMES = ("CUDA_DEVICE_ORDER", "CUDA_VISIBLE_DEVICES", "LANG", "LANGUAGE", "PATH", "TZ")
-#: Variables that an interpreter's environment depends on, beside its own (`PYTHON…`).
+#: Variables that an interpreter's environment depends on, besides its own (`PYTHON…`).
 _OF_INTERPRETER = ("CONDA_PREFIX", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
 
 
@@ -24,7 +24,7 @@ def worker_variables() -> dict[str, str]:
         for name, value in os.environ.items()
         if name in _NAMES or name.startswith("LC_")
     }
-    # Output goes to a pipe, where Python would hold it back, and lose it at a stop.
+    # Output goes to a pipe, where Python would buffer it, and lose it at a stop.
     return {**found, "PYTHONUNBUFFERED": "1"}
 
 
@@ -33,7 +33,7 @@ def interpreter_variables() -> dict[str, str]:
     found = {name: os.environ[name] for name in _OF_INTERPRETER if name in os.environ}
     if not sys.flags.ignore_environment:
         found |= {name: value for name, value in os.environ.items() if name.startswith("PYTHON")}
-    if utf8_mode.was_entered():  # A replica goes by its locale.
+    if utf8_mode.was_entered():  # A replica follows its own locale.
         found.pop(utf8_mode.VARIABLE, None)
     if paths := found.get("PYTHONPATH"):  # The replica has another working directory.
         absolute = (str(Path(path).absolute()) for path in paths.split(os.pathsep))
@@ -44,7 +44,7 @@ def interpreter_variables() -> dict[str, str]:
 
 
 def only_utf8(variables: dict[str, str]) -> dict[str, str]:
-    """Leave out what is not UTF-8, which crun can't be given; of a list, only that entry."""
+    """Drop values that are not UTF-8, which crun rejects; in a path list, only that entry."""
     return {
         name: os.pathsep.join(entries)
         for name, value in variables.items()

@@ -1,4 +1,4 @@
-"""Whether the kernel has what the guard of replicas needs."""
+"""Checks whether the kernel supports what the guard needs."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ import os
 
 from zlayer_native._bridge import syscalls
 
-#: What an old kernel answers, and what seccomp profiles answer for a call that they don't know.
+#: The errors from an old kernel, and from seccomp profiles that don't know a system call.
 _REFUSALS = frozenset({errno.ENOSYS, errno.EPERM, errno.EACCES})
 
 
 def why_no_pidfd() -> str:
-    """Return why this process can't call `pidfd_open`, and the way out; empty if it can."""
+    """Return why this process can't call `pidfd_open`, with a remedy; empty if it can."""
     try:
         os.close(syscalls.pidfd_open(os.getpid()))
     except OSError as error:

@@ -18,13 +18,14 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.session import AssignedLane, NewReplica, TaskOutcome
     from zlayer_native.replicas.guard import GuardClient
 
-#: What the guard replaces for each task. Users' texts have no NUL byte, so they can't clash.
+#: Placeholders that the guard fills in for each task. They can't clash with users' text, which
+#: never contains NUL.
 _INDEX_MARK, _ATTEMPT_MARK = "\0index\0", "\0attempt\0"
 _INPUT_MARK = "\0input\0"
 _RESTARTS_MARK = "\0restarts\0"
-#: Version of the guard's specification that brought the count of restarts.
+#: The version of the guard's specification that added the restart count.
 _RESTARTS_FROM = 5
-#: Among the variables of providers, the guard's file of inputs. Tasks don't get it.
+#: The provider variable that carries the guard's file of inputs. Tasks don't see it.
 INPUTS_FILE = "ZLAYER_INPUTS_FILE"
 
 
@@ -63,17 +64,17 @@ def restart_variables(replica: NewReplica, version: int) -> dict[str, str]:
 
 
 def keeps_changes(replica: NewReplica) -> bool:
-    """Return whether what a task changes in its image outlives its container.
+    """Return whether a task's changes to its image outlive its container.
 
-    That takes a new folder and a round trip for each task, so an array does without it unless
-    its files are stored.
+    That costs a new folder and a round trip per task, so an array only does it if its files are
+    stored.
     """
     job = replica["spec"].get("job") or {}
     return any(map(job.get, ("outputs", "checkpoint", "gang"))) or job.get("count") == 1
 
 
 def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:
-    """Put variables into a command. A script reads an input itself, or that would become code."""
+    """Substitute variables in a command, except inputs in scripts, where they'd become code."""
     safe = {name: value for name, value in env.items() if _INPUT_MARK not in value}
     scripts = script_positions(words)
     return [fill(word, safe if at in scripts else env) for at, word in enumerate(words)]
@@ -98,7 +99,7 @@ class Lanes:
     ) -> None:
         self._faults = faults or Faults()
         self._operations = Operations(self._faults, wake)
-        #: What the present guard was handed last, by fence.
+        #: What the current guard was last handed, by fence.
         self._handed: dict[int, AssignedLane] = {}
         #: The last outcomes of lanes whose guard has ended, by fence.
         self._left: dict[int, list[Any]] = {}
@@ -109,7 +110,7 @@ class Lanes:
         states: Mapping[int, Mapping[str, Any]],
         assigned: Sequence[AssignedLane],
     ) -> None:
-        """Tell the guard of each lane whose tasks have changed. That acknowledges outcomes too."""
+        """Send the guard each lane whose tasks have changed. This also acknowledges outcomes."""
         wanted = {one["fence"]: one for one in assigned}
         self._left = {fence: left for fence, left in self._left.items() if fence in wanted}
         self._handed = {fence: one for fence, one in self._handed.items() if fence in wanted}
@@ -160,7 +161,10 @@ class Lanes:
 
 
 def _corrected(state: Mapping[str, Any]) -> list[Any]:
-    """Return a lane's outcomes. An earlier guard counts a stopped task's exit code 0 as success."""
+    """Return a lane's outcomes, corrected for older guards.
+
+    Those count a stopped task that exits with code 0 as a success.
+    """
     outcomes: list[Any] = state["outcomes"]
     end = state["exit"] or {}
     if end.get("reason") not in ("stopped", "fence") or end.get("exit_code") != 0:

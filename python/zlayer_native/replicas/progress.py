@@ -1,4 +1,4 @@
-"""How a preparation tells where it is: by the replica's state, and in its log."""
+"""Reports the progress of a preparation, in the replica's state and in its log."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ _REMEMBERED_MAX = 2000
 
 
 class Progress:
-    """Where one preparation is.
+    """The progress of one preparation.
 
     Args:
         changed: wakes the runner.
         write: appends to a stream of the replica's log; never fails.
-        prefix: begins each note.
+        prefix: put before each note.
 
     Attributes:
         state: as `service ps` shows it.
@@ -40,7 +40,7 @@ class Progress:
         self._repeated: frozenset[int] = frozenset()
 
     def begin_again(self) -> None:
-        """Leave the lines that a failed attempt has written out of the next one's output."""
+        """Start a new attempt, whose output omits the lines that earlier attempts wrote."""
         self._repeated = frozenset(self._written)
 
     def enter(self, state: State, detail: Callable[[], str] = str) -> None:
@@ -49,12 +49,12 @@ class Progress:
         self.changed.set()
 
     async def note(self, line: str) -> None:
-        """Write a line of the worker's own into the log."""
+        """Write a line from the worker itself to the log."""
         await self._write("guard", f"{self._prefix}{line}\n")
 
     async def output(self, text: str) -> None:
         """Write the output of a tool into the log."""
-        # Times and the names of temporary folders differ each time.
+        # Ignore durations and temporary folder names, which differ on each attempt.
         line = hash(re.sub(r"[\d.]+m?s\b|[0-9a-f]{16}|\.tmp\w+", "", text))
         if len(self._written) < _REMEMBERED_MAX:
             self._written.add(line)

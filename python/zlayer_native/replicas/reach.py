@@ -1,7 +1,7 @@
-"""Tells the links of an administrator from those that a replica could have made.
+"""Distinguishes an administrator's symlinks from those that a replica could have created.
 
-A link of root is not safe as such: replicas may run as root, and can move the links of others. What
-counts is whether replicas can write in the folder that holds it, or in one above that.
+A link isn't safe just because root owns it: replicas may run as root, and can move other users'
+links. What matters is whether replicas can write to the folder that contains it, or to an ancestor.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ class Reach:
     """The folders in which replicas can write. Its methods block.
 
     Args:
-        folders: that replicas are given, each with whether those have the worker's own rights
-            there. Others can write only where the permissions let them.
-        ids: of the replica that is about to start; None for the worker's own.
-        is_complete: whether `folders` has those of all projects. If not, a link is refused if it
-            belongs to the replica's account, even where that is the worker's.
-        has_hanging: whether one of `folders` does not answer. Then a link is not compared with
-            those on other remote file systems, which can't contain it.
+        folders: the folders given to replicas, each with whether those replicas have the worker's
+            own rights there. Other replicas can write only where the permissions allow.
+        ids: the account of the replica that is about to start; None for the worker's own.
+        is_complete: whether `folders` covers all projects. If not, a link is refused if it belongs
+            to the replica's account, even if that is also the worker's.
+        has_hanging: whether one of `folders` is unresponsive. If so, folders on other remote file
+            systems are skipped, since they can't contain the link.
     """
 
     def __init__(
@@ -48,13 +48,14 @@ class Reach:
         self._folders = functools.cache(self._identify)
 
     def _identify(self, around_link: Path) -> dict[tuple[int, int], bool]:
-        """By device and inode, since a folder may have several paths. Any of them may hang."""
+        """Key the folders by device and inode, since one may have several paths. May hang."""
         folders: dict[tuple[int, int], bool] = {}
         for folder, has_all_rights in self._given:
             if self._remote and self._remote.is_apart(folder, around_link):
                 continue
             with contextlib.suppress(OSError):
-                # Who has all of the machine needs no link. Counting that would refuse every link.
+                # Skip `/`: a replica with access to it needs no link, and it would make us refuse
+                # every link.
                 if not os.path.samestat(found := Path(folder).stat(), Path("/").stat()):
                     key = found.st_dev, found.st_ino
                     is_open = has_all_rights or os.geteuid() != 0
@@ -68,7 +69,7 @@ class Reach:
 
         Raises:
             LinkRefused: a replica could have made one of the links.
-            OSError: the links lead in a circle, or a folder has gone meanwhile.
+            OSError: the links form a loop, or a folder has disappeared meanwhile.
         """
         here, left, links = Path("/"), [*reversed(Path(path).parts)], 0
         while left:
@@ -89,7 +90,7 @@ class Reach:
         return str(here)
 
     def _writable_around(self, folder: Path) -> Path | None:
-        """Return the outermost folder through which a replica can change what is in this one."""
+        """Return the outermost folder through which a replica could modify `folder`, if any."""
         is_given = False
         for one in (*reversed(folder.parents), folder):
             found = one.lstat()

@@ -1,4 +1,4 @@
-"""Tells which paths lead onto a file system that may hang, without touching that one."""
+"""Detects paths on a file system that may hang, without accessing that file system."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from pathlib import Path
 from zlayer_native.system.files.folders import LINKS_MAX
 from zlayer_native.system.machine.mounts import Mount, read_mounts
 
-#: Types of file systems that depend on no other machine and on no process.
+#: File system types that don't depend on another machine or on a process.
 _LOCAL = {"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "rootfs", "tmpfs", "xfs", "zfs"}
 
 
 class RemoteMounts:
-    """The mounts of this machine, as they are now."""
+    """A snapshot of this machine's mounts."""
 
     def __init__(self) -> None:
         self._mounts = {mount.point: mount for mount in read_mounts(Path("/proc/self/mountinfo"))}
 
     def is_apart(self, path: str, folder: Path) -> bool:
-        """Whether a path leads onto a remote file system that has no part of `folder`'s path."""
+        """Whether `path` leads to a remote file system that no part of `folder`'s path is on."""
         shared = {mount.device for mount in self._around(folder)}
         here = Path(path)
         for _ in range(LINKS_MAX):

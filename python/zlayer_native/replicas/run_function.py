@@ -1,4 +1,4 @@
-"""Program of a replica that is declared as `python: module:function`."""
+"""The main program of a replica that is declared as `python: module:function`."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import sys
 
 
 def main(name: str) -> object:
-    """Call a function of a module; a coroutine function is run to its end."""
+    """Call `module:function`. A coroutine function is run to completion."""
     module, _, path = name.partition(":")
-    sys.path.insert(0, os.getcwd())  # noqa: PTH109 - as `python -m` has it
+    sys.path.insert(0, os.getcwd())  # noqa: PTH109 - like `python -m`
     found = importlib.import_module(module)
     for part in path.split("."):
         found = getattr(found, part)
@@ -28,6 +28,7 @@ async def _awaited(result: object) -> object:
 
 
 if __name__ == "__main__":
-    del sys.argv[0]  # The function may parse arguments, and its own name is not one.
+    # The function may parse `sys.argv`, and must not see its own name as an argument.
+    del sys.argv[0]
     code = main(sys.argv[0])
     sys.exit(code if isinstance(code, int) else 0)

@@ -23,11 +23,11 @@ class CacheSettings:
     """Limits of the artifacts and environments on this node.
 
     Attributes:
-        unpacked_bytes: most bytes that an artifact may unpack to.
-        unpacked_files: most files and folders that it may have.
-        size_bytes: size of the cache.
-        images_bytes: size of the container images.
-        kept_bytes: size of the files that ended tasks have left.
+        unpacked_bytes: maximum unpacked size of an artifact.
+        unpacked_files: maximum number of files and folders in an artifact.
+        size_bytes: maximum size of the cache.
+        images_bytes: maximum size of the container images.
+        kept_bytes: maximum size of the files that ended tasks have left.
     """
 
     unpacked_bytes: int = 2 << 30
@@ -42,9 +42,9 @@ class NetworkSettings:
     """The private networks on this node.
 
     Attributes:
-        range: the /16 of their addresses, which is the same on all nodes.
+        range: the /16 that their addresses come from, which is the same on all nodes.
         port: UDP port of the tunnel.
-        mtu: largest packet in them, in bytes.
+        mtu: maximum packet size, in bytes.
     """
 
     range: str = "10.199.0.0/16"
@@ -62,11 +62,11 @@ class ServiceSettings:
         user: account of the replicas whose service names none; None for this process's own.
         cache: limits of artifacts and environments.
         network: settings of private networks.
-        advertise: IP address of the replicas; None for the one that the servers choose.
+        advertise: IP address of the replicas; None to let the servers choose.
         refuse: the kinds of stream that this node does not serve.
         private: the daemon's files and folders, which containers must not see.
-        handlers: run the replicas of attached services, by their names, in this process. Without
-            any the node starts processes, and runs all other services.
+        handlers: by service name, the functions that run attached services in this process. If
+            empty, the node starts processes and runs all other services.
     """
 
     ports: tuple[int, int]
@@ -81,7 +81,7 @@ class ServiceSettings:
 
 
 def runnable(services: ServiceSettings | None) -> ServiceSettings | None:
-    """Return `services`; None, with a warning, if they need a guard and this system can't run one.
+    """Return `services`, or warn and return None if this system can't run the guard they need.
 
     The node is then a member like any other, but gets no replicas.
     """
@@ -94,7 +94,7 @@ def runnable(services: ServiceSettings | None) -> ServiceSettings | None:
 
 
 def _check_user(name: str) -> None:
-    """Warn only: a directory service may know the account later."""
+    """Warn if an account is unknown. Not an error: a directory service may provide it later."""
     try:
         account_of(name)
     except ZLayerError as error:

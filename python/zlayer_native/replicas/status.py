@@ -1,4 +1,4 @@
-"""From the guard's state of a replica to what the cluster is told."""
+"""Converts the guard's state of a replica into the status reported to the cluster."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from zlayer_native.replicas.cause import cause_of
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import ReplicaStatus
 
-#: Begins the detail of a replica that does not run because of its machine; only people read it.
+#: Prefix of the detail when a replica is down because of its machine. For people; never parsed.
 NODE_FAULT = "node fault: "
 
-#: The guard's names of limits, as the service file has them.
+#: Maps the guard's names of limits to those in the service file.
 _LIMITS = {"memory_bytes": "memory", "cpu_millis": "cpu"}
-#: Milliseconds after a kill from which on a task that the kernel holds is a fault of the node.
+#: Milliseconds after a kill at which a task that is stuck in the kernel counts as a node fault.
 _HELD_MS = 5000
-#: What a probe finds until a program has opened its port.
+#: A probe's error before the program has opened its port.
 _REFUSED = re.compile(r"(\S+): .*Connection refused")
 
 
 def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
-    """Return what the cluster is told of a replica while it wants it, from the guard's state."""
+    """Return the status to report for a replica that is still assigned, from the guard's state."""
     if fault := state.get("start_fault") or _survivors(state):
-        # To the cluster, it is like the pause after a start that the machine has failed.
+        # Report it like the backoff after a start that failed because of the machine.
         failure = {"reason": "machine", "detail": fault}
         state = {**state, "phase": "backoff", "cause": None, "exit": failure}
     held = detail_of(state) if "outcomes" in state and _is_held(state) else ""
@@ -59,7 +59,7 @@ def _survivors(state: Mapping[str, Any]) -> str:
 
 
 def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the state of a lane without what its tasks do: their outcomes say that."""
+    """Return a lane's state without its tasks' activity, which their outcomes report."""
     if lane["phase"] == "backoff":
         return lane
     if lane["phase"] != "ended":
@@ -70,7 +70,7 @@ def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _end_that_counts(state: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Return the end of a run that `detail_of` describes, if it describes one."""
+    """Return the exit that `detail_of` describes, if it describes one."""
     phase = state["phase"]
     if phase == "running" or (phase in ("killing", "finishing") and state["left"]):
         return None
@@ -83,14 +83,14 @@ def _state(state: Mapping[str, Any]) -> Any:
     if phase == "ended":
         return "ended"
     if phase == "running":
-        # Without a probe the guard has no verdict: what runs is healthy.
+        # Without a probe the guard reports no health, and a running replica counts as healthy.
         return state["health"] or "healthy"
     has_not_run = phase == "backoff" and state["exit"]["reason"] == "machine"
     return "starting" if phase == "starting" or has_not_run else "unhealthy"
 
 
 def detail_of(state: Mapping[str, Any]) -> str:
-    """Say why a replica does not run, is not healthy, or is not as declared; else nothing."""
+    """Explain why a replica isn't running, isn't healthy or isn't as declared; else return ""."""
     phase, left = state["phase"], ", ".join(str(pid) for pid, _ in state["left"])
     if phase == "running" and state["health"] in ("healthy", None):
         warnings = (_unenforced(state["limits_missing"]), _on_loopback(state, "warning: "))
@@ -107,7 +107,7 @@ def detail_of(state: Mapping[str, Any]) -> str:
         return f"processes that do not end: {left}"
     if phase == "finishing" and left:
         return f"its main process has ended; waiting for processes {left}"
-    cause = state.get("cause")  # A guard that could not be upgraded does not say.
+    cause = state.get("cause")  # Missing from an older guard that could not be upgraded.
     if cause is not None:
         return "" if cause["reason"] == "stopped" else exit_text(cause)
     if (end := state["exit"]) is None:

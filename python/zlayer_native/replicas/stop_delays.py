@@ -9,7 +9,7 @@ from zlayer_native.model.generated.session import Plan, ReplicaStatus
 
 
 class StopDelays:
-    """The replicas that are to stop, and still serve those who have not heard of it yet.
+    """Delays the stop of replicas, so that they keep serving clients with outdated endpoints.
 
     Args:
         on_due: called when a delay ends.
@@ -28,7 +28,7 @@ class StopDelays:
         self._over &= stops
         for delay in plan.get("stop_delays", ()):
             fence = delay["fence"]
-            # One that is not healthy is not an endpoint.
+            # An unhealthy replica is not an endpoint, so it needs no delay.
             is_healthy = fence in statuses and statuses[fence]["state"] == "healthy"
             if fence in stops and is_healthy and fence not in self._ends:
                 end = self._ends[fence] = loop.time() + delay["delay_ms"] / 1000

@@ -1,4 +1,4 @@
-"""The outputs or the checkpoint of one task, on their way from its folder to the servers."""
+"""Packs and uploads the outputs or the checkpoint of one task from its folder to the servers."""
 
 from __future__ import annotations
 
@@ -22,31 +22,31 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
     from zlayer_native.model.generated.session import TaskOutcome
 
-#: Seconds that packing may take, and all of storing; then the task fails.
+#: Seconds allowed for packing, and for storing as a whole, before the task fails.
 PACK_SECS, STORE_SECS = 3600, 86_400
-#: Seconds that are left for storing once the lane has been stopped.
+#: Seconds allowed for storing once the lane has been stopped.
 STOPPED_SECS = 120
-#: The same for a checkpoint, which may stand for days of work.
+#: The same for a checkpoint, which may represent days of work.
 CHECKPOINT_STOPPED_SECS = 600
 #: The same after `job cancel --now`: enough for a few small files.
 KILLED_SECS = 5
-#: Seconds between two looks at a folder that is being packed after a stop.
+#: Seconds between checks of a folder that is being packed after a stop.
 _LOOK_SECS = 1.0
-#: Seconds between two tries: at first, and at most.
+#: Initial and maximum seconds between attempts.
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
-#: Seconds for which other trouble than a full disk is not reported: it may be an election.
+#: Seconds before a problem other than a full disk is reported: it may just be an election.
 _QUIET_SECS = 15.0
 
 
 class Storing:
-    """Packs and uploads the outputs of a task that has ended, for as long as that may succeed.
+    """Packs and uploads the outputs of an ended task, retrying while success is possible.
 
     Args:
-        outcome: of the task.
-        file: for the archive.
-        stopped: is set once its lane has been stopped, as by a cancellation.
-        killed: is set once that is to happen at once.
-        on_trouble: takes the reason why it does not get on.
+        outcome: the task's outcome.
+        file: where to write the archive.
+        stopped: set once its lane has been stopped, for example by a cancellation.
+        killed: set once the lane must stop immediately.
+        on_trouble: receives the reason why storing makes no progress.
         write_log: appends a line to the log of its lane.
     """
 
@@ -65,11 +65,11 @@ class Storing:
         self._outcome, self._file, self._stopped, self._killed = outcome, file, stopped, killed
         self._on_trouble, self._write_log = on_trouble, write_log
         self._has_succeeded = outcome["end"] == "succeeded"
-        #: Why the last try has failed.
+        #: Why the last attempt failed.
         self._trouble = "it takes too long"
 
     async def run(self, session: Session | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Return what to change in the outcome. `arguments` are those of the step `collect`."""
+        """Return the changes to the outcome. `arguments` are passed to the step `collect`."""
         try:
             async with time_limit(STORE_SECS):
                 return await first_of(self._until_stored(session, arguments), self._after_stop())
@@ -119,7 +119,7 @@ class Storing:
 
     async def _pack(self, arguments: Mapping[str, Any]) -> Any:
         own = {"file": self._file, "fence": self._outcome["fence"]}
-        # It may be a path of the user's. A thread that hangs there costs less than a process.
+        # A user's path may hang. Probe it first: a stuck thread costs less than a stuck process.
         folder = arguments["folder"]
         await Bulkhead("", self._outcome["fence"]).look_up(folder, os.path.exists, folder)
         try:
@@ -131,11 +131,14 @@ class Storing:
             raise Failure(f"packing took more than {PACK_SECS // 60} minutes", "version") from None
 
     async def _watch_after_stop(self, folder: str) -> None:
-        """Raise `Overdue` if the folder hangs. The time after a stop is only for large files."""
+        """Raise `Overdue` if the folder hangs.
+
+        The grace time after a stop is only for large files.
+        """
         await self._stopped.wait()
         while True:
             await asyncio.sleep(_LOOK_SECS)
-            try:  # A network file system answers this from no cache.
+            try:  # A network file system can't answer this from its cache.
                 await Bulkhead("", self._outcome["fence"]).look_up(folder, os.statvfs, folder)
             except OSError as error:
                 if isinstance(error, Overdue):
@@ -158,7 +161,10 @@ class Storing:
         return await self._given_up()
 
     async def _given_up(self) -> dict[str, Any]:
-        """A stopped lane does not keep its place. Without its outputs, a task has not succeeded."""
+        """Give up, since a stopped lane can't wait.
+
+        Without its outputs, a task hasn't succeeded.
+        """
         await self._say(f"not stored, and left on this node: {self._trouble}")
         return {"end": "interrupted"} if self._has_succeeded else {}
 
@@ -172,7 +178,7 @@ class Storing:
 
 
 class StoringCheckpoint(Storing):
-    """The same for its checkpoint. No trouble with that changes how the task has ended."""
+    """Stores a task's checkpoint. A failure to do so never changes how the task has ended."""
 
     _field = _noun = "checkpoint"
 
@@ -203,9 +209,9 @@ async def store_files(
         Path, asyncio.Event, asyncio.Event, Callable[[str], None], Callable[[str], Awaitable[None]]
     ],
 ) -> dict[str, Any]:
-    """Store the outputs and the checkpoint of a task; return what to change in its outcome.
+    """Store the outputs and the checkpoint of a task; return the changes to its outcome.
 
-    `facts` are those of its lane, and `arguments` the further ones of `Storing`.
+    `facts` describes its lane, and `arguments` are the remaining arguments of `Storing`.
     """
     place = {
         "folder": facts["folder"],
@@ -229,7 +235,8 @@ async def store_files(
         artifact = facts["artifact"] if facts["is_own"] else None
         own = {"patterns": facts["outputs"], "artifact": artifact}
         changes |= await Storing(outcome, *arguments).run(session, place | own)
-    if not is_needed and "end" in changes:  # It has failed for lack of its outputs.
+    # The task has failed because its outputs weren't stored.
+    if not is_needed and "end" in changes:
         changes |= await checkpoint()
     return changes
 

@@ -7,7 +7,7 @@ import re
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.system.machine.gpus import Gpus
 
-#: Programs that start ranks, and give those a `LOCAL_RANK` of their own, from 0.
+#: Launchers that start their own ranks and number them with `LOCAL_RANK` from 0.
 _LAUNCHER = re.compile(
     r"(^|[\s/;&|(])(torchrun|torch\.distributed\.(run|launch)|accelerate\s+launch)(\s|$)"
 )
@@ -18,12 +18,12 @@ _WHOLE = 1000
 def visible_gpus(replica: NewReplica, gpus: Gpus) -> list[str]:
     """Return the ids for `CUDA_VISIBLE_DEVICES`. Each is listed once, or CUDA would find none.
 
-    In a gang, the task's first GPU is at position `LOCAL_RANK`, and its others are as early as
-    possible. Where tasks share GPUs there are too few for that, and the position wraps around.
+    In a gang, the task's first GPU is at position `LOCAL_RANK`, and its other GPUs come as early as
+    possible. If tasks share GPUs, the list is too short for that and the position wraps around.
 
     Args:
         replica: the assignment.
-        gpus: all that this worker counts.
+        gpus: all GPUs that this worker offers.
     """
     grants = [one for one in replica["devices"] if one["kind"] == "gpu"]
     own = [one["id"] for one in grants]
@@ -36,7 +36,7 @@ def visible_gpus(replica: NewReplica, gpus: Gpus) -> list[str]:
     visible = [one for one in dict.fromkeys([*own, *others]) if one != own[0]]
     rank = gang["local_rank"]
     if grants[0]["thousandths"] == _WHOLE and len(visible) < rank:
-        # Servers before 0.2.0 take a task's GPUs away when it ends; others fill their positions.
+        # Servers before 0.2.0 drop a task's GPUs when it ends; pad the list with other GPUs.
         visible += [one for one in gpus if one not in (*own, *others)][: rank - len(visible)]
     visible.insert(rank % (len(visible) + 1), own[0])
     return visible

@@ -1,4 +1,4 @@
-"""What the handler of an attached service is given: one replica to run."""
+"""The argument of an attached service's handler: one replica to run."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from zlayer_native.system.time_limits import time_limit
 
 
 class StopRequest:
-    """Tells a handler that its replica is to end. Any thread, any event loop."""
+    """Tells a handler that its replica should stop. Usable from any thread or event loop."""
 
     def __init__(self) -> None:
         self._made = threading.Event()
         self._lock = threading.Lock()
-        #: Wake the coroutines that wait.
+        #: Callbacks that wake the waiting coroutines.
         self._wakers: set[Callable[[], object]] = set()
 
     def is_set(self) -> bool:
-        """Whether the replica is to end."""
+        """Whether the replica should stop."""
         return self._made.is_set()
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait `timeout` seconds at most; return whether the replica is to end. For threads."""
+        """Block for up to `timeout` seconds; return whether the replica should stop."""
         return self._made.wait(timeout)
 
     async def wait_async(self, timeout: float | None = None) -> bool:
-        """Do as `wait`, for coroutines."""
+        """Asynchronous version of `wait`."""
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
 
         def wake() -> None:
@@ -51,7 +51,7 @@ class StopRequest:
         return self.is_set()
 
     def make(self) -> None:
-        """Tell it. For the worker."""
+        """Request the stop. Called by the worker."""
         with self._lock:
             self._made.set()
             wakers = list(self._wakers)

@@ -18,17 +18,17 @@ from zlayer_native.system.machine.gpus import Gpus
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import AssignedLane, LeftFiles, TaskOutcome
 
-#: Seconds beyond the time that a handler has to return, for a coroutine that is cancelled then.
+#: Extra seconds after a handler's stop timeout, for a coroutine that is cancelled then.
 _CANCEL_SECS = 1.0
 
 
 class AttachedDriver:
-    """Runs replicas by the handlers of this program; a `Driver`. They end with the program.
+    """A `Driver` that runs replicas with this program's handlers. They end with the program.
 
     Args:
-        handlers: by the names of their services.
+        handlers: the handlers, by service name.
         node_id: id of this worker.
-        gpus: all that this worker counts.
+        gpus: all GPUs of this worker.
     """
 
     def __init__(
@@ -41,7 +41,7 @@ class AttachedDriver:
         self._address = ""
         self._gpus = gpus or {}
         self._replicas: dict[int, AttachedReplica] = {}
-        #: Time of `boot_ms` up to which the worker holds its lease, or held it.
+        #: The `boot_ms` time at which the worker's lease ends, or ended.
         self._lease_until = 0
 
     def fences(self) -> KeysView[int]:  # noqa: D102 - see Driver
@@ -106,7 +106,7 @@ class AttachedDriver:
         return no_logs(asked, "an attached replica writes where its program does"), b""
 
     async def stop_all(self) -> None:
-        """Ask every handler to return, and wait as long as they may take."""
+        """Ask every handler to return, and wait for up to their stop timeout."""
         replicas = self._replicas.values()
         for replica in replicas:
             replica.stop()

@@ -18,7 +18,7 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Most characters of a status's detail; the cluster keeps 256 bytes.
+#: Maximum characters of a status's detail; the cluster keeps 256 bytes.
 _DETAIL_MAX = 250
 
 _State: TypeAlias = Literal["starting", "healthy", "unhealthy", "stopping", "ended"]
@@ -27,11 +27,11 @@ _log = get_logger("zlayer_native.replicas.attached_replica")
 
 
 class AttachedReplica:
-    """Calls a handler, again after an end as the service's `restart` has it, until it is stopped.
+    """Calls a handler, and restarts it by the service's `restart` policy until it is stopped.
 
     Args:
         replica: the assignment.
-        handler: runs it.
+        handler: the handler that runs the replica.
         env: returns what a process would have in its environment now.
         on_change: called when the status has changed.
     """
@@ -56,15 +56,15 @@ class AttachedReplica:
         self._assignment = self._new_assignment()
         self._stopping = asyncio.Event()
         self._why_stopped = ""
-        #: Seconds that the handler has to return once it was asked to.
+        #: Seconds that the handler has to return after a stop request.
         self.stop_secs: float = spec["update"]["stop_within_ms"] / 1000
-        #: When it is stopped after the end of the worker's lease; None for never.
+        #: When to stop the replica after the worker's lease ends; None for never.
         self.fencing = fencing_of(spec)
-        #: Done when no handler runs and none will.
+        #: Done once the handler has ended and will not be restarted.
         self.task = spawn(self._run(), f"zlayer-{self.name}")
 
     def status(self) -> ReplicaStatus:
-        """Return what the cluster is told of it."""
+        """Return the status to report to the cluster."""
         status: ReplicaStatus = {
             "fence": self._replica["fence"],
             "state": self._state,
@@ -76,17 +76,17 @@ class AttachedReplica:
         return status
 
     def note_lease_lost(self, since_ms: float) -> None:
-        """Stop the handler if it may not outlive the worker's lease for this long."""
+        """Stop the handler if the worker's lease has been lost for longer than it allows."""
         fencing = self.fencing
         if fencing is not None and since_ms > fencing.after_ms:
             self.stop_secs = fencing.grace_ms / 1000
             self.stop("stopped: the worker's lease has ended")
 
     def stop(self, why: str = "") -> None:
-        """Ask the handler to return, and call it no more.
+        """Ask the handler to return, and do not restart it.
 
         Args:
-            why: for people; "" if the cluster wants it.
+            why: the reason for the status; "" if the cluster requested the stop.
         """
         if self._state != "ended" and not self._stopping.is_set():
             self._why_stopped = why
@@ -116,7 +116,7 @@ class AttachedReplica:
             self._note("starting", end)
 
     async def _call(self) -> BaseException | None:
-        """Let the handler run to its end; return its error."""
+        """Run the handler until it ends; return its error, if any."""
         call = HandlerCall(self._handler, self._assignment, self.name)
         stopping = spawn(self._stopping.wait(), "zlayer-stop-request")
         first: set[asyncio.Future[Any]] = {call.ended, stopping}
@@ -153,7 +153,7 @@ class AttachedReplica:
         return assignment
 
     def _note_ready(self, assignment: Assignment) -> None:
-        # A run that has ended says nothing about the next one.
+        # Ignore `ready()` from an earlier run.
         if assignment is self._assignment and self._state == "starting":
             self._note("healthy", "")
 
@@ -163,5 +163,5 @@ class AttachedReplica:
 
 
 def _text_of(error: BaseException) -> str:
-    """Return an error as the last line of its traceback has it."""
+    """Format an error like the last line of its traceback."""
     return f"{type(error).__name__}: {error}".removesuffix(": ")

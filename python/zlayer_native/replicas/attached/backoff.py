@@ -1,4 +1,4 @@
-"""When an attached replica is run again: the rules of `rust/zlayer-guard/src/policy/backoff.rs`."""
+"""Restart delays of an attached replica; mirrors `rust/zlayer-guard/src/policy/backoff.rs`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class Backoff:
 
     Args:
         policy: the block `restart` of the spec.
-        draw: a random number in 0..1.
+        draw: returns a random number in 0..1.
     """
 
     def __init__(
@@ -23,7 +23,7 @@ class Backoff:
     ) -> None:
         self._policy = policy
         self._draw = draw
-        #: Runs in a row that were not long enough to start over.
+        #: Consecutive short runs; a long one resets the backoff.
         self._streak = 0
 
     def next_secs(self, ran_secs: float, *, has_failed: bool) -> float | None:
@@ -31,7 +31,7 @@ class Backoff:
 
         Args:
             ran_secs: length of the run that has ended.
-            has_failed: it ended by an error.
+            has_failed: whether the run ended with an error.
         """
         policy = self._policy
         if policy["on"] == "never" or (policy["on"] == "failure" and not has_failed):

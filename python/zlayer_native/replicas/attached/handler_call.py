@@ -12,12 +12,12 @@ from zlayer_native.system.supervision import start
 
 
 class HandlerCall:
-    """Calls a handler, from the construction on.
+    """A running call of a handler. It starts on construction.
 
     Args:
         handler: the handler.
-        assignment: what it is called with.
-        name: name of the thread, for people.
+        assignment: the handler's argument.
+        name: name of the thread or task.
     """
 
     def __init__(self, handler: Handler, assignment: Assignment, name: str) -> None:
@@ -29,27 +29,27 @@ class HandlerCall:
             self._task = start(handler(assignment), name)
             self._task.add_done_callback(self._note_task)
         else:
-            # It does not keep a program alive that wants to end.
+            # A daemon thread does not prevent the program from exiting.
             thread = threading.Thread(
                 target=self._work, args=(handler, assignment), name=name, daemon=True
             )
             thread.start()
 
     def cancel(self) -> bool:
-        """End the call by force; return whether that can be done. A thread can't be ended."""
+        """Cancel the call; return whether that is possible. A thread can't be cancelled."""
         return self._task is not None and self._task.cancel()
 
     def _note_task(self, task: asyncio.Task[None]) -> None:
-        # One that was cancelled has done as it was told.
+        # Cancellation is not an error.
         self._note(None if task.cancelled() else task.exception())
 
     def _work(self, handler: Handler, assignment: Assignment) -> None:
         error: BaseException | None = None
         try:
             handler(assignment)
-        except BaseException as raised:  # `sys.exit` ends the thread alone, too.
+        except BaseException as raised:  # Includes `sys.exit`, which only ends this thread.
             error = raised
-        with contextlib.suppress(RuntimeError):  # The loop has ended before.
+        with contextlib.suppress(RuntimeError):  # The loop is already closed.
             self.ended.get_loop().call_soon_threadsafe(self._note, error)
 
     def _note(self, error: BaseException | None) -> None:

@@ -1,1 +1,1 @@
-"""What a machine can run and what it lacks, for `zlayerd doctor` and for `node inspect`."""
+"""Checks of what a machine can run, for `zlayerd doctor` and `node inspect`."""

@@ -18,7 +18,8 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds for a call. Its own steps have limits; this one allows for a machine that barely runs.
+#: Timeout of a call in seconds. Its steps have their own limits; this one allows for a barely
+#: running machine.
 _CALL_SECS = 1200
 
 

@@ -1,4 +1,4 @@
-"""Whether an account can run this installation, and whether a daemon still runs the present one."""
+"""Checks that an account can run this installation, and that a daemon runs the current one."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from zlayer_native.replicas.checks.subject import Check, Subject, command, faile
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 _PACKAGE = Path(__file__).parents[2]
-#: Stands for an account that does not exist yet.
+#: The uid to use for an account that does not exist yet.
 _NOBODY = 65534
 _IMPORT_SECS = 600
-#: Seconds by which the start of a process may be known too early: the kernel counts hundredths.
+#: Tolerance for a process's start time, which the kernel rounds down to hundredths of a second.
 _SLACK_SECS = 0.02
-#: Place of the start time in /proc/PID/stat, after the name.
+#: Index of the start time in /proc/PID/stat, counted after the name.
 _STARTED = 19
 
 
@@ -55,13 +55,13 @@ def check_installation(user: str) -> Check:
             f"{detail}, because it can't enter {closed}: install zlayer-native and its Python where"
             " every account can read them, such as in /opt/zlayer",
         )
-    # Never all of /usr.
+    # Never suggest a `chmod` of all of /usr.
     own = sys.prefix if sys.prefix != sys.base_prefix else _PACKAGE.parent
     return failed("installation", detail, command("chmod", "-R", "a+rX", own))
 
 
 def check_restart(subject: Subject) -> Check:
-    """Compare the start of a running daemon with the files that it has read then."""
+    """Check whether a daemon's files have changed since it started."""
     newer = dict(_newer_files(subject))
     if not newer:
         return passed("restart", "the daemon runs the installed package and configuration")
@@ -84,12 +84,12 @@ def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
             return bool(now - age + _SLACK_SECS < getattr(Path(path).stat(), kind) <= now)
         return False
 
-    # Installers write their record anew, also where they link the other files from a cache.
+    # Installers always rewrite RECORD, even if they link the other files from a cache.
     records = (one for at in sys.path for one in Path(at).glob("zlayer_native-*.dist-info/RECORD"))
     if any(map(is_newer, (_PACKAGE / "__init__.py", *records))):
         yield "the package zlayer-native", True
     yield from ((file, False) for file in subject.files if is_newer(file))
     for program in ("crun", "podman", "nft", "wg") if subject.runs_replicas else ():
-        # A system package keeps the times of its build.
+        # Use the ctime: files of a system package keep the mtime of their build.
         if (path := shutil.which(program)) and is_newer(path, "st_ctime"):
             yield program, False

@@ -16,7 +16,7 @@ _PACKAGES = {"ip": "iproute2", "nft": "nftables"}
 _MODULE = Path("/sys/module/wireguard")
 _TUN = Path("/dev/net/tun")
 _FIREWALLD = "firewall-cmd --permanent {} && firewall-cmd --reload"
-#: A line of `ufw status` that admits UDP, and its ports; none stand for all.
+#: A line of `ufw status` that admits UDP, and its ports; no ports means all.
 _UFW_RULE = re.compile(
     r"^(?:Anywhere|(?:\S+ )?(?P<ports>\d+(?:[,:]\d+)*)|[\da-f]+[.:][\da-f.:]+(?:/\d+)?)(?:/udp)?"
     r"(?: \(v6\))?(?: on \S+)? +ALLOW(?! FWD| OUT)",

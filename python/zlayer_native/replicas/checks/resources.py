@@ -46,7 +46,7 @@ def _has_controllers() -> bool:
 
 
 async def _isolation(folder: Path) -> dict[str, Any]:
-    """Return how the guard keeps replicas together; nothing if no guard listens."""
+    """Return the guard's isolation settings; empty if no guard is listening."""
     with contextlib.suppress(OSError, ZLayerError):
         guard = await GuardClient.connect(folder)
         await guard.close()

@@ -18,10 +18,10 @@ class Check(TypedDict):
 
     #: What was checked, such as `images` or `disk`.
     name: str
-    #: `warning` stands for a limit of the machine that may be intended.
+    #: `warning` means a limit of the machine that may be intended.
     status: Literal["ok", "warning", "failed"]
     detail: str
-    #: A shell command that mends it, for root on that machine; empty if there is none.
+    #: A shell command that fixes it, to be run as root on that machine; empty if there is none.
     fix: str
 
 
@@ -41,13 +41,13 @@ def failed(name: str, detail: str, fix: str = "") -> Check:
 
 
 def command(*words: object) -> str:
-    """Return a line for a shell."""
+    """Join words into a shell command line."""
     return shlex.join(map(str, words))
 
 
 @dataclass(frozen=True, kw_only=True)
 class Subject:
-    """A daemon, as far as the checks need to know it. Its fields are JSON data.
+    """The facts about a daemon that the checks need. Its fields are JSON data.
 
     Attributes:
         role: `server` or `worker`.

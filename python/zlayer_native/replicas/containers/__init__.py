@@ -1,1 +1,1 @@
-"""Images and sandboxes: what the guard's launcher is told, and whether this node can run them."""
+"""Images and sandboxes: their launcher configuration, and whether this node can run them."""

@@ -23,13 +23,13 @@ def in_sandbox(name: str | None, private: Sequence[str]) -> Account:
 
 
 def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequence[str]) -> Account:
-    """Return the account that a service names, or else its image.
+    """Return the account that a service names, or else the one that its image names.
 
-    A name is the image's, or else this machine's. A project's account is always the machine's: an
-    image could give that name any number.
+    A name is looked up in the image first, and then on this machine. A project's account is always
+    the machine's, because an image could map that name to any uid.
 
     Raises:
-        Unsupported: neither has it.
+        Unsupported: neither the image nor this machine has the account.
     """
     config, layers, named = image["config"], image["layers"], spec["user"]
     wanted = named or config.get("User") or "0"
@@ -72,7 +72,7 @@ def look_up(wanted: str, layers: Sequence[str]) -> Account | None:
 
 
 def _table(layers: Sequence[str], name: str, columns: int) -> list[list[str]]:
-    """Read a file of /etc from the top layer that has it. A link could lead to the host's files."""
+    """Read an /etc file from the top layer that has it, following no link out to the host."""
     for path in (Path(layer, "etc", name) for layer in layers):
         if path.parent.is_symlink() or path.is_symlink() or (path.exists() and not path.is_file()):
             break

@@ -13,7 +13,7 @@ import yaml
 from zlayer_native.replicas.containers import oci
 from zlayer_native.system.machine.gpus import Gpus
 
-#: A later one wins.
+#: A later folder overrides an earlier one.
 _FOLDERS = ("/etc/cdi", "/var/run/cdi")
 _KIND = "nvidia.com/gpu"
 GENERATE = "nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml"

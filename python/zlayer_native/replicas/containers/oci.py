@@ -16,13 +16,13 @@ from zlayer_native.replicas.guard_program import find_guard
 
 Mount = dict[str, Any]
 
-#: Of root, as Podman gives them. No MKNOD, since no device filter applies.
+#: Root's capabilities, as in Podman. No MKNOD, since no device filter applies.
 _CAPABILITIES = (
     "CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID"
     " SYS_CHROOT"
 )
-#: System calls that need no capability, and reach beyond a container or deep into the kernel.
-#: Podman's list of allowed calls would triple the time of a start.
+#: System calls that need no capability, and reach beyond a container or deep into the kernel. They
+#: are denied because Podman's allow list would triple the start time.
 _REFUSED = (
     "add_key bpf io_uring_setup keyctl open_by_handle_at perf_event_open request_key syslog"
     " userfaultfd"
@@ -48,7 +48,7 @@ def pinned(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mo
 
 
 def anchored(mounts: Iterable[Mount], anchors: Mapping[str, str]) -> list[Mount]:
-    """Have the launcher open these sources of pinned mounts as the user, from their anchors."""
+    """Make the launcher open these pinned mounts' sources as the user, from their anchors."""
     return [
         {**mount, "pinned": anchors.get(mount["source"], mount["pinned"])}
         if "pinned" in mount
@@ -145,7 +145,7 @@ def launcher(
 
 @contextlib.contextmanager
 def in_memory(document: object) -> Iterator[int]:
-    """Yield the descriptor of a JSON file that has no name, and is on no disk."""
+    """Yield the descriptor of an anonymous in-memory file with this JSON."""
     descriptor = syscalls.memfd_create("zlayer")
     try:
         os.pwrite(descriptor, json.dumps(document).encode(), 0)

@@ -1,4 +1,4 @@
-"""Puts the guard's specification of a replica into a container.
+"""Adds a container to the guard's specification of a replica.
 
 The replica's folders have the same paths inside as on the host, so its variables hold in both.
 """
@@ -27,22 +27,22 @@ from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
 from zlayer_native.system.machine.gpus import Gpus
 
-#: The variables in which providers name a folder, each with the key that asks for it.
+#: The variables in which providers name a folder, each with the key that requests it.
 _PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS": "needs"}
 #: Short, since programs put sockets there.
 _TASK_TMP = "/tmp/task"  # noqa: S108 - the container's own
 _CHANGES = "changes"
-#: Version of the guard's specification that brought `hosts`.
+#: Version of the guard's specification that introduced `hosts`.
 _HOSTS_FROM = 4
 
 
 def outputs_place(
     replica: NewReplica, folder: Path, root: Root, additions: Additions
 ) -> tuple[str | None, str] | None:
-    """Return where the host has the folder that a task in an image starts in.
+    """Return the host location of the folder in which a task in an image starts.
 
-    That is a volume, or None for the task's own folder, and a path below it. Returns None if the
-    task starts in a folder of the host, as without an image.
+    The result is a volume, or None for the task's own folder, and a path below it. It is None
+    altogether if the task starts in a folder of the host, as without an image.
     """
     if (cwd := _start_in_image(replica, root)) is None:
         return None
@@ -131,11 +131,12 @@ def _network(
 
 
 def _hosts(replica: NewReplica, additions: Additions) -> dict[str, str]:
-    """Return the names that a container has beside those in the machine's /etc/hosts."""
+    """Return the host names that a container needs in addition to the machine's /etc/hosts."""
     hosts: dict[str, str] = json.loads(additions.variables.get(HOSTS, "{}"))
     with contextlib.suppress(OSError):
         listed = Path("/etc/hosts").read_text(errors="replace").split()
-        # Erlang and Java look it up, and an image lacks the plug-in by which the machine may.
+        # Erlang and Java resolve the host name, and an image lacks the NSS module that the machine
+        # may use for it.
         name, address = os.uname().nodename, replica.get("address")
         if replica["spec"].get("image") and address and name not in listed:
             hosts.setdefault(name, address)
@@ -143,7 +144,7 @@ def _hosts(replica: NewReplica, additions: Additions) -> dict[str, str]:
 
 
 def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci.Mount]:
-    """Paths are never taken from variables that the service could set."""
+    """Return the replica's own mounts. Paths never come from variables that the service can set."""
     declared = replica["spec"]
     slot = work_folder(folder.absolute()) / folder_of(replica)
     has_slot = declared.get("image") or not declared["workdir"]

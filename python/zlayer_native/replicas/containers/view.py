@@ -17,7 +17,7 @@ from zlayer_native.system.processes import own_package
 
 #: Empty folders that each run gets on disk: a sandbox's /tmp, and the `TMPDIR` of a task.
 TMP, TASK_TMP = "tmp", "task"
-#: Where daemons have their settings, and tools the logins of indexes and registries.
+#: Where daemons keep their settings, and tools their logins for indexes and registries.
 _OF_SYSTEM = (
     "/etc/zlayer /etc/systemd/system /etc/containers /etc/apt/auth.conf /etc/apt/auth.conf.d"
     " /etc/pip.conf /etc/uv /etc/npmrc"
@@ -37,7 +37,7 @@ def configuration(
         mounts = oci.read_only(["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"])
     else:
         mounts = [*_of_sandbox(), *(oci.bind(folder / TMP, at) for at in ("/tmp", "/var/tmp"))]  # noqa: S108
-    # Of two at one place, the replica's own counts.
+    # Of two mounts at the same path, the replica's own wins.
     mounts = [*{one["destination"]: one for one in (*mounts, *own)}.values()]
     private = [*root.private, *_credentials()]
     if not root.layers and root.user.uid == os.geteuid():
@@ -78,7 +78,7 @@ def _is_python(prefix: str) -> bool:
 
 
 def _of_sandbox() -> list[oci.Mount]:
-    """The worker's Python counts as a part of the system, wherever it is installed."""
+    """Return a sandbox's system mounts, including the worker's Python wherever it is installed."""
     package, resolver = own_package.FOLDER, os.path.realpath("/etc/resolv.conf")
     system = oci.system_folders()
     seen = tuple(f"{one['destination']}/" for one in system)
@@ -98,7 +98,7 @@ def _credentials() -> Iterator[str]:
 
 
 def _closed_to_others(folder: str) -> Iterator[str]:
-    """Yield what only the worker's account may read, such as /etc/shadow for root."""
+    """Yield the paths that only the worker's account may read, such as /etc/shadow for root."""
     with contextlib.suppress(OSError), os.scandir(folder) as entries:
         for entry in (one for one in entries if not one.is_symlink()):
             with contextlib.suppress(OSError):
@@ -109,7 +109,7 @@ def _closed_to_others(folder: str) -> Iterator[str]:
 
 
 def _places(private: Iterable[str], mounts: Sequence[oci.Mount]) -> Iterator[str]:
-    """Yield each path at which the container would see one of these."""
+    """Yield each path at which the container would see one of the `private` paths."""
     found = [f"{os.path.realpath(one)}/" for one in private if os.access(one, os.F_OK)]
     for mount in mounts:
         source = mount["source"] if "pinned" in mount else os.path.realpath(mount["source"])

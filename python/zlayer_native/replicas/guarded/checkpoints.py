@@ -1,4 +1,4 @@
-"""Brings the checkpoint of a task from the servers into the folder where it is about to start."""
+"""Downloads a task's checkpoint from the servers into the folder where it is about to start."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
     from zlayer_native.model.generated.session import TaskRange
 
-#: Seconds without progress after which a download is reported, and begun again.
+#: Seconds without progress after which a download is reported and restarted.
 _PATIENCE_SECS = 3.0
 
 
@@ -25,7 +25,7 @@ async def download(session: Session, folder: Path, fence: int, task: TaskRange) 
     """Return a file in `folder` with the checkpoint of a lane's task; None if it has none.
 
     Raises:
-        CannotStart: no server has its checkpoint. It was on a majority, so no wait brings it.
+        CannotStart: no server has the checkpoint. It was on a majority, so waiting will not help.
         ZLayerError: the servers can't be asked now.
     """
     with contextlib.closing(session.client()) as client:

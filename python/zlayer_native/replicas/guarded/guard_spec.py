@@ -1,4 +1,4 @@
-"""From an assignment to what the guard runs: the core's fields, and those of this machine."""
+"""Builds the guard's specification from an assignment and this machine's settings."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ def guard_spec(
         replica: the assignment.
         folder: replicas without a working directory of their own get one below it.
         node_id: id of this worker.
-        gpus: all that this worker counts.
+        gpus: all GPUs of this worker.
         version: the latest version of a specification that the guard reads.
         user: its account if its service names none; None for the worker's own.
         additions: what was prepared for it.
-        address: what its texts get instead of the node's address.
+        address: the text to substitute for the node's address.
 
     Raises:
         Unsupported: this worker can't run it; the message says why.
@@ -95,7 +95,7 @@ def guard_spec(
     if (spec.get("job") or {}).get("each"):
         fields["tasks"]["inputs"] = env.pop(INPUTS_FILE)
     probe = (fields["health"] or {}).get("probe", {})
-    # What the guard's errors call the programs: without the values of variables.
+    # Program names for the guard's errors, without the values of variables.
     names = {
         fill(word, env): program_name(word) for word in (*words[:1], *probe.get("argv", ())[:1])
     }
@@ -163,7 +163,8 @@ def _command(run: Any, venv: Path | None) -> tuple[list[str], dict[str, str]]:
     match run:
         case {"exec": list(words)}:
             return [str(word) for word in words], {}
-        case {"python": str(function)} if venv is not None:  # Which need not have this package.
+        # The environment need not have this package.
+        case {"python": str(function)} if venv is not None:
             program = own_package.current(Path(__file__).parents[1] / "run_function.py").read_text()
             return [f"{venv}/bin/python", "-c", program, function], {}
         case {"python": str(function)}:

@@ -1,4 +1,4 @@
-"""Program of an HTTPS probe: `ADDRESS PORT PATH [REQUEST]`. It exits with 0, or says what is wrong.
+"""Program of an HTTPS probe: `ADDRESS PORT PATH [REQUEST]`. Exits with 0, or prints the error.
 
 The guard is given this text and runs it with the bare interpreter, so probes go on while the
 package is being upgraded. It may import only the standard library. The certificate is not checked:
@@ -12,7 +12,7 @@ import sys
 
 
 def probe(address: str, port: int, path: str, request: str = "") -> str:
-    """Return what is wrong; empty for a status of 200 to 399. The guard enforces the timeout."""
+    """Return the error; empty for a status of 200 to 399. The guard enforces the timeout."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

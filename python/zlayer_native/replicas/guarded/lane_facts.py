@@ -1,4 +1,4 @@
-"""`tasks/FENCE.json`: what the next process of a worker needs to go on with an attended lane."""
+"""`tasks/FENCE.json`: the state that a worker's next process needs to continue an attended lane."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ class _Task(TypedDict):
 
 
 class LaneFacts(TypedDict):
-    """The content of the file. Keys that 0.2.0 lacked are optional, and so must new ones be."""
+    """The content of the file. Keys that 0.2.0 lacked are optional, and new keys must be too."""
 
-    #: Patterns.
+    #: Patterns of the output files.
     outputs: list[str]
-    #: Where its tasks start, and whether the worker has made that.
+    #: The folder in which the tasks start, and whether the worker created it.
     folder: str
     is_own: bool
     #: Its account, if that is not the worker's.
     ids: _Ids | None
-    #: The lane's copy of it.
+    #: The lane's copy of the artifact.
     artifact: str | None
     #: Unix time of the lane's start.
     since: float
@@ -41,11 +41,11 @@ class LaneFacts(TypedDict):
     version: NotRequired[int]
     is_fresh: NotRequired[bool]
     is_contained: NotRequired[bool]
-    #: From where on the way to `folder` is taken with the rights of its account.
+    #: The folder from which the path to `folder` is opened with the account's rights.
     anchor: NotRequired[str]
     #: Where below `folder` the tasks in an image start.
     below: NotRequired[str]
-    #: Patterns. The other keys from here on are for a lane that has some.
+    #: Patterns of the checkpoint's files. The keys below only apply to a lane that has some.
     checkpoint: NotRequired[list[str]]
     is_gang: NotRequired[bool]
     layers: NotRequired[list[str]]

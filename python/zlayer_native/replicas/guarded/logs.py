@@ -1,4 +1,4 @@
-"""Output of replicas, for who asks the cluster for it."""
+"""Reads replicas' output for callers that request it through the cluster."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zlayer_native.model.scalars.projects import local_name
 from zlayer_native.replicas.driver import no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardRefused, LogChunk
 
-#: Bytes of output in one answer. Chosen: with its records it stays below the limit of a message.
+#: Bytes of output in one response. With its records, it stays below the limit of a message.
 _ANSWER_BYTES = 192 << 10
 
 
@@ -28,10 +28,10 @@ def keep_ms(replica: NewReplica, guard: GuardClient) -> int:
 async def read_logs(
     guard: GuardClient | None, asked: LogsAsked, *, had_log: bool = False, **options: Any
 ) -> tuple[LogsAnswer, bytes]:
-    """Return the part of a replica's output that is asked for, and its data.
+    """Return the requested part of a replica's output, and its data.
 
     Args:
-        guard: has the logs; None if there is no guard.
+        guard: the guard that has the logs; None if there is no guard.
         asked: the request.
         had_log: the replica is known to have had a log.
         options: further arguments of `GuardClient.logs`.
@@ -43,11 +43,12 @@ async def read_logs(
     try:
         chunk = await _read(guard, f"{slot}.{asked['fence']}", asked, options)
     except GuardRefused as error:
-        why = str(error).replace(slot, local_name(slot), 1)  # The guard knows no projects.
+        # The guard does not know about projects.
+        why = str(error).replace(slot, local_name(slot), 1)
         if error.code == "not_found":
             return _missing(answer, why, had_log), b""
         return {**answer, "error": why}, b""
-    except ZLayerError as error:  # The guard is away, and the next read may succeed.
+    except ZLayerError as error:  # The guard is unavailable; the next read may succeed.
         return {**answer, "error": str(error), "ended": False}, b""
     found: LogsAnswer = {
         **answer,
@@ -71,7 +72,7 @@ def _missing(answer: LogsAnswer, why: str, had_log: bool) -> LogsAnswer:
 async def _read(
     guard: GuardClient, name: str, asked: LogsAsked, options: dict[str, Any]
 ) -> LogChunk:
-    """Read on until there are records, or the log is at its end."""
+    """Keep reading until there are records, or the log is at its end."""
     read = functools.partial(
         guard.logs,
         name,
@@ -83,5 +84,5 @@ async def _read(
     chunk = first = await read(cursor=asked["cursor"])
     while chunk.paused and not chunk.records:
         chunk = await read(cursor=chunk.next)
-    # What was rotated away may have been this task's only if it has no later beginning.
+    # Rotated data can only have been this task's if the task has no later records.
     return chunk if chunk.records else dataclasses.replace(chunk, skipped=first.skipped)

@@ -6,7 +6,7 @@ from typing import Any
 
 #: The first version of a specification with `address`.
 ADDRESS_FROM = 5
-#: Stands for the address while a specification is made. No text of a user has a NUL byte.
+#: Placeholder for the address while a specification is built. No user text has a NUL byte.
 MARK = "\0the node's address\0"
 
 

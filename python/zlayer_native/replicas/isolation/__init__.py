@@ -1,1 +1,1 @@
-"""Keeps a hang or an error in the work for one replica away from all others."""
+"""Keeps a hang or an error in one replica's work from affecting the others."""

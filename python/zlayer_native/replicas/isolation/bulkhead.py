@@ -1,7 +1,7 @@
 """The only way in which this package runs blocking calls: in threads, bounded, with deadlines.
 
-A call that is cancelled or passes its deadline is abandoned. It keeps its share of the threads,
-and all that it has claimed, until it really ends. Nothing follows from its result.
+A call that is cancelled or passes its deadline is abandoned. It keeps its share of the threads, and
+its claims, until it actually ends. Its result is ignored.
 """
 
 from __future__ import annotations
@@ -20,28 +20,28 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import NewReplica
 
-#: Seconds for looking up a path or an account; for other calls; and for those that take as long
-#: as a user's data is large. Each is far above the usual time, so only a hang reaches it.
+#: Timeouts in seconds: for looking up a path or an account, for other calls, and for calls whose
+#: time grows with a user's data. Each is far above the usual time, so only a hang reaches it.
 LOOK_UP_SECS, CALL_SECS, BULK_SECS = 20.0, 600.0, 86_400.0
-#: Threads for one kind of call, abandoned ones included: of one job or path, and of all.
+#: Maximum threads for one kind of call, including abandoned ones: per job or path, and in total.
 THREADS_PER_JOB = 4
 THREADS_PER_KIND = 128
-#: Calls of one kind that run at a time, not counting those older than so many seconds. A burst of
+#: Maximum concurrent calls of one kind, not counting those older than this many seconds. A burst of
 #: quick calls thus needs few threads.
 _QUICK_MAX, _QUICK_SECS = 2, 0.05
 #: Seconds after which a replica's status says what it waits for.
 _SHOWN_AFTER_SECS = 3.0
-#: Seconds that a node's end waits for calls.
+#: Seconds that a node's shutdown waits for running calls.
 _CLOSE_SECS = 2.0
 
 _T = TypeVar("_T")
 _Arguments = TypeVarTuple("_Arguments")
 
-#: By event loop and subject. Each lasts while a call holds it or waits for it.
+#: Semaphores by event loop and subject. Each exists while a call holds it or waits for it.
 _limits: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
 #: The number of calls that have a thread, by event loop.
 _running: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
-#: What is under way, the oldest first: event loop, fence, description and start.
+#: Activities in progress, oldest first: event loop, fence, description and start time.
 _activities: dict[object, tuple[object, int, str, float]] = {}
 
 
@@ -50,12 +50,13 @@ class Overdue(OSError):
 
 
 class Bulkhead:
-    """Runs the blocking calls for one replica, or for one other subject. It has no state itself.
+    """Runs the blocking calls for one replica, or for one other subject. It is stateless.
 
     Args:
-        job: whose share of the threads they use.
-        fence: of the replica whose status says when one is slow.
-        claims: names of what they change. Calls with a common claim never overlap.
+        job: the job whose share of the threads the calls use.
+        fence: the replica whose status reports a slow call.
+        claims: names of the resources that the calls change. Calls with a common claim never
+            overlap.
     """
 
     def __init__(self, job: str, fence: int = 0, claims: Iterable[str] = ()) -> None:
@@ -64,7 +65,7 @@ class Bulkhead:
 
     @classmethod
     def of(cls, replica: NewReplica, claims: Iterable[str] = ()) -> Self:
-        """Return that of a replica. A retry waits for the calls that an earlier try has left."""
+        """Return a replica's bulkhead. A retry waits for the calls that an earlier attempt left."""
         fence = replica["fence"]
         return cls(replica["service"], fence, [f"replica {fence}", *claims])
 
@@ -95,7 +96,8 @@ class Bulkhead:
     ) -> _T:
         """Like `call`, for a function that only reads about `subject`, a path or an account.
 
-        It claims nothing and counts for the subject, so a job that no longer names that can start.
+        It claims nothing, and counts against the subject instead of the job, so a job that no
+        longer names a hung subject can start.
         """
         work, limits = functools.partial(function, *arguments), [_limit(subject, THREADS_PER_JOB)]
         kind = getattr(function, "__qualname__", "")
@@ -123,7 +125,7 @@ class Bulkhead:
 
 @contextlib.contextmanager
 def activity(fence: int, doing: str) -> Iterator[None]:
-    """Have a replica's status say what the block does, if that takes long."""
+    """Show what the block is doing in a replica's status, if it takes long."""
     _activities[key := object()] = (asyncio.get_running_loop(), fence, doing, time.monotonic())
     try:
         yield
@@ -132,7 +134,7 @@ def activity(fence: int, doing: str) -> Iterator[None]:
 
 
 def slow_activities() -> dict[int, str]:
-    """Return the innermost activity that takes long, by fence."""
+    """Return each replica's innermost slow activity, by fence."""
     own, before = asyncio.get_running_loop(), time.monotonic() - _SHOWN_AFTER_SECS
     return {
         fence: f"still {doing}"
@@ -142,7 +144,7 @@ def slow_activities() -> dict[int, str]:
 
 
 async def end_threads() -> None:
-    """Give this loop's calls a moment to end, and leave no thread but those that hang.
+    """Give this loop's calls a moment to end, then stop all threads except hung ones.
 
     A cancellation takes effect afterwards: a loop that closes cancels its tasks more than once.
     """
@@ -169,7 +171,7 @@ def _limit(subject: Hashable, count: int) -> asyncio.Semaphore:
 async def _in_thread(
     kind: str, work: Callable[[], object], limits: list[asyncio.Semaphore]
 ) -> tuple[Any, BaseException | None]:
-    """Return the result and the error of a call. The limits are released when its thread is."""
+    """Return the result and the error of a call. The limits are held until its thread is done."""
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
     held, while_quick = contextlib.ExitStack(), contextlib.ExitStack()

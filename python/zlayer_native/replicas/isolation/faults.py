@@ -8,7 +8,7 @@ from typing import TypeVar, TypeVarTuple
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.log import get_logger
 
-#: In place of a fence, for work that is for no single replica. No replica has this fence.
+#: Used instead of a fence for work that concerns no single replica. No replica has this fence.
 NODE = 0
 
 _T = TypeVar("_T")
@@ -18,7 +18,7 @@ _log = get_logger(__name__)
 
 
 def is_expected(error: Exception) -> bool:
-    """Return whether an error tells of the machine or the cluster, and not of a bug."""
+    """Return whether an error comes from the machine or the cluster, and not from a bug."""
     lacks_thread = isinstance(error, RuntimeError) and "can't start new thread" in str(error)
     is_known = isinstance(error, ZLayerError | OSError | MemoryError)
     return is_known or lacks_thread or getattr(error, "is_expected", False)
@@ -32,7 +32,7 @@ def text_of(error: Exception) -> str:
 
 
 def printable(text: str) -> str:
-    """Return a text that can be sent. A file's name in it need not be UTF-8."""
+    """Escape a text so that it can be sent; a file name in it need not be UTF-8."""
     return text.encode(errors="backslashreplace").decode()
 
 
@@ -43,10 +43,10 @@ def log_if_unexpected(error: Exception, **fields: object) -> None:
 
 
 class Faults:
-    """Catches the errors of steps that are taken again, and keeps each until its step succeeds."""
+    """Catches the errors of steps that are retried, and keeps each until its step succeeds."""
 
     def __init__(self) -> None:
-        #: By fence and step.
+        #: Error messages, by fence and step.
         self._texts: dict[tuple[int, str], str] = {}
 
     def call(
@@ -63,7 +63,7 @@ class Faults:
         return result
 
     async def wait(self, fence: int, doing: str, step: Callable[[], Awaitable[_T]]) -> _T | None:
-        """Do the same for a coroutine function."""
+        """Like `call`, for a coroutine function."""
         try:
             result = await step()
         except Exception as error:

@@ -1,4 +1,4 @@
-"""The start, stop or removal of each replica is a task of its own, which the runner can leave."""
+"""Runs each replica's start, stop or removal as its own task, so the runner need not wait."""
 
 from __future__ import annotations
 
@@ -9,27 +9,27 @@ from zlayer_native.replicas.isolation.bulkhead import activity
 from zlayer_native.replicas.isolation.faults import Faults
 from zlayer_native.system.supervision import spawn
 
-#: Seconds for which the runner waits while no operation ends, and how often at most. Most take
-#: milliseconds, so one report tells of an assignment and of what came of it.
+#: Seconds that the runner waits for an operation to end, and the maximum number of such waits. Most
+#: take milliseconds, so one report covers both an assignment and its result.
 _WAIT_SECS, _WAITS_MAX = 0.5, 4
-#: Seconds after a slow operation in which its replica's next one is taken for a retry.
+#: Seconds after a slow operation during which its replica's next one counts as a retry.
 _RETRY_SECS = 2.0
 
 
 class Operations:
-    """At most one for each replica. `faults` gets their errors; `wake` asks for a step."""
+    """At most one operation per replica. `faults` gets their errors; `wake` requests a step."""
 
     def __init__(self, faults: Faults, wake: Callable[[], None]) -> None:
         self._faults, self._wake = faults, wake
         self._tasks: dict[int, asyncio.Task[None]] = {}
-        #: Replicas whose last operation was slow. Their retries would hold up step after step.
+        #: Replicas whose last operation was slow. Waiting for their retries would delay every step.
         self._slow: set[int] = set()
-        #: Those that `settle` has yet to wait for.
+        #: The operations that `settle` has yet to wait for.
         self._new: set[asyncio.Task[None]] = set()
 
     @property
     def fences(self) -> KeysView[int]:
-        """The replicas that have an operation under way."""
+        """The replicas that have an operation in progress."""
         return self._tasks.keys()
 
     def begin(self, fence: int, doing: str, operation: Callable[[], Awaitable[object]]) -> None:
@@ -57,12 +57,12 @@ class Operations:
             self._slow.discard(fence)
 
     def cancel(self, fence: int) -> None:
-        """Cancel an operation. It stays under way until it is sure of what it has done."""
+        """Cancel an operation. It stays in progress until its effect is known."""
         if (task := self._tasks.get(fence)) and not task.cancelling() and task.cancel():
             self._new.add(task)
 
     async def settle(self) -> None:
-        """Wait a moment for what was just begun or cancelled. What ends later wakes the runner."""
+        """Wait briefly for new and cancelled operations. Those that end later wake the runner."""
         try:
             for _ in range(_WAITS_MAX):
                 if not self._new:

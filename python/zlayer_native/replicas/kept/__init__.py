@@ -1,1 +1,1 @@
-"""What tasks leave on their node: it stays while their run is listed, within a bound."""
+"""Files that tasks leave on their node, kept within a size limit while their run is listed."""

@@ -1,4 +1,4 @@
-"""Follows the folders of lanes from their start, and tells the cluster what is left in them.
+"""Tracks the folders of lanes from their start, and reports the files that are left in them.
 
 A lane's files are counted when the lane has nothing to do, not after each task. Its last outcome
 waits for that, so that a run's end and its files are recorded together.
@@ -32,22 +32,23 @@ if TYPE_CHECKING:
 
 #: Seconds for which an outcome waits for the count of its files. They are counted again later.
 _COUNT_SECS = 5.0
-#: Seconds after which it no longer waits for a count that hangs.
+#: Seconds after which an outcome stops waiting for a hung count.
 _GIVE_UP_SECS = 60.0
 #: A busy lane spends at most one part in this many of its time on counting.
 _COUNT_SHARE = 50
-#: Seconds for which a change is reported after its lane has gone, and most such lanes.
+#: Seconds for which a change is still reported after its lane has gone, and the maximum number of
+#: such lanes.
 _NEWS_SECS, _NEWS_MAX = 60.0, 200
 
 
 @dataclass
 class _Lane:
-    """A lane that the guard has, or is about to get."""
+    """A lane that the guard is running, or is about to run."""
 
     name: str
     #: Its folders that are in use.
     records: list[Record] = field(default_factory=list)
-    #: That of its newest record.
+    #: Number of its newest record.
     number: int = 0
     is_array: bool = True
     #: The sequence numbers up to which outcomes were seen, and their files counted.
@@ -66,10 +67,10 @@ class KeptFiles:
     """The files of this worker's tasks.
 
     Args:
-        folder: of the guard.
-        bytes_max: the bound of what ended tasks have left.
+        folder: the guard's folder.
+        bytes_max: size limit of the files that ended tasks have left.
         is_jobs_own: says whether a slot's folder has only files of tasks, and no replica uses it.
-        wake: has the runner take a step.
+        wake: makes the runner take a step.
     """
 
     def __init__(
@@ -82,12 +83,12 @@ class KeptFiles:
         self._folder, self._is_jobs_own, self._wake = folder, is_jobs_own, wake
         self.store = Store(folder, bytes_max, self._may_delete, self._note_change)
         self._lanes: dict[int, _Lane] = {}
-        #: The lanes whose figures have changed, with the time of that; the latest comes last.
+        #: The lanes whose figures have changed, with the time of the change; the latest comes last.
         self._news: dict[str, tuple[KeptLane, float]] = {}
         self._is_adopted = False
 
     async def adopt(self, live: Callable[[], Mapping[int, str]]) -> None:
-        """Go on from the records of an earlier process, given the lanes that have not ended."""
+        """Resume from an earlier process's records, given the lanes that have not ended."""
         if self._is_adopted:
             return
         for record in await self.store.load():
@@ -107,18 +108,18 @@ class KeptFiles:
         return self._lanes[fence]
 
     def close(self) -> None:
-        """End the work in the background."""
+        """Cancel the background work."""
         self.store.close()
         for lane in self._lanes.values():
             if lane.counting is not None:
                 lane.counting.cancel()
 
     async def begin(self, replica: NewReplica, spec: Mapping[str, Any], start: str | None) -> None:
-        """Take note of a lane that is about to start, and whose folders are there.
+        """Register a lane that is about to start, and whose folders exist.
 
         Args:
             replica: the assignment.
-            spec: the guard's.
+            spec: the guard's specification.
             start: where its tasks start, if they share that folder and the worker has made it.
         """
         name, job, tasks = name_of(replica), replica["spec"].get("job"), replica.get("lane")
@@ -126,7 +127,7 @@ class KeptFiles:
             return
         lane = self._lane(name)
         lane.is_array = job["count"] > 1
-        if lane.shared:  # Its start is being tried again.
+        if lane.shared:  # Its start is being retried.
             return
         first = tasks["tasks"][0]["first"] if tasks["tasks"] else 0
         known = {"ids": spec["user"], "version": replica["version"], "task": first}
@@ -141,7 +142,7 @@ class KeptFiles:
             await self._add(lane, kind="copy", path=start, start="", has_copy=True, **known)
 
     async def leave_earlier_runs(self, replica: NewReplica) -> None:
-        """Give a folder of its own to a `run` with a kept one's name, and to another account.
+        """Move a slot's folder aside if it belongs to an earlier `run` or to another account.
 
         Raises:
             Unsupported: the folder has the files of another owner's account, and can't be moved.
@@ -158,7 +159,7 @@ class KeptFiles:
             raise Unsupported(why)
 
     async def begin_task(self, name: str, **fields: Any) -> None:
-        """Take note of a folder that was made for one task of the lane `name`."""
+        """Register a folder that was made for one task of the lane `name`."""
         await self._add(self._lane(name), kind="fresh", **fields)
 
     async def _add(self, lane: _Lane, *, has_copy: bool = False, **fields: Any) -> None:
@@ -175,7 +176,7 @@ class KeptFiles:
         lane.records.append(record)
 
     async def count_task(self, fence: int, stored: Sequence[str]) -> None:
-        """Count what a task has left in its own folder, but for the patterns that were `stored`."""
+        """Count the files that a task left in its own folder, except the `stored` patterns."""
         for record in self._lanes[fence].records if fence in self._lanes else ():
             if record.kind == "fresh":
                 await self._count(record, stored)
@@ -187,7 +188,7 @@ class KeptFiles:
         def count(root: Any) -> scans.Figures:
             return record.count(root, self.store.records, stored, _COUNT_SECS)
 
-        with contextlib.suppress(OSError):  # That includes the deadlines.
+        with contextlib.suppress(OSError):  # Includes the timeouts.
             async with time_limit(_GIVE_UP_SECS):
                 await self.store.settled(record)
             if record.state == "used":
@@ -208,7 +209,7 @@ class KeptFiles:
             self.store.keep(record)
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
-        """Let go of the other lanes: they are neither assigned nor with the guard."""
+        """Forget all other lanes, which are neither assigned nor running in the guard."""
         for fence in self._lanes.keys() - fences:
             self.end(fence)
             self.end_task(fence)
@@ -216,7 +217,7 @@ class KeptFiles:
                 self._tasks_file(name).unlink(missing_ok=True)
 
     def lose(self, fence: int) -> None:
-        """Note that a lane has gone with its guard. It may start again, in new folders."""
+        """Record that a lane was lost with its guard. It may start again, in new folders."""
         self.end(fence)
         if lane := self._lanes.get(fence):
             lane.records = [one for one in lane.records if one.kind == "fresh"]
@@ -288,7 +289,7 @@ class KeptFiles:
         self._wake()
 
     def reports(self) -> list[LeftFiles]:
-        """Return what the cluster is told: of lanes that are there, and what has changed lately."""
+        """Return the reports for the cluster: on current lanes, and on recently changed ones."""
         now, found = time.monotonic(), []
         for at, (name, (lane, changed)) in enumerate([*reversed(self._news.items())]):
             if _fence_of(name) in self._lanes or (at < _NEWS_MAX and now - changed < _NEWS_SECS):
@@ -321,7 +322,7 @@ def _fence_of(lane: str) -> int:
 
 
 def _is_empty(record: Record) -> bool:
-    """The quick test for a slot's folder, whose path is the worker's own."""
+    """Quickly test whether a slot's folder is empty; its path is the worker's own."""
     if record.kind != "slot":
         return False
     with contextlib.suppress(OSError), os.scandir(record.path) as entries:

@@ -1,4 +1,4 @@
-"""From a task and a path, as the task knew it, to a file that it has left on this node."""
+"""Finds a file that a task left on this node, by the path that the task used."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def find(
     """Return an open folder, the name in it that a path leads to, and the account of the task.
 
     Args:
-        kept: has the folders.
+        kept: the store of the folders.
         which: the job, the index of the task, and the fences of the lanes that may have run it.
         path: relative to where the task started, or absolute. It must stay in the task's folders.
 
@@ -50,7 +50,7 @@ async def find(
 
 
 def _name_in(record: Record, path: str) -> str | None:
-    """Return a path relative to the top of a record's folder; None if it is not about that."""
+    """Return a path relative to the top of a record's folder; None if it lies elsewhere."""
     if not path.startswith("/"):
         return None if record.start is None else f"{record.start}/{path}"
     if PurePosixPath(path).is_relative_to(record.seen_as):
@@ -63,7 +63,8 @@ def _open(records: list[Record], path: str, label: str) -> tuple[Folder, str, An
     for record in records:
         try:
             with record.open() as folder, folder.folder(record.top) as top:
-                top.path = Path(record.seen_as)  # Absolute links were made for that.
+                # Absolute links refer to the path that the task saw.
+                top.path = Path(record.seen_as)
                 top.status(name := top.resolve(_name_in(record, path) or ""))
                 return top.folder(""), name, record.ids
         except LinkRefused:

@@ -28,22 +28,22 @@ class Record:
 
     Attributes:
         lane: `JOB.SLOT.FENCE`.
-        number: tells the records of a lane apart.
+        number: distinguishes the records of a lane.
         kind: `slot` is the folder of the lane's slot, which later runs share; `copy` is the lane's
             copy of its artifact; `fresh` was made for one task.
         path: where the folder is now.
         seen_as: the path by which the tasks knew `top`.
-        ids: their account, if that is not this process's.
-        version: of the job.
+        ids: the tasks' account, if that is not this process's.
+        version: version of the job.
         own_account: the name of that account if it was their owner's own; otherwise empty.
-        task: the task that had it, or the first one.
+        task: the task that used the folder, or the first of them.
         start: where below `top` they started; None if that was elsewhere.
         top: the folder in `path` that has the files; not empty for the changes to an image.
         since_ns: files of a slot that are older are those of earlier runs.
-        state: `used` until the tasks have ended, then `kept`, and `deleted` if it had to make room.
-        figures: what is worth mentioning.
-        is_counted: whether they are final, as those of a single task are.
-        disk: bytes that it takes, once it is kept.
+        state: `used` until the tasks have ended, then `kept`, and `deleted` if it was evicted.
+        figures: counts and names of the files that are worth reporting.
+        is_counted: whether the figures are final, as those of a single task are.
+        disk: disk usage in bytes, once it is kept.
         ended: Unix time at which it was kept.
         outcome: `succeeded` if any of its tasks has; otherwise `failed` if any has.
     """
@@ -85,7 +85,7 @@ class Record:
         return None
 
     def save(self, records: Path) -> None:
-        """Write it into the folder of the records."""
+        """Write the record into the folder `records`."""
         fields = {one.name: getattr(self, one.name) for one in dataclasses.fields(self)}
         (new := records / f"{self.name}.new").write_text(json.dumps(fields))
         new.replace(records / f"{self.name}.json")
@@ -101,7 +101,7 @@ class Record:
             return parent.folder(name)
 
     async def read_with(self, doing: str, work: Callable[[Folder], _T], secs: float) -> _T:
-        """Give the open folder to a function in a thread. It may be moved meanwhile."""
+        """Call a function with the open folder in a thread. The folder may be moved meanwhile."""
         job, _, fence = self.lane.rsplit(".", 2)
         unused = [self.open()]
 
@@ -116,7 +116,7 @@ class Record:
                 unused.pop().close()
 
     def is_new(self, records: Path) -> scans.IsNew:
-        """Return the test for what its tasks have written. Blocks."""
+        """Return a predicate for the entries that its tasks have written. Blocks."""
         if self.kind == "slot":
             return lambda entry: entry.status.st_ctime_ns >= self.since_ns
         if self.top:
@@ -127,7 +127,7 @@ class Record:
             return scans.not_in(b"")
 
     def count(self, root: Folder, records: Path, stored: Sequence[str], secs: float) -> Figures:
-        """Count what is new where the tasks started, but for the patterns `stored`. Blocks."""
+        """Count the new files where the tasks started, except the `stored` patterns. Blocks."""
         from zlayer_native.system.archives.listing import matches
 
         try:
@@ -145,5 +145,5 @@ class Record:
 
 
 def _has_content(entry: Entry) -> bool:
-    """The runtime makes empty files in a container, on which it mounts others."""
+    """Ignore empty files, which the runtime creates in a container as mount points."""
     return entry.status.st_size > 0

@@ -1,1 +1,1 @@
-"""Private networks on this node: docs/reference/network.md. They carry out the core's map."""
+"""Private networks on this node, built from the core's map. See docs/reference/network.md."""

@@ -17,8 +17,8 @@ from zlayer_native.replicas.network.kernel import load_rules
 from zlayer_native.replicas.network.places import PREFIX
 from zlayer_native.replicas.network.support import find_program, run
 
-#: What to accept at each hook, in the words of nftables and of iptables; `{}` is the link. Only
-#: our own translation sends packets from there to the loopback.
+#: What to accept at each hook, in nftables and iptables syntax; `{}` is the link. Only our own NAT
+#: sends packets from the link to the loopback.
 _ACCEPTED = {
     "forward": [('iifname "{}"', "-i {}"), ('oifname "{}"', "-o {}")],
     "input": [('iifname "{}" ip daddr 127.0.0.0/8', "-d 127.0.0.0/8 -i {}")],
@@ -35,12 +35,12 @@ def list_chains() -> list[Chain]:
 
 
 def let_through(link: str, chains: Sequence[Chain]) -> None:
-    """Add our rules where they are missing, or are no longer the last."""
+    """Add our rules where they are missing, or are no longer last."""
     for hook, place in _filters([chain for chain in chains if chain.get("policy") == "drop"]):
         rules = _rules(place)
         last = itertools.takewhile(lambda rule: f'"{PREFIX}' in rule[0], reversed(rules))
         if len(_deletions(link, place, last)) != len(_ACCEPTED[hook]):
-            # iptables can't read a chain that has more than these simple words of nftables.
+            # Keep the rules this simple, or iptables can no longer read the chain.
             matches = (match.format(link) for match, _ in _ACCEPTED[hook])
             added = [f"add rule {place} {match} counter accept\n" for match in matches]
             load_rules("".join([*_deletions(link, place, rules), *added]))

@@ -1,4 +1,4 @@
-"""Follows the node's map at the servers, and keeps the hub in line with it."""
+"""Polls the servers for the node's network map, and applies it to the hub."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NetworkMap
     from zlayer_native.replicas.settings import NetworkSettings
 
-#: Seconds between two checks of the host's rules and of the tunnel. It bounds the gap after a
-#: flush of those rules; each check starts a few processes.
+#: Seconds between checks of the host's rules and of the tunnel. This bounds the outage after those
+#: rules are flushed; each check starts a few processes.
 CHECK_SECS = 3.0
-#: Seconds until the servers are asked again after an error.
+#: Seconds before the servers are asked again after an error.
 _RETRY_SECS = 1.0
 #: Seconds without an answer after which the map may be out of date. A server confirms it every 5 s,
 #: and this outlasts an election and a change of server.
@@ -55,7 +55,7 @@ class ProcessDriver(Driver, Protocol):
 
 
 class Keeper:
-    """Works in the background from its making until `close`."""
+    """Keeps the hub up to date in the background, from its creation until `close`."""
 
     def __init__(self, session: Session, driver: ProcessDriver, hub: Hub) -> None:
         self._session, self._driver, self._hub = session, driver, hub
@@ -63,7 +63,7 @@ class Keeper:
         self._confirmed_at, self._poll_error = time.monotonic(), ""
         self._stale_faults: dict[int, str] = {}
         self._needed: dict[str, dict[str, str]] = {}
-        #: What the last round was given, and what came of it.
+        #: The input and the result of the last round.
         self._tried: Wanted | None = None
         self._outcome = Outcome()
         self._is_due, self._round_ended = asyncio.Event(), asyncio.Event()
@@ -74,7 +74,7 @@ class Keeper:
 
     @property
     def faults(self) -> dict[int, str]:
-        """What does not work for a replica, by its fence."""
+        """The network fault of each replica that has one, by fence."""
         return self._stale_faults | self._outcome.faults | self._outcome.refusals
 
     @property
@@ -88,7 +88,7 @@ class Keeper:
         """Wait until a replica's namespace is ready; return its address and its host's.
 
         Raises:
-            CannotStart: the node can't give it one now, or can't publish its ports.
+            CannotStart: the node can't provide one now, or can't publish its ports.
         """
         while True:
             tried, outcome = self._tried, self._outcome
@@ -106,7 +106,7 @@ class Keeper:
             await self._round_ended.wait()
 
     async def close(self, *, removes: bool = False) -> None:
-        """End the work; and remove the hub, or else leave it to the next process."""
+        """Stop the background work. The hub is left to the next process, unless `removes`."""
         for task in self._tasks:
             task.cancel()
         await asyncio.wait(self._tasks)
@@ -125,7 +125,7 @@ class Keeper:
                     page = await client.replica_material(0, {"network_map": (digest, len(text))})
             except ZLayerError as error:
                 _log.debug("keeping the last map of the private networks", why=str(error))
-                # Asking for the whole map gets an answer at once, when there is one again.
+                # Ask for the whole map next, so that the first reachable server answers at once.
                 text, self._poll_error = b"", str(error)
                 await asyncio.sleep(_RETRY_SECS)
                 continue

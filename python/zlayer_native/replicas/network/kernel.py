@@ -1,4 +1,4 @@
-"""Network namespaces, and the calls that act on the one that this thread is in. All may block."""
+"""Network namespaces, and calls that act on this thread's namespace. All may block."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.network.support import run
 
 _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
-#: A Python that was built without Linux's headers lacks it.
+#: `socket.AF_NETLINK` is missing from a Python that was built without Linux headers.
 _AF_NETLINK = 16
 #: From linux/netlink.h and linux/netfilter/nfnetlink_conntrack.h.
 _NETLINK_NETFILTER, _CT_DELETE, _REQUEST_WITH_ACK, _CTA_MARK, _CTA_MARK_MASK = 12, 0x102, 5, 8, 21
@@ -21,9 +21,9 @@ _NETLINK_NETFILTER, _CT_DELETE, _REQUEST_WITH_ACK, _CTA_MARK, _CTA_MARK_MASK = 1
 
 @contextlib.contextmanager
 def inside(namespace: Path) -> Iterator[None]:
-    """Keep this thread in a namespace. The sockets and processes that it makes stay there."""
+    """Move this thread into a namespace. Sockets and processes that it creates stay there."""
     with _OWN_NAMESPACE.open("rb") as own, namespace.open("rb") as other:
-        syscalls.setns(own.fileno())  # Whoever may not come back must not leave.
+        syscalls.setns(own.fileno())  # Check that we can come back before we leave.
         syscalls.setns(other.fileno())
         try:
             yield
@@ -32,12 +32,12 @@ def inside(namespace: Path) -> Iterator[None]:
 
 
 def is_namespace(path: Path) -> bool:
-    """Return whether a namespace is there, and not only the file that one was mounted on."""
+    """Return whether a path is a mounted namespace, and not just its leftover mount point."""
     return path.exists() and path.stat().st_dev == _OWN_NAMESPACE.stat().st_dev
 
 
 def make_namespace(path: Path, pid: int | None = None) -> None:
-    """Make a namespace unless it is there. With `pid`, that process's gets its name back."""
+    """Create a namespace unless it exists. With `pid`, name that process's namespace instead."""
     if not is_namespace(path):
         path.unlink(missing_ok=True)
         is_apart = pid and not _OWN_NAMESPACE.samefile(f"/proc/{pid}/ns/net")
@@ -45,19 +45,19 @@ def make_namespace(path: Path, pid: int | None = None) -> None:
 
 
 def remove_namespace(path: Path) -> None:
-    """Remove the name of a namespace, which then goes with its last process."""
+    """Remove a namespace's name. The namespace itself ends with its last process."""
     if path.exists():
         ip(f"netns delete {path.name}")
 
 
 def ip(*commands: str) -> None:
-    """Run commands of `ip`, up to the first that fails."""
+    """Run `ip` commands, stopping at the first that fails."""
     if commands:
         run("ip", "-batch", "-", text="".join(f"{command}\n" for command in commands))
 
 
 def load_rules(text: str) -> None:
-    """Load a file of nftables, whole or not at all."""
+    """Load an nftables script atomically."""
     run("nft", "-f", "-", text=text)
 
 

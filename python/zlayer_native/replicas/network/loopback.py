@@ -1,4 +1,4 @@
-"""The node's loopback addresses, which a replica in a network would take for its own."""
+"""Translates the node's loopback addresses, which mean the replica itself in a private network."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _OWN = re.compile(r"(127\.\d+\.\d+\.\d+)|localhost|0\.0\.0\.0|\[::1?\]|::1")
 
 
 def from_inside(address: str, node: str) -> str:
-    """Return what a replica has to use for an address, if it knows its node as `node`."""
+    """Return the address that a replica must use instead; `node` is its address for its node."""
     return node if _OWN.fullmatch(address) else address
 
 

@@ -1,4 +1,4 @@
-"""The files by which a replica in a network resolves names: /etc/hosts and /etc/resolv.conf."""
+"""Writes /etc/hosts and /etc/resolv.conf for a replica in a private network."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NetworkMap
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,252}")
-#: The stub of systemd-resolved answers only its own machine. This file has the servers behind it.
+#: The systemd-resolved stub answers only its own machine. The file lists its upstream servers.
 _STUB, _BEHIND_STUB = "127.0.0.53", "/run/systemd/resolve/resolv.conf"
 
 
 def hosts_text(network_map: NetworkMap, address: str, host: str, needed: Mapping[str, str]) -> str:
-    """Return the file of the replica with this `address`.
+    """Return /etc/hosts for the replica with this `address`.
 
     `host` is its node's private address, and `needed` has its needs outside its networks.
     """
@@ -40,7 +40,7 @@ def hosts_text(network_map: NetworkMap, address: str, host: str, needed: Mapping
 
 
 def resolver_text(host: str) -> tuple[str, str | None]:
-    """Return the replicas' resolv.conf, and the server on loopback that `host` leads to."""
+    """Return the replicas' resolv.conf, and the loopback name server that `host` forwards to."""
     text = _read("/etc/resolv.conf")
     if _servers(text) == [_STUB]:
         text = _read(_BEHIND_STUB) or text
@@ -52,7 +52,7 @@ def resolver_text(host: str) -> tuple[str, str | None]:
 
 
 def rewrite(file: Path, text: str) -> None:
-    """Change a file that containers have mounted. It never shrinks, so none reads it empty."""
+    """Rewrite in place a file that containers have mounted. It is padded, so never reads empty."""
     with os.fdopen(os.open(file, os.O_RDWR | os.O_CREAT, 0o644), "r+b", buffering=0) as opened:
         before = opened.readall()
         if (after := text.encode().ljust(len(before), b"\n")) != before:
@@ -61,7 +61,7 @@ def rewrite(file: Path, text: str) -> None:
 
 
 def _servers(text: str) -> list[str]:
-    """Replicas have no IPv6."""
+    """Return the IPv4 name servers. Replicas have no IPv6."""
     return re.findall(r"(?m)^nameserver[ \t]+(\d+\.\d+\.\d+\.\d+)", text)
 
 

@@ -1,4 +1,4 @@
-"""What the runner knows of private networks. A node that has none loads nothing further."""
+"""The runner's interface to private networks. The rest is imported only if a node has one."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Networks:
-    """Has a `Keeper` for as long as a replica needs one, or something of one is left."""
+    """Runs a `Keeper` for as long as a replica needs a network, or parts of one remain."""
 
     def __init__(self, session: Session, driver: ProcessDriver, private_key: str) -> None:
         self._session, self._driver = session, driver
@@ -29,7 +29,7 @@ class Networks:
         self._has_looked = False
 
     async def follow(self, *, is_needed: bool) -> None:
-        """Begin or end the work in the background. Called in each step."""
+        """Start or stop the background work. Called in each step."""
         if is_needed or ((self._keeper or not self._has_looked) and self._places.are_in_use()):
             self._open()
         elif self._keeper:
@@ -40,7 +40,7 @@ class Networks:
         """Wait for a replica's namespace, and add its address.
 
         Raises:
-            CannotStart: it has none. It never runs in the node's network instead.
+            CannotStart: it has no namespace. It never falls back to the node's network.
         """
         variables = {**additions.variables}
         needed: dict[str, str] = json.loads(variables.pop(HOSTS, "{}"))
@@ -70,7 +70,7 @@ class Networks:
         ]
 
     async def close(self, *, removes: bool = False) -> None:
-        """End the work; and remove the networks from this node, or leave them to the replicas."""
+        """Stop the background work. The networks stay for the replicas, unless `removes`."""
         keeper = self._open() if removes and self._places.are_in_use() else self._keeper
         self._keeper = None
         if keeper is not None:
@@ -91,7 +91,7 @@ def _with_fault(status: ReplicaStatus, faults: Mapping[int, str]) -> ReplicaStat
         return status
     if status["state"] == "healthy" and status.get("cause") in (None, "version"):
         return {**status, "detail": fault[:250], "cause": "network"}
-    # It may be why the program fails.
+    # The fault may be why the program fails.
     return (
         {**status, "detail": f"{status['detail']}; {fault}"[:250]} if status["detail"] else status
     )

@@ -1,4 +1,4 @@
-"""The names of what one daemon makes for private networks. Several daemons may share a machine."""
+"""The names of one daemon's network resources. Several daemons may share a machine."""
 
 from __future__ import annotations
 
@@ -6,24 +6,24 @@ import binascii
 import os
 from pathlib import Path
 
-#: What the names of all namespaces, tables and links on the host begin with.
+#: The prefix of all our namespaces, tables and links on the host.
 PREFIX = "zlayer-"
-#: What a replica in a network calls its node.
+#: The name by which a replica in a network reaches its node.
 NODE_NAME = "host.docker.internal"
 #: The hub's link to the host.
 UPLINK = "host"
-#: What the names of its links to replicas begin with.
+#: The prefix of the hub's links to replicas.
 REPLICA_LINK = "r"
 
 _NAMESPACES = Path("/run/netns")
 
 
 class Places:
-    """Those of the daemon whose guard has this folder. Nothing of them outlives a boot."""
+    """The resources of the daemon whose guard has this folder. None survives a reboot."""
 
     def __init__(self, guard_folder: Path) -> None:
         own = f"{binascii.crc32(os.fsencode(guard_folder.absolute())) >> 4:07x}"
-        #: Of the hub's namespace, and of the link and the table on the host.
+        #: The name of the hub's namespace, and of the link and the table on the host.
         self.name = PREFIX + own
         self.tunnel = f"zlwg-{own}"
         self.hub = _NAMESPACES / self.name
@@ -33,7 +33,7 @@ class Places:
         self.resolver_file = self.etc / "resolv.conf"
 
     def are_in_use(self) -> bool:
-        """Return whether anything has been made, and not removed. The folder is first and last."""
+        """Return whether any resource exists. The folder is created first and removed last."""
         return os.access(self.folder, os.F_OK)
 
     def namespace(self, fence: int) -> Path:

@@ -1,4 +1,4 @@
-"""Keeps published ports from the node's other programs, whose visitors the rules would take."""
+"""Reserves published ports, so that no other program binds one and loses its traffic to us."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Reservations:
         self._sockets: dict[_Key, socket.socket] = {}
 
     def hold(self, ports: Sequence[OpenPort]) -> tuple[list[PublishedPort], dict[int, str]]:
-        """Hold these and no others. Return the ports to open, and why others stay shut by fence."""
+        """Hold exactly these ports. Return those to open and, by fence, why others stay closed."""
         wanted = {_key(port["declared"]): port for port in ports}
         for key in self._sockets.keys() - wanted.keys():
             self._sockets.pop(key).close()
@@ -44,7 +44,8 @@ class Reservations:
         if key in self._sockets:
             return
         if is_inherited or any(held[1:] == key[1:] for held in self._sockets):
-            _bind(address, 0, is_udp).close()  # Another version has the port, so try the address.
+            # Another version holds the port, so only test the address.
+            _bind(address, 0, is_udp).close()
         else:
             self._sockets[key] = _bind(*key)
 
@@ -56,7 +57,7 @@ def _key(port: PublishedPort) -> _Key:
 def _bind(address: str, port: int, is_udp: bool) -> socket.socket:
     held = socket.socket(type=socket.SOCK_DGRAM if is_udp else socket.SOCK_STREAM)
     try:
-        # Connections that are closing are not in the way.
+        # Don't let closing connections block the port.
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)
         held.bind((address, port))
         if not is_udp:

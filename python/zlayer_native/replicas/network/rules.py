@@ -1,4 +1,4 @@
-"""From a node's map to its rules for nftables. No name that a user has chosen is in them.
+"""Generates the nftables rules for a node's map. They contain no user-chosen names.
 
     replica ──veth──┐
     replica ──veth──┤ hub ├──WireGuard── other nodes' hubs
@@ -46,14 +46,14 @@ def range_of(node: NodeAddresses) -> str:
 
 
 def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
-    """Return the file that replaces all rules of the hub."""
+    """Return the script that replaces all rules of the hub."""
     private, host = range_of(node), node["host"]
     own = [replica["address"] for replica in network_map["replicas"]]
     known = _set([node["hub"], *sorted(_members(network_map))])
     refuse = [
         # An ingress may know of a replica before the map does.
         f"{_FROM_HOST} ip saddr {host} ip daddr != {known} drop",
-        # Another node may have a newer map. It tries again if it gets no answer.
+        # Another node may have a newer map. Drop silently, so that its replica retries.
         f'iifname != "{REPLICA_LINK}*" iifname != "{UPLINK}" drop',
         "meta l4proto tcp reject with tcp reset",
         "reject",
@@ -65,7 +65,7 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     forward = [
         "ct state invalid drop",
         "ct state new jump note",
-        # Without a tunnel, the default route would take it to the host in clear.
+        # Without a tunnel, the default route would take it to the host unencrypted.
         f"{_TO_HOST} ip daddr {private} ip daddr != {host} goto refuse",
         *_allowed(network_map, host),
         "goto refuse",
@@ -94,7 +94,7 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
 
 
 def _allowed(network_map: NetworkMap, host: str) -> Iterator[str]:
-    """Each packet is checked, so an address that is given again inherits no connection."""
+    """Yield the accept rules. They check every packet, so a reused address inherits no flows."""
     for network in network_map["networks"].values():
         yield from _with_set("ip saddr {} ip daddr {} accept", network["members"])
     own = [replica["address"] for replica in network_map["replicas"]]
@@ -121,9 +121,10 @@ def _translations(network_map: NetworkMap, node: NodeAddresses) -> Iterator[str]
 
 
 def stale_flows(before: NetworkMap, after: NetworkMap) -> Iterator[tuple[int, int]]:
-    """Yield the marks and masks of the hub's flows that a new map ends.
+    """Yield the marks and masks of the hub's flows that a new map must end.
 
-    A TCP connection may finish at a replica that gets no new ones. A UDP flow would never leave it.
+    A TCP connection may finish at a replica that gets no new ones, but a UDP flow would stay there
+    forever.
     """
     gone = (_members(before) - _members(after)) | ({*after["lost"]} - {*before["lost"]})
     yield from ((_number(address), _NUMBER) for address in gone)
@@ -138,9 +139,9 @@ def host_rules(
     loopback: Iterable[LoopbackPort],
     guarded: Collection[str],
 ) -> str:
-    """Return the file that replaces our table on the host, which has the name of its `link`.
+    """Return the script that replaces our table on the host, which is named after `link`.
 
-    `guarded` are the links that forward packets only for our sake. The host must not become a
+    `guarded` are the links on which only we have turned forwarding on. The host must not become a
     router for them, but their bridged traffic is not ours to filter.
     """
     host, hub = node["host"], node["hub"]
@@ -159,7 +160,7 @@ def host_rules(
         f'oifname "{link}" ct direction reply accept',
         f'oifname "{link}" ct status dnat accept',
         f'oifname "{link}" drop',
-        # With br_netfilter, what a bridge passes between its own ports comes here too.
+        # With br_netfilter, traffic between a bridge's own ports passes here too.
         *_with_set(
             'meta iifkind "bridge" iifname . oifname {} accept',
             [f'"{name}" . "{name}"' for name in guarded],
@@ -192,7 +193,7 @@ def _table(name: str, chains: Mapping[str, tuple[str, Sequence[str]]]) -> str:
 
 
 def _with_set(rule: str, items: Collection[str]) -> list[str]:
-    """Put a set in place of each `{}`. With an empty one, there is no rule."""
+    """Replace each `{}` in a rule with a set. An empty set yields no rule."""
     return [rule.replace("{}", _set(items))] if items else []
 
 
@@ -222,7 +223,7 @@ def _members(network_map: NetworkMap) -> set[str]:
 
 
 def _targets(network_map: NetworkMap) -> set[tuple[str, str]]:
-    """Return each address of a service, and each published port, with each of its targets."""
+    """Return (service address or published port, target) for all targets."""
     services, ports = network_map["services"], network_map["published"]
     return {
         (service["address"], target) for service in services for target in service["targets"]

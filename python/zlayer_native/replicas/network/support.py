@@ -1,4 +1,4 @@
-"""Finds out what this node has for private networks, and makes the key of its tunnel."""
+"""Detects this node's support for private networks, and generates its tunnel key."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 #: CAP_NET_ADMIN and CAP_SYS_ADMIN, which root in a container may lack.
 _CAPABILITIES = 1 << 12 | 1 << 21
-#: A route with a shorter prefix stands for the default route, as those of VPNs do.
+#: A route with a shorter prefix counts as a default route, as VPNs use them.
 _PREFIX_MIN = 8
 #: Seconds that a program may take.
 _PROGRAM_SECS = 30
@@ -38,7 +38,7 @@ class NetworkOffer(NamedTuple):
 
 
 def find_program(name: str) -> str | None:
-    """Return the path of a program. The PATH of a service may lack the administrator's folders."""
+    """Return the path of a program. A service's PATH may lack the sbin folders."""
     return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin:/usr/bin")
 
 
@@ -46,7 +46,7 @@ def run(name: str, *arguments: str, text: str = "") -> str:
     """Run a program in this thread's network namespace, and return its output. Blocks.
 
     Raises:
-        OSError: it has failed; with the first line of its complaint.
+        OSError: it has failed. The message has the first line of its error output.
     """
     if (program := find_program(name)) is None:
         raise OSError(f"{name} is not installed: see `zlayerd doctor`")
@@ -76,7 +76,7 @@ def routes() -> Iterator[tuple[str, ipaddress.IPv4Network]]:
 
 
 def overlapping_route(addresses: str) -> str:
-    """Describe a route of this machine that overlaps a range; nothing if there is none."""
+    """Describe a route of this machine that overlaps a range; empty if there is none."""
     own = ipaddress.IPv4Network(addresses)
     for link, route in routes():
         if route.prefixlen >= _PREFIX_MIN and route.overlaps(own) and not link.startswith(PREFIX):
@@ -95,7 +95,7 @@ def support_of(settings: NetworkSettings) -> NetworkSupport:
 
 
 async def find_offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> NetworkOffer:
-    """Return what this node has for private networks."""
+    """Return this node's support for private networks."""
     if os.geteuid() != 0:
         return NetworkOffer()
     try:
@@ -109,7 +109,8 @@ async def find_offer(guard_folder: Path, node_id: int, settings: NetworkSettings
 
 def _offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> NetworkOffer:
     support = support_of(settings)
-    # A route that has appeared since must not make a restart cut running replicas off.
+    # A route that has appeared since the hub was made must not cut off running replicas after a
+    # restart.
     if support == "range_overlaps" and Places(guard_folder).hub.exists():
         support = "ready"
     has_tunnel = support == "ready" and find_program("wg")
@@ -123,7 +124,10 @@ def _offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> Netwo
 
 
 def _keys(file: Path, node_id: int) -> tuple[str, str]:
-    """A key lasts for one boot of one node, so that neither a clone nor a backup can use it."""
+    """Return the private and public key.
+
+    They last one boot, so a clone or backup can't use them.
+    """
     owner = f"{Path('/proc/sys/kernel/random/boot_id').read_text().strip()}/{node_id}"
     with contextlib.suppress(OSError, ValueError):
         private, public, known = file.read_text().split()
@@ -131,7 +135,7 @@ def _keys(file: Path, node_id: int) -> tuple[str, str]:
             return private, public
     private = run("wg", "genkey").strip()
     public = run("wg", "pubkey", text=private).strip()
-    with contextlib.suppress(OSError):  # On a full disk, the next process makes another one.
+    with contextlib.suppress(OSError):  # On a full disk, the next process generates another key.
         file.touch(0o600)
         file.write_text(f"{private} {public} {owner}\n")
     return private, public

@@ -1,6 +1,7 @@
 """The hub's WireGuard link to other nodes, and the pings that show whether it carries packets.
 
-The link is made on the host and then moved, so its UDP socket stays on the host. All calls block.
+The link is created on the host and then moved, so its UDP socket stays on the host. All calls
+block.
 """
 
 from __future__ import annotations
@@ -21,20 +22,20 @@ from zlayer_native.replicas.settings import NetworkSettings
 if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import TunnelPeer
 
-#: Unanswered pings after which a peer counts as cut off. Derived: WireGuard has tried three
-#: handshakes by then.
+#: Unanswered pings after which a peer counts as cut off. WireGuard has tried three handshakes by
+#: then.
 MISSES_MAX = 5
-#: An echo request and its reply, without the zeros that follow.
+#: An ICMP echo request without its zero padding, and the type of its reply.
 _ECHO, _ECHO_REPLY = b"\x08\x00\xf7\xff", 0
 _IP_HEADER_BYTES = 20
-#: Room for the replies of some thousand peers, which are read together.
+#: Buffer space for the replies of a few thousand peers, which are read together.
 _SO_RCVBUFFORCE, _BUFFER_BYTES = 33, 8 << 20
 #: Seconds that wireguard-go gets to start, and to end.
 _START_SECS, _END_SECS = 30, 2
 
 
 class Tunnel:
-    """It is made for the first peer, and outlives this process."""
+    """The WireGuard link. It is created for the first peer, and outlives this process."""
 
     def __init__(self, places: Places, settings: NetworkSettings, private_key: str) -> None:
         self._places, self._link = places, places.tunnel
@@ -45,7 +46,7 @@ class Tunnel:
         self._misses: dict[str, int] = {}
 
     def set_peers(self, peers: Sequence[TunnelPeer], addresses: str) -> None:
-        """Have these peers and no others; `addresses` is the range that leads to them."""
+        """Configure exactly these peers; `addresses` is the range that is routed to them."""
         with kernel.inside(self._places.hub):
             exists = self._link in kernel.links()
         if not exists:
@@ -64,7 +65,7 @@ class Tunnel:
             self._configuration = configuration
 
     def ping(self, peers: Sequence[TunnelPeer]) -> None:
-        """Read the replies to the last pings, and send the next ones, of the largest size."""
+        """Read the replies to the last pings, and send new ones of the maximum size."""
         hubs = [peer["node"]["hub"] for peer in peers if peer["fences"]]
         self._misses = {hub: self._misses.get(hub, -1) + 1 for hub in hubs}
         if not hubs:
@@ -82,7 +83,7 @@ class Tunnel:
                 self._pinger.sendto(request, socket.MSG_DONTWAIT, (hub, 0))
 
     def faults(self, peers: Sequence[TunnelPeer]) -> dict[int, str]:
-        """Say which replicas rely on a peer that does not answer, by their fences."""
+        """Return a fault, by fence, for each replica that relies on an unresponsive peer."""
         return {
             fence: f"the tunnel to {peer['name']} carries nothing: allow UDP to {peer['endpoint']}"
             " and back, or lower services.network.mtu"
@@ -92,20 +93,20 @@ class Tunnel:
         }
 
     def close(self) -> None:
-        """Forget what is known of the link, which stays."""
+        """Forget the link's state, and leave the link in place."""
         if self._pinger is not None:
             self._pinger.close()
         self._configuration, self._pinger, self._misses = "", None, {}
 
     def clear_remains(self) -> None:
-        """Once the hub has no link, remove a half-made one, and wait for wireguard-go's end."""
+        """Once the hub has no link, remove a half-made one and wait for wireguard-go to exit."""
         self.close()
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")
         control, end = Path(f"/run/wireguard/{self._link}.sock"), time.monotonic() + _END_SECS
         while control.exists() and time.monotonic() < end:
             time.sleep(0.02)
-        control.unlink(missing_ok=True)  # That ends it too.
+        control.unlink(missing_ok=True)  # This also makes it exit.
 
     def _make(self) -> None:
         self.clear_remains()
@@ -126,7 +127,7 @@ class Tunnel:
             raise OSError("this kernel has no WireGuard: install wireguard-go")
         null = subprocess.DEVNULL
         try:
-            # It goes into the background, and ends with its link.
+            # It forks into the background, and exits when its link is deleted.
             subprocess.run(  # noqa: S603 - no shell
                 [program, self._link],
                 stdin=null,
@@ -140,12 +141,13 @@ class Tunnel:
             )
         except subprocess.SubprocessError:
             raise OSError("wireguard-go does not start: it needs /dev/net/tun") from None
-        run("wg", "show", self._link)  # Until it answers, it must find its link on the host.
+        # Wait until it answers: until then, its link must stay on the host.
+        run("wg", "show", self._link)
 
     def _open_pinger(self) -> socket.socket:
         with kernel.inside(self._places.hub):
             pinger = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_ICMP)
-        # The pings of replicas must not crowd the replies out.
+        # Keep the pings of replicas from crowding out our replies.
         pinger.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, self._link.encode())
         with contextlib.suppress(PermissionError):
             pinger.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)

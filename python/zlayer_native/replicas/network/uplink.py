@@ -1,4 +1,4 @@
-"""The host's side of the hub: the way out, and the way in at published ports. All calls block."""
+"""The host's side of the hub: outbound traffic, and inbound at published ports. All calls block."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ class Uplink:
         self._metric: int | None = None
 
     def connect(self, node: NodeAddresses, *, is_ingress: bool) -> None:
-        """Make the link, unless it is as it should be."""
+        """Create and configure the link, unless it is up to date."""
         link, host, hub = self._link, node["host"], node["hub"]
         packed = ipaddress.IPv4Address(host).packed
-        # Among the daemons of one machine, an ingress' hub knows the way to all routes.
+        # If daemons share a machine, prefer the hub of an ingress, which can reach all routes.
         metric = int.from_bytes(packed[2:]) + (0 if is_ingress else 1 << 16)
         if metric == self._metric and any(name == link for name, _ in routes()):
             return
-        # With an address of its own, udev does not change that under the hub.
+        # Set the MAC address ourselves, so that udev doesn't change it while the hub uses it.
         pair = f"address 02:7a:{packed.hex(':')} type veth peer name {UPLINK} netns {link}"
         kernel.ip(
             *[f"link add {link} {pair}"] * (link not in kernel.links()),
@@ -85,7 +85,7 @@ class Uplink:
             kernel.forget_flows([(EARLY_FLOW, 0xFFFFFFFF)])
 
     def remove(self) -> None:
-        """Leave the host as it was."""
+        """Undo all changes to the host."""
         self._rules, self._metric = "", None
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")
@@ -102,7 +102,11 @@ class Uplink:
             return False
 
     def _opened(self) -> set[str]:
-        """Whoever turns on `ip_forward`, as Docker does at its start, takes all links over."""
+        """Return the links on which we have turned forwarding on.
+
+        Once another program turns on `ip_forward`, as Docker does at its start, none counts as
+        ours.
+        """
         is_router = kernel.sysctl("ipv4/ip_forward").read_text().strip() == "1"
         return set() if is_router else {*(read_state(self._record, list[str]) or ())}
 
@@ -110,7 +114,7 @@ class Uplink:
 def _forwards(link: str) -> bool:
     try:
         return kernel.sysctl(f"ipv4/conf/{link}/forwarding").read_text().strip() != "0"
-    except FileNotFoundError:  # It has just gone, or has no IPv4.
+    except FileNotFoundError:  # The link has just disappeared, or has no IPv4.
         return True
 
 

@@ -22,21 +22,21 @@ from zlayer_native.replicas.preparing.failure import Failure
 _LINE_CHARACTERS_MAX = 8192
 #: Seconds to wait for the last output: a process in the background may keep the pipe open.
 _OUTPUT_SECS = 5.0
-#: Free bytes below which a failed build is the disk's fault. Chosen.
+#: Free bytes below which a failed build is blamed on the disk.
 _FULL_BYTES = 16 << 20
 
 
 class BuildOrder(TypedDict):
-    """What the daemon asks for."""
+    """The daemon's request for a build."""
 
     command: list[str]
-    #: Entries of the cache, which are only read: the artifact, and those of `Packages`.
+    #: Read-only cache entries: the artifact, and those of `Packages`.
     tree: str | None
     environment: str | None
     code: str | None
-    #: Without an artifact: the files that it runs among, in base64.
+    #: Without an artifact: the files for its working directory, in base64.
     files: NotRequired[dict[str, str]]
-    #: Empty folders: for the result, and for the meantime.
+    #: Empty folders: for the result, and for temporary files.
     target: str
     scratch: str
     #: `uid`, `gid` and `groups` of the replica; None for this process's own.
@@ -62,7 +62,7 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
         trees.clone(order["code"], str(target), ids)
     if owner is not None:
         os.lchown(target, *owner)
-        if "root" not in order:  # Otherwise the launcher works in it, and not the build.
+        if "root" not in order:  # With a root, the launcher uses this folder, not the build.
             os.lchown(order["scratch"], *owner)
     with trees.as_user(ids):
         env = _variables(order)
@@ -140,7 +140,7 @@ def _start(
 
 
 def _follow(child: subprocess.Popen[str], secrets: list[str], output: Callable[[str], None]) -> int:
-    """Pass on a process's output without the secrets, and return its exit code."""
+    """Relay a process's output with secrets masked, and return its exit code."""
     hidden = sorted({part for one in secrets for part in one.split()}, key=len, reverse=True)
     writing, is_over = threading.Lock(), threading.Event()
 
@@ -158,5 +158,5 @@ def _follow(child: subprocess.Popen[str], secrets: list[str], output: Callable[[
     code = child.wait()
     reader.join(_OUTPUT_SECS)
     is_over.set()
-    with writing:  # The helper's answer goes the same way.
+    with writing:  # Wait for a write in progress: the helper's answer uses the same pipe.
         return code

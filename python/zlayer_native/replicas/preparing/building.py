@@ -1,4 +1,4 @@
-"""Finds the result of a service's `build` in the cache, or has it built."""
+"""Finds the result of a service's `build` in the cache, or runs the build."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from zlayer_native.replicas.preparing.recipe import hash_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds that a build may take, as an installation.
+#: Seconds that a build may take, the same as an installation.
 _BUILD_SECS = 3600
 #: Variables of the worker that tell package managers how to reach their registries.
 _OF_NETWORK = re.compile(
@@ -32,11 +32,12 @@ _OF_NETWORK = re.compile(
 class Build:
     """The build that a service needs on this worker.
 
-    It gets only the service's variables that its command names, and `PATH`. So a change of the
-    others needs no new build, and services with the same code share one.
+    It gets only `PATH` and the service's variables that its command names. So changing other
+    variables needs no new build, and services with the same code share one.
 
     Attributes:
-        key: of its entry, which has the folder `source`, and `packages` if the artifact has any.
+        key: the cache key. The entry has the folder `source`, and `packages` if the artifact has
+            any.
     """
 
     def __init__(
@@ -72,7 +73,8 @@ class Build:
         """Build, and return the new entry."""
         secrets = {name: await secret(one) for name, one in self._secrets.items()}
         base = {name: one for name, one in os.environ.items() if _OF_NETWORK.fullmatch(name)}
-        if self._account.root and self._account.root.layers:  # It lacks the worker's files.
+        # An image lacks the worker's files, so drop paths.
+        if self._account.root and self._account.root.layers:
             base = {name: one for name, one in base.items() if not one.startswith("/")}
         base |= only_utf8(worker_variables()) | self._account.variables | secrets
         variables = base | {name: fill(one, base) for name, one in self._declared.items()}

@@ -1,6 +1,7 @@
-"""The links of a checkpoint, such as `last.ckpt`: what they lead to belongs to it.
+"""Adds the targets of a checkpoint's links, such as `last.ckpt`, to the checkpoint.
 
-Only within the task's folder. A link stays a link, because the program will replace it as one.
+Only targets within the task's folder count. A link is stored as a link, because the program will
+replace it as one.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from zlayer_native.system.files.folders import Folder, LinkRefused
 def entries_with_targets(
     root: Folder, names: Mapping[str, str], left_out: LeftOut, seen_as: str | None
 ) -> dict[str, listing.Item]:
-    """List names as `listing.entries` does, and all that their links lead to.
+    """List names as `listing.entries` does, plus everything that their links lead to.
 
     `seen_as` is the path of `root` for a task in an image.
     """
@@ -42,7 +43,7 @@ def entries_with_targets(
                     target = found.pop(name).target
                     left_out[name] = f"it is a link to {target}, which leads outside or in a circle"
                 continue
-            except OSError:  # It is no link, or leads to nothing.
+            except OSError:  # It is not a link, or is dangling.
                 continue
             if not goal:
                 continue
@@ -58,7 +59,8 @@ def entries_with_targets(
     for name, goal in goals.items():
         if name in found and (link := found[name]).target:
             above = posixpath.dirname(name)
-            # The next attempt has another folder, and none of the links that are not stored.
+            # The next attempt has another folder without the unstored links, so point straight at
+            # the target.
             if posixpath.normpath(posixpath.join(above, link.target)) not in found:
                 found[name] = link._replace(target=posixpath.relpath(f"/{goal}", f"/{above}"))
     return found
@@ -72,7 +74,7 @@ def _read_link(root: Folder, name: str) -> listing.Item:
 
 
 def _goal(root: Folder, link: listing.Item, seen_as: str | None) -> str:
-    """Return the name that a link leads to in the end; raise as `Folder.resolve`."""
+    """Return the name that a link finally leads to. Raises like `Folder.resolve`."""
     target = PurePosixPath(link.target)
     if seen_as is not None and target.is_relative_to(seen_as):
         return root.resolve(str(target.relative_to(seen_as)))

@@ -1,4 +1,4 @@
-"""Cleans the cache in the background: soon after a change, and each hour."""
+"""Cleans the cache in the background: soon after a change, and hourly."""
 
 from __future__ import annotations
 
@@ -14,19 +14,18 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds from a change until the cache is cleaned, so that a start has the disk to itself; and
-#: between two rounds without a change, while the cache is too large and otherwise.
+#: Seconds from a change until the cache is cleaned, so that a start has the disk to itself.
 _DELAY_SECS, _OVER_SECS, _INTERVAL_SECS = 5.0, 30.0, 3600.0
 
 _log = get_logger(__name__)
 
 
 class Collector:
-    """Deletes what a cache no longer needs, and syncs what is new in it."""
+    """Deletes what a cache no longer needs, and syncs its new entries."""
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
-        #: None until the runner has said which replicas there are.
+        #: None until the runner has reported which replicas exist.
         self._fences: frozenset[int] | None = None
         self._due = asyncio.Event()
         self._is_over = False
@@ -34,7 +33,7 @@ class Collector:
         self._task: asyncio.Task[None] | None = None
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
-        """Take note of the replicas that are there."""
+        """Record which replicas exist."""
         if fences != self._fences:
             self._fences = frozenset(fences)
             self.wake()
@@ -42,7 +41,7 @@ class Collector:
             self._task = spawn(self._run(), "zlayer-cache")
 
     def add(self, fence: int) -> None:
-        """Take note of a new replica, before the runner's next word."""
+        """Record a new replica, ahead of the runner's next `keep_only`."""
         if self._fences is not None:
             self._fences |= {fence}
 
@@ -79,7 +78,7 @@ class Collector:
             try:
                 cache.make_folders()
                 await self._collect(is_disk_full=is_disk_full)
-                # What uv keeps for itself alone is known only once the entries are deleted.
+                # The space that only uv uses is known only once the entries are deleted.
                 if folders := cache.unmeasured():
                     sizes = await run_step("measure", {"folders": folders})
                     cache.uv_bytes.update(zip(folders, sizes, strict=True))

@@ -1,7 +1,7 @@
-"""Installation as by a44bb0f0, for versions without `exact_requirements`.
+"""Installs as release a44bb0f0 did, for versions without `exact_requirements`.
 
-They keep their packages and their keys in the cache: a lock file is not checked, the project itself
-is not installed, and five of pip's settings hold unless uv has some of its own.
+This keeps their packages and cache keys unchanged: a lock file is not checked, the project itself
+is not installed, and five of pip's settings apply unless uv has its own.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from zlayer_native.replicas.preparing.installation import Installation, Order
 from zlayer_native.replicas.preparing.pip_options import find_links
 from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
 
-#: In a project's or a lock file: what it needs can't be told from the file alone.
+#: Matches a project or lock file whose dependencies aren't determined by the file alone.
 _NOT_SELF_CONTAINED = re.compile(
     rb"\b(?:path|directory|workspace)\s*=|\beditable\s*=\s*\"(?!\.\")|file:|\bfind-links\b"
     rb"|\bdynamic\s*=\s*\[[^\]]*[\"']dependencies|\[tool\.uv\.workspace"
@@ -42,7 +42,7 @@ def key_of(spec: Mapping[str, Any], recipe: Recipe, context: object) -> str:
 
 
 def install(order: Order, recipe: Recipe, output: Callable[[str], None]) -> None:
-    """Make the environment. A copy of the artifact stays beside it, for editable packages."""
+    """Create the environment. A copy of the artifact stays beside it, for editable packages."""
     at = Installation(
         order, recipe, Path(order["target" if _builds(recipe) else "scratch"]), output
     )

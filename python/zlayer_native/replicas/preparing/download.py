@@ -1,4 +1,4 @@
-"""Download of an artifact from a URL, resumed where it was interrupted. Runs in the helper."""
+"""Downloads an artifact from a URL, resuming after interruptions. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from zlayer_native.replicas.preparing.web import cause, get, shown
 from zlayer_native.system.network.proxies import find_proxy
 
 _CHUNK_BYTES = 1 << 20
-#: Refusals that a later attempt or another node may not get.
+#: HTTP statuses that may not recur on a later attempt or another node.
 _PASSING = (407, 408, 416, 421, 425, 429)
 
 
 def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
-    """Write the file at `url` to `PATH.part`, and rename it to `path` if it has the hash."""
+    """Download `url` to `PATH.part`, and rename it to `path` if its hash matches."""
     part = Path(f"{path}.part")
     part.touch(0o600)
     with part.open("r+b") as file:
@@ -59,12 +59,12 @@ def _hash(file: IO[bytes]) -> str:
 
 
 def _write(chunks: Iterable[bytes], file: IO[bytes], max_bytes: int) -> bool:
-    """Append to a file; return whether it all fits."""
+    """Append to a file; return whether it stays within `max_bytes`."""
     return all(file.write(chunk) and file.tell() <= max_bytes for chunk in chunks)
 
 
 def _decode(file: IO[bytes], target: Path, sha256: str, max_bytes: int) -> bool:
-    """Decompress a file into `target`, which is kept only if it has the hash."""
+    """Decompress a file into `target`, which is kept only if its hash matches."""
     target.touch(0o600)
     try:
         with formats.decompressed(file) as stream, target.open("r+b") as plain:
@@ -79,10 +79,10 @@ def _decode(file: IO[bytes], target: Path, sha256: str, max_bytes: int) -> bool:
 
 
 def _blame_for_content(answer: urllib3.BaseHTTPResponse) -> Blame:
-    """Return what is to blame if an answer turns out to have the wrong hash."""
+    """Return what to blame if a response turns out to have the wrong hash."""
     is_resumed = (
         answer.status == HTTPStatus.PARTIAL_CONTENT
-    )  # The first part may be of another file.
+    )  # The first part may be from another file.
     may_be_cut = answer.length_remaining is None and not answer.chunked
     is_page = answer.headers.get("Content-Type", "").startswith("text/html")
     return (
@@ -96,7 +96,7 @@ def _may_be_of_proxy(answer: urllib3.BaseHTTPResponse) -> bool:
 
 
 def _open(url: str, part: Path, offset: int) -> urllib3.BaseHTTPResponse:
-    """Follow the redirects, and return the answer that has the file."""
+    """Follow the redirects, and return the response that has the file."""
     answer = get(url, {"Range": f"bytes={offset}-"} if offset else {})
     if (status := answer.status) < HTTPStatus.MULTIPLE_CHOICES:
         return answer

@@ -1,4 +1,4 @@
-"""Finds the packages of a service in the cache, or has them installed."""
+"""Finds the packages of a service in the cache, or installs them."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 #: Seconds that an installation may take: enough for large packages over a slow link.
 _INSTALL_SECS = 3600
 _REMIND_FIRST_SECS = 30
-#: Variables of a service that its installation gets, beside those that its requirements name.
+#: A service's variables that its installation gets, besides those that its requirements name.
 _OF_INDEXES = re.compile(
     r"UV_(INDEX\w*|DEFAULT_INDEX|EXTRA_INDEX_URL)|PIP_(EXTRA_)?INDEX_URL|POETRY_HTTP_BASIC_\w+"
 )
@@ -44,7 +44,7 @@ class Packages(NamedTuple):
     Attributes:
         environment: the virtual environment.
         code: the artifact with its own packages installed; None if it has none.
-        warnings: for each replica's log.
+        warnings: to be written to each replica's log.
     """
 
     environment: Path
@@ -57,20 +57,21 @@ class Wanted:
 
     Attributes:
         family: hash of the requirements, the settings, the interpreter and the user.
-        key: of the entry to look for: `family`, or with two layers that of the artifact's own.
-        variables: what the installation gets of the service's `env`.
-        secrets: the same of its `env_from_secret`.
+        key: the cache key: `family` or, with two layers, the key of the artifact's layer.
+        variables: the part of the service's `env` that the installation gets.
+        secrets: the same for its `env_from_secret`.
     """
 
     def __init__(self, spec: Mapping[str, Any], tree: Path | None, ids: Ids | None) -> None:
         self.spec, self.tree, self.ids = spec, tree, ids
-        # Not the link in the worker's own environment, which an upgrade may replace.
+        # Resolved, since an upgrade may replace the link in the worker's own environment.
         self.python = os.environ.get("UV_PYTHON") or str(Path(find_interpreter()).resolve())
         self.uid = os.geteuid() if ids is None else ids.uid
         self.variables: dict[str, str] = {}
         self.secrets: dict[str, str] = {}
         recipe, context = Recipe(spec, tree), [self.python, sys.version, self.uid]
-        context += filter(None, [spec.get("project")])  # Their secrets have the same names.
+        # Projects may have different secrets with the same name.
+        context += filter(None, [spec.get("project")])
         if not spec.get("exact_requirements"):
             from zlayer_native.replicas.preparing import compat
 
@@ -111,7 +112,7 @@ def is_wanted(spec: Mapping[str, Any]) -> bool:
 
 
 def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
-    """Claim the entries for a replica, and return them if they are all there."""
+    """Claim the entries for a replica, and return them if they all exist."""
     cache.claim(fence, wanted.key)
     if (folder := cache.find(wanted.key)) is None:
         return None
@@ -128,7 +129,7 @@ def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
 async def install(
     cache: Cache, wanted: Wanted, secret: Callable[[str], Awaitable[str]], progress: Progress
 ) -> None:
-    """Put the entries into the cache. Only one call at a time may have the same `family`."""
+    """Install into the cache. Calls with the same `family` must not overlap."""
     secrets = {name: await secret(one) for name, one in wanted.secrets.items()}
     has_layers, prefix = wanted.key != wanted.family, f"{wanted.family}-"
     key = f"{prefix}{os.urandom(4).hex()}" if has_layers else wanted.key
@@ -171,7 +172,7 @@ async def install(
 
 
 async def _remind(progress: Progress) -> None:
-    """Say now and then that it goes on: uv is silent during a build, and while a host is."""
+    """Log a sign of life now and then: uv is silent while it builds, or waits for a host."""
     waited, delay = 0, _REMIND_FIRST_SECS
     while True:
         await asyncio.sleep(delay)

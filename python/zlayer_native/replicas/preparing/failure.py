@@ -6,15 +6,15 @@ import errno
 from typing import Literal
 
 #: `version`: it would fail anywhere. `unsupported`: this node lacks something that others may have.
-#: `node`: a fault of this machine or of something that it depends on, which may pass. `disk`: the
-#: same, and emptying the cache may help.
+#: `node`: a possibly transient fault of this machine or of something that it depends on. `disk`:
+#: the same, and emptying the cache may help.
 Blame = Literal["version", "unsupported", "node", "disk"]
 
 
 class Failure(Exception):
     """A step has failed. The message is for the user."""
 
-    #: It is no bug. The helper process does without the package's errors, so it is none of those.
+    #: Not a bug. It isn't a `ZLayerError`, since the helper process doesn't import those.
     is_expected = True
 
     def __init__(self, message: str, blame: Blame) -> None:
@@ -23,6 +23,6 @@ class Failure(Exception):
 
 
 def of_os_error(error: OSError, doing: str) -> Failure:
-    """Return the node's fault that an error of the system stands for."""
+    """Convert a system error into a failure that blames the node or its disk."""
     is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
     return Failure(f"{doing}: {error.strerror or error}", "disk" if is_full else "node")

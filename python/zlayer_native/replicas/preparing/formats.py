@@ -1,4 +1,4 @@
-"""The formats of archives: which names they have, and how their bytes are read."""
+"""Archive formats: their file names, and how they are decompressed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KEPT_TARS = (".tar.zst", ".tar.zstd", ".tzst", ".tbz", ".tb2", ".tz2", ".tar.lzm
 ZIPS = (".zip", ".whl")
 
 _ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
-#: The module for each format, by its first bytes. pzstd begins with a frame that is skipped.
+#: The module for each format, by its magic bytes. pzstd output begins with a skippable frame.
 _MODULES = {
     b"\x1f\x8b": "gzip",
     **{b"BZh%d" % level: "bz2" for level in range(1, 10)},
@@ -27,7 +27,7 @@ _MODULES = {
 
 
 def decompressed(file: IO[bytes]) -> IO[bytes]:
-    """Return a reader of a file's content. As for tar, its first bytes say how it is compressed.
+    """Return a reader of a file's content. Like tar, detect the compression by its first bytes.
 
     Raises:
         Failure: this Python lacks the module.
@@ -44,7 +44,7 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
 
 
 def is_bad_data(error: Exception) -> bool:
-    """Whether a reader has failed because of the bytes, and not because of the machine."""
-    # The libraries have no common class of errors. Only those of the system have a number.
+    """Whether a reader has failed because of the data rather than the machine."""
+    # The libraries share no exception class. Only system errors have an errno.
     is_of_system = isinstance(error, OSError) and error.errno not in (None, errno.EINVAL)
     return not is_of_system and not isinstance(error, Failure)

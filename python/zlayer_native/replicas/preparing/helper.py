@@ -1,4 +1,4 @@
-"""Runs a step in a process of its own, which keeps its memory and its CPU out of the daemon."""
+"""Runs a step in a helper process, which keeps its memory and CPU use out of the daemon."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit
 
-#: Program of the subprocess: imports the package from the same `sys.path` as this process.
+#: The helper's program. It imports the package from the same `sys.path` as this process.
 _BOOT = (
     "import json, sys; sys.path[:] = json.loads(sys.stdin.readline());"
     " from zlayer_native.replicas.preparing.helper_main import main; main()"
 )
-#: Bytes of the longest line of the helper, which cuts a tool's output into shorter pieces.
+#: Maximum length of a line from the helper, which splits a tool's output into shorter pieces.
 _LINE_BYTES_MAX = 1 << 20
-#: Seconds that a killed helper is waited for. A mount that hangs may hold it for ever.
+#: Seconds to wait for a killed helper. A hanging mount may hold it forever.
 _KILL_SECS = 5.0
 
 
 async def run_step(
     step: str, arguments: dict[str, Any], output: Callable[[str], Awaitable[None]] | None = None
 ) -> Any:
-    """Run a step of `helper_main`, and return its result. Cancellation ends all its processes.
+    """Run a step of `helper_main`, and return its result. Cancellation kills all its processes.
 
     Args:
         step: its name.
-        arguments: of its function, as JSON.
-        output: takes what its tools write.
+        arguments: its function's arguments, sent as JSON.
+        output: receives the output of its tools.
 
     Raises:
         Failure: the step has failed.
@@ -65,7 +65,7 @@ async def run_step(
                 case _:
                     last_words = line.decode(errors="replace").strip()
     finally:
-        # It waits for this, so its id is still its own unless it has died.
+        # The helper waits to be killed, so its pid can't have been reused unless it has died.
         if child.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""The helper process: reads one step from standard input, and answers in lines of JSON."""
+"""The helper process: reads one step from standard input, and answers in JSON lines."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from pathlib import Path
 
 from zlayer_native.replicas.preparing.failure import Failure, of_os_error
 
-#: Memory for an archive's headers, which the libraries read whole. Chosen: ample for a million.
+#: Memory limit for an archive's headers, which the libraries read whole. Ample for a million.
 _UNPACK_MEMORY_BYTES = 1 << 30
 #: Added to `oom_score_adj`, as the guard does for replicas (`sys/oom.rs`).
 _OOM_MARGIN = 500
-#: The module of each step, and what a fault of the system has interrupted.
+#: The module of each step, and how to describe the step in a system error.
 _STEPS = {
     "download": ("download", "saving the artifact"),
     "resolve": ("podman", "looking the image up"),
@@ -39,7 +39,7 @@ _STEPS = {
 
 
 def main() -> None:
-    """Run the step, and wait to be ended."""
+    """Run the step, then wait to be killed."""
     step, arguments = json.loads(sys.stdin.readline())
     watcher = threading.Thread(target=_end_with_daemon, daemon=True)
     watcher.start()
@@ -63,7 +63,7 @@ def main() -> None:
 
 
 def _raise_oom_score() -> None:
-    """Have the OOM killer take a build or an installation before the daemon."""
+    """Make the OOM killer choose a build or an installation before the daemon."""
     with contextlib.suppress(OSError):
         file = Path("/proc/self/oom_score_adj")
         file.write_text(str(min(max(int(file.read_text()) + _OOM_MARGIN, 0), 1000)))
@@ -78,7 +78,7 @@ def _say(**fields: object) -> None:
 
 
 def _end_with_daemon() -> None:
-    """Kill this process and its tools, which have a group of their own, when the daemon is gone."""
+    """Kill this process group, which includes the tools, when the daemon is gone."""
     while os.read(0, 1):
         pass
     os.killpg(0, signal.SIGKILL)

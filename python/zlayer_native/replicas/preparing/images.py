@@ -5,7 +5,7 @@
            puller            `root` or `user`: without root, layers lose their owners
            users/FENCE.KEY   a replica uses it, or will be replaced by one that does
 
-Podman knows nothing of our containers, and would remove an image from under them.
+Podman doesn't know about our containers, so it would remove an image that they are using.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds after its last use at which an image goes, and between two checks for such. Chosen.
+#: Seconds after its last use at which an image is removed, and between checks for that.
 _UNUSED_SECS, _LOOK_SECS = 30 * 86400, 86400
-#: Seconds between two lines of progress in a replica's log.
+#: Seconds between progress lines in a replica's log.
 _NOTE_SECS = 5.0
 
 _log = get_logger(__name__)
@@ -51,7 +51,7 @@ class _Record(TypedDict):
 
 
 class Images:
-    """The images in `folder`, of which those that are not in use are kept up to `max_bytes`."""
+    """The images in `folder`. Unused ones are kept while the total is within `max_bytes`."""
 
     def __init__(self, folder: Path, max_bytes: int) -> None:
         self._folder, self._max_bytes = folder.absolute(), max_bytes
@@ -59,10 +59,10 @@ class Images:
         uses = (file for file in self._uses.glob("*.*") if file.stem.isdecimal())
         self._users = {(int(file.stem), file.suffix[1:]) for file in uses}
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        #: Held while images are removed, which no pull may overlap: it relies on their layers.
+        #: Held while images are removed. No pull may overlap that, since it relies on their layers.
         self._store = asyncio.Lock()
         self._pulls = 0
-        #: Whether the store may have something without a record, and whether the disk was full.
+        #: Whether the store may hold something without a record, and whether the disk was full.
         self._has_rubbish, self._is_full = self._folder.exists(), False
         self._changed = asyncio.Event()
         self._collector = spawn(self._collect(), "zlayer-images")
@@ -77,11 +77,11 @@ class Images:
         """Return the `layers` and the `config` of a service's image, and keep it for a replica.
 
         Raises:
-            CannotStart: with what is to blame.
+            CannotStart: the image is unavailable; `cause` says what is to blame.
         """
         image = spec["image"]
         pinned = for_podman(image["reference"], image["digests"].get(os.uname().machine))
-        # The registry decides anew for each login, so the cache gives nobody a private image.
+        # Each login has its own key, so the cache can't leak a private image past the registry.
         login = image["secret"] and (spec.get("project"), image["secret"])
         key = hashlib.sha256(repr((pinned, login)).encode()).hexdigest()[:32]
         for folder in (self._folder.parent, self._folder, self._records, self._uses):
@@ -93,7 +93,7 @@ class Images:
             if (found := self._read(key)) is None:
                 text = await secret(image["secret"]) if login else None
                 found = self._located(await self._pull(key, pinned, text, progress))
-        # Not from the record, because those of 0.3.0 lack it.
+        # Not taken from the record, because those written by 0.3.0 lack it.
         if check := health_check_of(self._folder, found["id"]):
             found["config"]["Healthcheck"] = check
         return found
@@ -108,23 +108,23 @@ class Images:
                 os.utime(self._records / key)
 
     async def make_room(self) -> None:
-        """Remove all images that are not in use: now, or after the pulls that are under way."""
+        """Remove all unused images: now, or after the pulls in progress."""
         self._is_full = True
         await self._evict_between_pulls()
 
     async def close(self) -> None:
-        """End the work in the background."""
+        """Stop the background work."""
         self._collector.cancel()
         await asyncio.wait([self._collector])
 
     def _drop_foreign_store(self) -> None:
-        """Forget the images that were pulled without root if this is root, and the reverse."""
+        """Forget the images that were pulled without root if this is root, and vice versa."""
         marker, store = self._folder / "puller", self._folder / "store"
         own = "root" if os.geteuid() == 0 else "user"
         puller = marker.read_text(errors="replace") if marker.exists() else ""
         if puller == own:
             return
-        if puller not in ("root", "user"):  # 0.2.0 did not say.
+        if puller not in ("root", "user"):  # 0.2.0 wrote no marker.
             puller = "user" if store.exists() and store.stat().st_uid != 0 else "root"
         if puller != own and store.exists():
             for record in self._records.iterdir():
@@ -195,7 +195,10 @@ class Images:
             _log.warning("unused images can't be removed", why=str(error))
 
     async def _evict(self) -> None:
-        """Keep what is in use, then what was used last. A shared layer counts for each image."""
+        """Keep the images in use, then the most recently used.
+
+        A shared layer counts for each image.
+        """
         used, sizes = {key for _, key in self._users}, dict[str, int]()
         room, self._is_full = 0 if self._is_full else self._max_bytes, False
         times = {one.name: one.stat().st_mtime for one in self._records.glob("*")}

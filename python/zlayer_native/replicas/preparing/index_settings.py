@@ -1,4 +1,4 @@
-"""The worker's own settings for package indexes, as uv gets them under any user."""
+"""Reads the worker's settings for package indexes, so that uv gets them under any user."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _PASSED = re.compile(
     r"|SSH_AUTH_SOCK|PATH|LANG|LC_ALL|LD_LIBRARY_PATH|XDG_CONFIG_DIRS|UV_\w+"
     r"|CC|CXX|(C|CXX|CPP|LD)FLAGS|PKG_CONFIG_PATH|(CUDA|CARGO|RUSTUP)_HOME"
 )
-#: Variables of uv that would take the installation out of the cache's hands.
+#: uv variables that are withheld, because they would bypass the cache's control.
 _WITHHELD = re.compile(
     r"UV_(CACHE_DIR|LINK_MODE|SYSTEM_PYTHON|PYTHON|PROJECT\w*|WORKING_DIR\w*|CONFIG_FILE|LOCKED"
     r"|FROZEN|VENV_\w+)"
@@ -37,15 +37,15 @@ def without_credentials(text: str) -> str:
 
 
 class IndexSettings:
-    """What the worker's environment and files say to uv and to pip.
+    """The uv and pip settings in the worker's environment and files.
 
     Attributes:
-        variables: for uv.
-        files: for its home folder, by their paths in it.
-        git_files: the same of git, for replicas that run as the worker's own user.
+        variables: the environment for uv.
+        files: files for uv's home folder, by relative path.
+        git_files: the same for git, for replicas that run as the worker's own user.
         uv: the worker's `uv.toml` files.
         pip: pip's options by their long names.
-        problem: why one of pip's files can't be read, if so.
+        problem: why one of pip's files can't be read; empty if all can.
     """
 
     def __init__(self, environ: Mapping[str, str]) -> None:
@@ -112,13 +112,13 @@ class IndexSettings:
 
 
 def pip_variables(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the options that `PIP_*` variables stand for."""
+    """Return the pip options that `PIP_*` variables set."""
     found = {name: value for name, value in environ.items() if name.startswith("PIP_") and value}
     return {_option_name(name[4:]): value for name, value in found.items()}
 
 
 def indexes_of(tables: Iterable[Mapping[str, Any]], *, default: bool) -> list[str]:
-    """Return the URLs of the default indexes in settings of uv, or of the other ones."""
+    """Return the URLs of the default indexes in uv's settings, or of the non-default ones."""
     found: list[object] = []
     for table in tables:
         for one in (table, table_of(table, "pip")):

@@ -1,10 +1,10 @@
-"""Installation of requirements, in two layers. Runs in the helper.
+"""Installs requirements in two layers. Runs in the helper process.
 
     TARGET/venv    the packages from elsewhere, shared by all versions that need the same ones
     CODE/source    the artifact after its own packages were built
     CODE/packages  those packages; a `.pth` file in the environment adds a replica's copy of them
 
-So a change of the code leaves the environment as it is.
+This way, a change to the code doesn't change the environment.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ _PTH = (
 
 
 class Environment(TypedDict):
-    """What the cache remembers of an environment that leaves out the artifact's own packages."""
+    """The cache's notes on an environment, which excludes the artifact's own packages."""
 
     folder: str
     #: Hash of its packages.
     digest: str
-    #: The packages that have a version.
+    #: The packages that are pinned to a version.
     pins: list[str]
-    #: The requirements that it leaves out.
+    #: The requirements that it excludes.
     folders: list[str]
 
 
@@ -48,7 +48,8 @@ class Installed(TypedDict):
     #: Size of `target`.
     bytes: int
     warnings: list[str]
-    #: With `code`: its size, whether it has packages, and the environment, perhaps a known one.
+    #: With `code`: its size, whether it has packages, and the environment, which may be a known
+    #: one.
     code_bytes: NotRequired[int]
     has_packages: NotRequired[bool]
     environment: NotRequired[Environment]
@@ -58,9 +59,9 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     """Install into `target` and, if the order has it, `code`.
 
     Args:
-        order: what and where.
+        order: what to install, and where.
         known: environments for the same requirements files and settings, the newest first.
-        output: takes what uv writes.
+        output: receives uv's output.
     """
     recipe = Recipe(order["spec"], None if order["tree"] is None else Path(order["tree"]))
     target = Path(order["target"])
@@ -71,7 +72,7 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     at = Installation(order, recipe, around, output)
     try:
         return _install(at, known)
-    except Failure as failure:  # `run` shows only this output, and a status only the start of it.
+    except Failure as failure:  # `run` shows only this output, and a status only its start.
         if failure.blame in ("node", "disk"):
             output(f"warning: {failure}; trying again\n")
         elif failure is not at.uv.shown:
@@ -148,7 +149,10 @@ def _install_layers(
 def _install_code(
     at: Installation, environment: Environment, folders: list[str], itself: str | None
 ) -> bool:
-    """Install folders of the artifact; return whether any was. Only the project itself may fail."""
+    """Install folders of the artifact; return whether any was installed.
+
+    A build failure of the project itself is only a warning.
+    """
     prefix = at.source.with_name("packages")
     with trees.as_user(at.order["ids"]):
         (prefix / "lib").mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""The folders and the uv of one installation. Runs in the helper."""
+"""The folders and the uv setup of one installation. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ _WITHOUT_URL = re.compile(r"^(?!-|.*://).*", re.MULTILINE)
 #: Without a limit, git waits for ever for a host that has stopped answering.
 _DEFAULTS = {"GIT_HTTP_LOW_SPEED_LIMIT": "1", "GIT_HTTP_LOW_SPEED_TIME": "60"}
 _DEFAULTS |= {"UV_PYTHON_DOWNLOADS": "never"}
-#: Stops uv's search for a workspace and for settings in the folders around the worker's.
+#: Stops uv from searching the worker's parent folders for a workspace and settings.
 _BOUNDARY = b'[project]\nname = "none"\nversion = "0"\n[tool.uv]\n'
 
 
 class Order(TypedDict):
-    """What the daemon asks for."""
+    """The daemon's request for an installation."""
 
     #: `artifact`, `requirements` and `exact_requirements` of the service.
     spec: dict[str, Any]
     #: The unpacked artifact, which is only read.
     tree: str | None
-    #: Empty folders: for the environment, for the artifact's own packages, and for the meantime.
+    #: Empty folders: for the environment, for the artifact's own packages, and for temporary files.
     target: str
     code: NotRequired[str]
     scratch: str
@@ -54,10 +54,10 @@ class Installation:
     """A copy of the artifact that builds may write to, a home folder, and uv set up for both.
 
     Args:
-        order: what the daemon asks for.
+        order: the daemon's request.
         recipe: what to install.
         around: the folder that gets the copy.
-        output: takes what uv writes.
+        output: receives uv's output.
     """
 
     def __init__(
@@ -65,11 +65,11 @@ class Installation:
     ) -> None:
         self.order, self.recipe, self.output = order, recipe, output
         self.scratch, self.source = Path(order["scratch"]), around.resolve() / "source"
-        #: Matches the path or URL of `source`, which differs each time, in uv's output.
+        #: Matches the path or URL of `source` in uv's output. It differs for each installation.
         self.source_pattern = rf"\S*/{re.escape(around.name)}/source"
         self.settings = IndexSettings(os.environ)
         self._own = order["variables"] | order["secrets"]
-        #: What each replica's log is to say.
+        #: Warnings for each replica's log.
         self.warnings: list[str] = []
         self._logins: dict[str, str] = {}
         self.uv = Uv(order["uv"], order["ids"], output, order["secrets"].values())
@@ -80,7 +80,7 @@ class Installation:
             trees.copy(order["tree"], str(self.source), owner)
         if owner is not None:
             for folder in (
-                self.source,  # First: once the user has `around`, it can replace this.
+                self.source,  # First: once the user owns `around`, it could replace this.
                 around,
                 self.scratch,
                 Path(order["target"]),
@@ -107,7 +107,7 @@ class Installation:
                 with contextlib.suppress(OSError):
                     if path.read_bytes() == data:
                         continue
-                    path.unlink()  # A large file is a link to the shared one.
+                    path.unlink()  # A large file is a hard link to the shared copy.
                 path.write_bytes(data)
 
     def use(self, variables: Mapping[str, str]) -> None:
@@ -115,7 +115,7 @@ class Installation:
         self.uv.variables = {**_DEFAULTS, **variables, **self.fixed}
 
     def follow_pip(self, lines: Iterable[str]) -> None:
-        """Set uv up to choose as pip would, for requirements with these lines."""
+        """Configure uv to choose packages as pip would, for requirements with these lines."""
         if self.settings.problem:
             raise Failure(f"pip's settings can't be read: {self.settings.problem}", "node")
         filled = [fill(line, self._own) for line in lines]
@@ -130,10 +130,10 @@ class Installation:
         self.use(variables)
 
     def for_uv(self, text: str) -> str:
-        """Return requirements as uv is to read them.
+        """Rewrite requirements for uv.
 
-        It puts variables only into URLs and paths. It would pass the login of a git URL in git's
-        arguments, so that goes to git's variables.
+        uv expands variables only in URLs and paths, so the others are filled in here. uv would pass
+        the login of a git URL in git's arguments, so that is moved to git's variables.
         """
 
         def moved(found: re.Match[str]) -> str:

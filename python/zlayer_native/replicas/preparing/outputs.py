@@ -1,4 +1,4 @@
-"""Packing the outputs or the checkpoint of a task. Runs in the helper."""
+"""Packs the outputs or the checkpoint of a task. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def collect(
 ) -> dict[str, Any] | None:
     """Write the archive of the outputs with the task's rights; return its hash and size.
 
-    Returns None if there is nothing to store. The task started in `folder/below`, which
-    was a copy of the folder `artifact` if there is one. `left_out` has a line for each odd entry
-    that is not packed, and `problem` says which name without a wildcard is missing, if one is.
+    Returns None if there is nothing to store. The task started in `folder/below`, which was a copy
+    of the folder `artifact` if there is one. In the result, `left_out` has a line for each entry
+    that couldn't be packed, and `problem` names a missing non-wildcard output, if any.
 
-    With an `anchor`, the way from there to `folder` is also taken with the task's rights.
+    With an `anchor`, the path from there to `folder` is also opened with the task's rights.
 
-    A checkpoint includes what its links lead to within the folder. Empty folders are no checkpoint,
-    and one that `replaces` another must have all its files.
+    A checkpoint includes its links' targets within the folder. Empty folders don't count as a
+    checkpoint, and one that `replaces` another must be complete.
 
     Raises:
         Failure: with the blame `version` if it is the task's fault.
@@ -118,21 +118,21 @@ def _open(folder: str, anchor: str, ids: Mapping[str, Any] | None, *, is_contain
 
 
 def _start(top: Folder, below: str) -> Folder | None:
-    """Open the folder that the task started in. The changes to an image may not have it."""
+    """Open the folder that the task started in. An image's changes may not include it."""
     with contextlib.suppress(FileNotFoundError):
         return top.folder(top.resolve(below))
     return None
 
 
 class _Packer:
-    """The outputs in a folder."""
+    """Finds and packs the outputs in a folder."""
 
     def __init__(
         self, root: Folder, patterns: Iterable[str], max_bytes: int, entries: _Entries
     ) -> None:
         self._root, self._max_bytes = root, max_bytes
         self.left_out: LeftOut = {}
-        #: The names without a wildcard that are missing, and those of files and folders.
+        #: The non-wildcard names that are missing, and those that matched a file or folder.
         self._missing: list[str] = []
         self._required: list[str] = []
         names: dict[str, str] = {}
@@ -162,12 +162,12 @@ class _Packer:
         return any(stat.S_ISREG(one.mode) for one in packed)
 
     def unread(self) -> list[str]:
-        """Say which files and folders were left out. A link that leads outside is neither."""
+        """Describe the files and folders that were left out, ignoring links that lead outside."""
         left_out = (one for one in self.left_out.items() if not self._is_link(one[0]))
         return [f"{name} can't be read: {why}" for name, why in left_out]
 
     def problems(self) -> list[str]:
-        """Say which of the names without a wildcard the task has not delivered."""
+        """Describe the non-wildcard outputs that the task has not delivered."""
         unread = [name for name in self._required if name in self.left_out]
         return [f"the task did not write {name}" for name in self._missing] + [
             f"{name or '.'} can't be read: {self.left_out[name]}" for name in unread
@@ -185,12 +185,14 @@ class _Packer:
             for chunk in packing.pack(self._root, self.found, self.left_out, unchanged=unchanged):
                 digest.update(chunk)
                 archive.write(chunk)
-            # Earlier releases would take a file that has been filled up for a whole one.
+            # Repack: earlier releases would mistake a file that shrank and was padded for a
+            # complete one.
             if not (torn := [name for name in self.found if self.left_out.get(name) == SHRANK]):
                 break
             self.found = {name: one for name, one in self.found.items() if name not in torn}
             archive.truncate(archive.seek(0))
-        # No tar reads past the end. Servers tell by it when the archive can go (`outputs.rs`).
+        # tar ignores data after the end. Servers use it to tell when the archive can go
+        # (`outputs.rs`).
         mark = f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
         digest.update(end := packing.end(self.left_out) + mark)
         archive.write(end)

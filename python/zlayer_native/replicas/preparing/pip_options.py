@@ -13,7 +13,7 @@ from zlayer_native.replicas.preparing.index_settings import (
     pip_variables,
 )
 
-#: Options in requirements files that uv ignores, or ranks below the worker's settings.
+#: Options in requirements files that uv ignores, or that the worker's settings would override.
 OF_FILES = re.compile(
     r"(?:^|\s)(?:(-i|--index-url|--trusted-host)[\s=]*(\S+)|(--pre|--require-hashes|--hash)\b(?!-))"
 )
@@ -26,21 +26,21 @@ _VARIABLES = {
     "uploaded-prior-to": "UV_EXCLUDE_NEWER",
     "build-constraint": "UV_BUILD_CONSTRAINT",
 }
-#: Options of pip that change what is installed, and that uv is not given.
+#: pip options that affect what is installed, but can't be passed to uv.
 _UNSUPPORTED = {"prefer-binary", "ignore-requires-python", "no-build-isolation", "use-deprecated"}
 _UNSUPPORTED |= {"config-settings", "global-option", "requirement", "all-releases", "only-final"}
 _UV_DEFAULT, _UV_EXTRA = ("UV_DEFAULT_INDEX", "UV_INDEX_URL"), ("UV_INDEX", "UV_EXTRA_INDEX_URL")
 
 
 class Translation(NamedTuple):
-    """What uv is told.
+    """The variables and arguments for uv.
 
     Attributes:
         variables: for all its commands.
-        index_arguments: for those that may use an index.
-        arguments: for those that resolve requirements; they include the former.
-        needs_hashes: every package must have one.
-        has_own_index: the worker, and not the project, says where packages come from.
+        index_arguments: for the commands that may use an index.
+        arguments: for the commands that resolve requirements; includes `index_arguments`.
+        needs_hashes: every package must have a hash.
+        has_own_index: the worker, rather than the project, decides where packages come from.
         ignored: the settings of pip that have no effect.
     """
 
@@ -58,13 +58,13 @@ def translate(
     lines: Iterable[str],
     of_project: Sequence[Mapping[str, Any]],
 ) -> Translation:
-    """Combine the settings. The index that the artifact names comes first, the worker's last.
+    """Combine the settings. The artifact's index has the highest priority, the worker's the lowest.
 
     Args:
-        worker: its settings.
+        worker: the worker's settings.
         of_service: the variables that the service gives to the installation.
-        lines: of the requirements files, with their variables put in.
-        of_project: the settings of uv in the artifact.
+        lines: the lines of the requirements files, with variables substituted.
+        of_project: the uv settings in the artifact.
     """
     pip, variables, own_pip = dict(worker.pip), dict(worker.variables), pip_variables(of_service)
     hosts = [*variables.get("UV_INSECURE_HOST", "").split(), *pip.get("trusted-host", "").split()]
@@ -83,22 +83,22 @@ def translate(
             hosts.append(value)
         elif flag:
             pip["pre" if flag == "--pre" else "require-hashes"] = "yes"
-        else:  # As for pip, it replaces all indexes of the worker.
+        else:  # As in pip, it replaces all of the worker's indexes.
             _remove(variables, *_UV_DEFAULT, *_UV_EXTRA)
             _remove(pip, "extra-index-url")
             pip["index-url"] = value.strip("\"'")
             if indexes_of(worker.uv, default=False):
                 variables["UV_NO_CONFIG"], of_uv = "1", []
-    # pip takes the best version of all indexes. Those that are named in uv's way keep uv's rule.
+    # pip takes the best version across all indexes. Indexes configured for uv keep uv's rule.
     tables = [*of_uv, *(one["pip"] for one in of_uv if isinstance(one.get("pip"), dict))]
     has_rule = indexes_of(of_uv, default=False) or any("index-strategy" in one for one in tables)
     if not (has_rule or any(map(variables.get, _UV_EXTRA))):
         variables.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")
     elif indexes_of(of_project, default=False):
-        _remove(pip, "extra-index-url")  # It would come before them.
+        _remove(pip, "extra-index-url")  # It would take priority over the project's indexes.
     for option, name in _VARIABLES.items():
         if option in pip and (option != "keyring-provider" or pip[option] == "subprocess"):
-            # Of equal versions pip takes the last index's, and uv the first one's.
+            # For equal versions pip prefers the last index, and uv the first.
             variables.setdefault(name, " ".join(reversed(pip[option].split())))
     links = ",".join(filter(None, (variables.get("UV_FIND_LINKS"), *find_links(pip))))
     variables |= {"UV_FIND_LINKS": links, "UV_INSECURE_HOST": " ".join(hosts)}
@@ -128,7 +128,7 @@ def translate(
 
 
 def find_links(pip: Mapping[str, str]) -> list[str]:
-    """Return pip's `find-links` without the folders that are missing, at which uv would stop."""
+    """Return pip's `find-links` without missing folders, which would make uv fail."""
     places = map(os.path.expanduser, pip.get("find-links", "").split())
     paths = {one: one.removeprefix("file://") for one in places}
     return [one for one, path in paths.items() if not path.startswith("/") or os.access(path, 0)]

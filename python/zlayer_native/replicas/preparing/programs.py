@@ -1,4 +1,4 @@
-"""From a replica's `artifact` and `requirements` to its folder and its environment."""
+"""Turns a replica's `artifact` and `requirements` into its folder and its environment."""
 
 from __future__ import annotations
 
@@ -35,23 +35,24 @@ from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.workdir import cache_folder, let_users_through
 from zlayer_native.system.supervision import all_of
 
-#: Helper processes that work on the disk at once. Chosen.
+#: Maximum helper processes that work on the disk at once.
 _LOCAL_STEPS_MAX = 4
-#: The folder within an entry that has what tasks read.
+#: The subfolder of an entry that tasks read.
 _FILES = "files"
-#: Seconds without progress after which the download of needed outputs is reported, and begun again.
+#: Seconds without progress after which a download of needed outputs is reported and restarted.
 _NEEDED_PATIENCE_SECS = 3.0
 
 
 class Programs:
-    """Fetches, unpacks and installs, each thing once.
+    """Fetches, unpacks and installs programs, caching each result.
 
     Args:
-        folder: of the guard.
-        data_dir: the outermost folder around `folder` whose mode may be changed.
+        folder: the guard's folder.
+        data_dir: the outermost ancestor of `folder` whose mode may be changed.
         settings: the limits.
-        fetch: gets an artifact from the servers, by its hash and size, into a verified file.
-        secret: gets a secret, by a replica's fence, whether it is its successor's, and its name.
+        fetch: downloads an artifact from the servers, by its hash and size, into a verified file.
+        secret: fetches a secret, given a replica's fence, whether it is for its successor, and its
+            name.
     """
 
     def __init__(
@@ -73,7 +74,7 @@ class Programs:
         """Put the version that will replace a running replica into the cache.
 
         Raises:
-            CannotStart: with what is to blame.
+            CannotStart: it has failed; `cause` says what is to blame.
         """
         cached = await self._cached(successor, account, progress, is_successor=True)
         await self._built(successor, account, progress, cached, is_successor=True)
@@ -81,10 +82,10 @@ class Programs:
     async def for_replica(
         self, replica: NewReplica, account: Account, progress: Progress
     ) -> Additions:
-        """Return a replica's environment, and a copy of its artifact that is its own.
+        """Return a replica's environment, and a private copy of its artifact.
 
         Raises:
-            CannotStart: with what is to blame.
+            CannotStart: it has failed; `cause` says what is to blame.
         """
         tree, packages = await self._cached(replica, account, progress, is_successor=False)
         additions, ids = Additions(), account.ids
@@ -165,7 +166,7 @@ class Programs:
     ) -> Path:
         """Return the folder that a step of `task_files` makes, once for all lanes of a run.
 
-        Only `ids` can reach it. Within it, all can read: an image may have several users.
+        Only `ids` can reach it. Inside, everything is readable: an image may have several users.
 
         Args:
             lane: the assignment.
@@ -199,7 +200,7 @@ class Programs:
                         else:
                             await self._fetch(sha256, size, downloads / sha256)
 
-                await all_of(download(), download())  # Half of what a server allows a worker.
+                await all_of(download(), download())  # Half of a server's limit per worker.
                 files = {place: downloads / one["sha256"] for place, one in places.items()}
                 arguments = {"target": target, "files": files, **more}
                 size = await run_step(step, arguments) if files else 0
@@ -212,7 +213,10 @@ class Programs:
     async def _fetch_needed(
         self, places: Mapping[str, Any], sha256: str, size: int, file: Path
     ) -> None:
-        """Fetch the outputs of a needed task. They were on a majority, so no wait brings them."""
+        """Fetch a needed task's outputs.
+
+        A majority had them, so if they're missing, they're lost.
+        """
         try:
             await self._fetch(sha256, size, file, patience=_NEEDED_PATIENCE_SECS)
         except ArtifactError as error:
@@ -223,7 +227,7 @@ class Programs:
             raise CannotStart(why, is_early=True, cause="needs_gone") from None
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
-        """Release what other replicas than these have used."""
+        """Release the entries that only other replicas have used."""
         self._collector.keep_only(fences)
 
     async def make_room(self) -> None:
@@ -231,7 +235,7 @@ class Programs:
         await self._collector.make_room()
 
     async def close(self) -> None:
-        """End the work in the background."""
+        """Stop the background work."""
         await self._collector.close()
 
     @contextlib.asynccontextmanager
@@ -260,9 +264,13 @@ class Programs:
     async def _tree(
         self, artifact: Mapping[str, Any], project: str, fence: int, progress: Progress
     ) -> Path:
-        """Return the unpacked artifact. Projects share none: a URL may claim any hash."""
+        """Return the unpacked artifact.
+
+        Projects never share one, since a URL may claim any hash.
+        """
         name, file = artifact["name"], self._cache.downloads / artifact["sha256"]
-        # a44bb0f0 unpacked these otherwise. Its entry stays in use for a URL, which may be gone.
+        # Release a44bb0f0 unpacked these differently, so they get a new key. Not for a URL, which
+        # may be gone.
         is_renewed = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
         described = f"{project}{file.name}/{name}{'/2' * is_renewed}"
         key = hashlib.sha256(described.encode()).hexdigest()[:32]

@@ -1,4 +1,4 @@
-"""A project's interpreter and lock file. Runs in the helper."""
+"""Finds a project's interpreter and lock file. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from zlayer_native.replicas.preparing.recipe import table_of
 from zlayer_native.replicas.preparing.resolution import Locked, Unlocked
 
 _POETRY = ("--from=poetry>=2.1,<3", "--with=poetry-plugin-export>=1.9,<2")
-#: Prints a range of versions, such as `^3.12`, in the standard's words.
+#: Prints a Poetry version range, such as `^3.12`, in PEP 440 syntax.
 _RANGE = (
     "import sys; from poetry.core.constraints.version import parse_constraint as parse;"
     " print(parse(sys.argv[1]))"
@@ -22,7 +22,7 @@ _RANGE = (
 
 
 def open_project(at: Installation, folder: Path) -> tuple[Locked | Unlocked, str, str | None]:
-    """Return how a project's packages are found, its interpreter, and a line that installs it."""
+    """Return a project's resolver, its interpreter, and the requirement that installs it."""
     recipe, source = at.recipe, at.source / folder
     declared = recipe.toml(folder / "pyproject.toml")
     root = folder
@@ -88,10 +88,10 @@ def _find_python(at: Installation, project: Path, ranges: Sequence[str] = ("*",)
         variables["PATH"] += f":{os.environ.get('PATH', os.defpath)}"
         variables["UV_PYTHON_PREFERENCE"] = "system"
     requests = [[] if one == "*" else [one] for one in ranges]
-    # Without settings, uv heeds `requires-python` alone, and not `.python-version`.
+    # Without settings, uv respects only `requires-python`, and not `.python-version`.
     for arguments in (*requests, *[["--no-config"]] * (requests == [[]])):
-        # The shims of pyenv and its like follow the project's `.python-version` in its folder, and
-        # fail there if they lack that version. Outside it, they let uv go on with its search.
+        # Shims such as pyenv's follow the `.python-version` in the project's folder, and fail there
+        # if they lack that version. Outside that folder, they let uv continue its search.
         found = at.uv.attempt(*find, *arguments, variables=variables, workdir=project)
         outside = (*find, f"--project={project}", *arguments)
         try:

@@ -1,4 +1,4 @@
-"""What a service asks to be installed, and the files of its artifact that have a say in it."""
+"""A service's requirements, and the files in its artifact that affect them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _LOCAL = re.compile(
 
 
 def hash_of(*parts: object) -> str:
-    """Return a key of the cache."""
+    """Return a cache key for these values."""
     described = json.dumps(parts, sort_keys=True, default=str)
     return hashlib.sha256(described.encode()).hexdigest()[:32]
 
@@ -44,13 +44,13 @@ class Recipe:
     """The requirements of a service. Reads files of `tree`, its unpacked artifact.
 
     Attributes:
-        file: the requirements file, or a file of the project.
-        project: the project's folder in the artifact, if `file` stands for one.
-        listed: the requirements that are in no file.
-        lines: those, and the lines of all requirements files.
-        texts: of those files, by their paths.
-        hashes: of those files, and of the packages that they name.
-        has_code: folders of the artifact may be installed, so uv must say what these need.
+        file: the requirements file, or one of the project's files.
+        project: the project's folder in the artifact, if `file` belongs to a project.
+        listed: the requirements that are listed directly, rather than in a file.
+        lines: `listed`, plus the lines of all requirements files.
+        texts: the contents of those files, by path.
+        hashes: the hashes of those files, and of the packages that they name.
+        has_code: folders of the artifact may be installed, so only uv can tell their dependencies.
 
     Raises:
         Failure: a file is missing, too large, or not text.
@@ -89,7 +89,7 @@ class Recipe:
         return path.read_bytes()
 
     def toml(self, name: str | Path) -> dict[str, Any]:
-        """Return a TOML file; nothing if it is missing, or has an error, which uv will report."""
+        """Parse a TOML file. Empty if it is missing, or has an error, which uv will report."""
         with contextlib.suppress(ValueError):
             if self.has(name):
                 return tomllib.loads(self.read(name).decode("utf-8-sig"))
@@ -112,7 +112,7 @@ class Recipe:
         return {*re.findall(r"\$\{([A-Z0-9_]+)\}", "\n".join(self.lines))}
 
     def is_opaque(self) -> bool:
-        """Return whether it is a `pylock.toml` with paths, so that any file may count."""
+        """Return whether it is a `pylock.toml` with paths, which may depend on any file."""
         text = self.texts.get(self.file or "", "")
         return Path(self.file or "").match("pylock*.toml") and bool(re.search(r"\bpath *=", text))
 
@@ -140,7 +140,7 @@ class Recipe:
     def _add_line(self, line: str, folder: Path) -> None:
         self.lines.append(line)
         if found := _INCLUDE.match(line):
-            # One that is a URL, or on the worker, is read by uv alone.
+            # An include that is a URL, or a file on the worker, is left to uv.
             if self.has(name := str(folder / found[1].strip("\"'"))):
                 self._add_requirements(name)
         elif "${" in line and ("file:" in line or "://" not in line):
@@ -170,11 +170,11 @@ class Recipe:
         if self._tree is None or name.startswith("/") or name.split("/")[0] == "..":
             return None
         path = self._tree / name
-        return path if os.path.exists(path) else None  # noqa: PTH110 - False for any bad name
+        return path if os.path.exists(path) else None  # noqa: PTH110 - False for any invalid name
 
 
 def table_of(document: object, *keys: str) -> dict[str, Any]:
-    """Return a table of a TOML document; nothing if it is missing or is something else."""
+    """Return a table of a TOML document; empty if it is missing or not a table."""
     for key in keys:
         document = document.get(key) if isinstance(document, dict) else None
     return document if isinstance(document, dict) else {}

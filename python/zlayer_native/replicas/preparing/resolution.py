@@ -22,10 +22,10 @@ class Unlocked:
     """Requirements that are resolved on the worker, as by `pip install`.
 
     Args:
-        installation: where.
-        files: of requirements, or of a project.
+        installation: the installation to work in.
+        files: requirements files, or a project's files.
         listed: further requirements.
-        arguments: further ones of uv.
+        arguments: further arguments for uv.
     """
 
     def __init__(
@@ -42,7 +42,10 @@ class Unlocked:
     def resolve(
         self, python: str, former: Sequence[str], is_known: Callable[[list[str]], bool]
     ) -> list[str]:
-        """Return the packages. The `former` versions stay if they give a known result."""
+        """Return the pinned packages.
+
+        The `former` versions are kept if they give a known result.
+        """
         command = ("pip", "compile", f"--python={python}", *_PLAIN, *self._arguments, *self._inputs)
         if former:
             for network in (["--offline"], []):
@@ -53,7 +56,10 @@ class Unlocked:
         return lines_of(self._run(*command, silent=True))
 
     def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
-        """Install all but the artifact's folders, and return those; without `pins`, install all."""
+        """Install everything but the artifact's folders, and return those.
+
+        Without `pins`, install all.
+        """
         python = f"--python={venv}/bin/python"
         arguments = [*self._arguments, *(f"--requirements={one}" for one in self._inputs)]
         if pins is not None:
@@ -81,7 +87,7 @@ class Unlocked:
             return self._uv.run(*arguments, given=self._listed, silent=silent)
         except Failure as failure:
             if failure.blame in ("version", "unsupported") and "No solution" in str(failure):
-                # Only with this strategy does uv tell that an index has refused the worker.
+                # Only with this strategy does uv report that an index has refused the worker.
                 again = (*arguments, "--index-strategy=first-index")
                 try:
                     dry_run = ["--dry-run"] * ("install" in arguments)
@@ -92,10 +98,10 @@ class Unlocked:
 
 
 class Locked:
-    """A project with `uv.lock`, as by `uv sync --locked --no-dev`.
+    """A project with `uv.lock`, installed as by `uv sync --locked --no-dev`.
 
     Args:
-        installation: where.
+        installation: the installation to work in.
         root: the folder of the lock file in the artifact.
         project: the folder of the project in the artifact.
     """
@@ -133,7 +139,10 @@ class Locked:
         return ((str(one.get("name")), table_of(one, "source")) for one in self._packages)
 
     def _check(self, python: str) -> None:
-        """Refuse a stale lock. uv also calls it stale if the worker has other indexes."""
+        """Refuse a stale lock file.
+
+        Check it without the worker's indexes, which make it look stale.
+        """
         check = ("lock", "--check", self._project, f"--python={python}")
         empty = self._at.scratch / "no-settings"
         self._at.write({empty / "uv/uv.toml": b""})
@@ -141,7 +150,8 @@ class Locked:
         bare |= {"XDG_CONFIG_HOME": str(empty), "XDG_CONFIG_DIRS": str(empty)}
         if self._uv.attempt(*check, variables=bare) is not None:
             return
-        try:  # A build may have to tell the dependencies; uv remembers them for the last attempt.
+        # Finding the dependencies may need a build; uv caches them for the offline retry below.
+        try:
             self._uv.run(*check, *self._at.translated.index_arguments, silent=True)
         except Failure as failure:
             if self._uv.attempt(*check, variables=bare) is not None:

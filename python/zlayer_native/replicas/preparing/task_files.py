@@ -1,6 +1,6 @@
 """Makes stored files ready for tasks. Runs in the helper.
 
-Each step takes the downloaded file for each place below `target`, and returns the bytes it wrote.
+Each step takes the downloaded file for each path below `target`, and returns the bytes written.
 """
 
 from __future__ import annotations

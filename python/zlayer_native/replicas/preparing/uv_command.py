@@ -1,4 +1,4 @@
-"""Runs uv as the replica's user, and keeps secrets out of what it writes. Runs in the helper."""
+"""Runs uv as the replica's user and masks secrets in its output. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from zlayer_native.replicas.preparing.uv_errors import failure_of
 
 _LINE_CHARACTERS_MAX, _LINES_KEPT = 8192, 200
 _USER_AND_PASSWORD = re.compile(r"(?<=://)[^/\s]+(?=@)")
-#: uv's warning about options of a requirements file that it is given in another way.
+#: uv's misleading warning about requirements-file options that we pass to it in another way.
 _UNTRUE = re.compile(r"Ignoring unsupported option.*`--(pre|trusted-host|require-hashes)\b(?!-)")
 _POSITION = re.compile(r"`([^`]+)` at position (\d+)")
 
 
 class Uv:
-    """Runs commands of uv.
+    """Runs uv commands.
 
     Args:
-        program: its path.
+        program: path of the uv executable.
         ids: `uid`, `gid` and `groups` of the replica; None for this process's own.
-        output: takes what uv writes.
+        output: receives each line of uv's messages.
         secrets: values that must not be shown.
 
     Attributes:
-        variables: of the next commands.
-        workdir: of the next commands.
-        shown: the last failure, if its messages were passed on.
-        texts: requirements files by their paths, to name the line of an error.
+        variables: environment for subsequent commands.
+        workdir: working directory for subsequent commands.
+        shown: the last failure, if its messages were passed to `output`.
+        texts: contents of requirements files by path, used to find the line number of an error.
     """
 
     def __init__(
@@ -72,15 +72,16 @@ class Uv:
         """Run a command, and return its standard output.
 
         Args:
-            arguments: of uv. They are in the process list, so they have no password.
-            given: lines of its standard input.
-            blame: for a failure that does not point to something else.
-            silent: its messages are not passed on.
-            variables: instead of the usual ones.
-            workdir: instead of the usual one.
+            arguments: uv's arguments. They appear in the process list, so must not contain a
+                password.
+            given: lines for its standard input.
+            blame: what to blame for a failure, unless uv's message indicates another cause.
+            silent: don't pass its messages to `output`.
+            variables: overrides `self.variables`.
+            workdir: overrides `self.workdir`.
         """
         lines: deque[str] = deque(maxlen=_LINES_KEPT)
-        # In memory, since either may have a password.
+        # Kept in memory, since either may contain a password.
         with _in_memory() as stdin, _in_memory() as stdout:
             stdin.writelines(f"{line}\n" for line in given)
             stdin.seek(0)
@@ -116,13 +117,13 @@ class Uv:
             return stdout.read()
 
     def attempt(self, *arguments: str, **options: Any) -> str | None:
-        """As `run`, but silently; return None if it fails."""
+        """Like `run`, but silent, and return None on failure."""
         with contextlib.suppress(Failure):
             return self.run(*arguments, silent=True, **options)
         return None
 
     def run_cached(self, *arguments: str, **options: Any) -> str:
-        """As `run`, but without any index if uv's cache has all that is needed."""
+        """Like `run`, but try offline first, in case uv's cache has everything."""
         found = self.attempt("--offline", *arguments, **options)
         return self.run(*arguments, **options) if found is None else found
 

@@ -1,4 +1,4 @@
-"""What is to blame for a failure of uv. Its exit code does not tell, so its words must."""
+"""Classifies a failure of uv by its message, since the exit code doesn't show the cause."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ _MISSING_TOOL = re.compile(
 _BLAMES: list[tuple[Blame, re.Pattern[str]]] = [
     ("disk", re.compile(r"No space left on device|quota exceeded", re.IGNORECASE)),
     (
-        "node",  # An index or a git host does not answer, or not to this worker; the machine.
+        # An index or git host is unreachable or refuses this worker, or the machine has a fault.
+        "node",
         re.compile(
             r"error sending request|Request failed after|HTTP status server error|dns error"
             r"|401 Unauthorized|403 Forbidden|client error \(4(?:07|08|21|25|29)"
@@ -43,7 +44,7 @@ _BLAMES: list[tuple[Blame, re.Pattern[str]]] = [
 ]
 _ERROR = re.compile(r"^\s*(?:error:|\u00d7)")
 _DRAWING = re.compile(r"[\u00d7\u2500-\u257f\u25b6]|^\s*error:")
-#: Characters of a long message that are kept, from its start and from its end.
+#: Characters kept from the start and from the end of a long message.
 _HEAD, _TAIL = 400, 600
 
 
@@ -52,7 +53,7 @@ class MissingTool(Failure):
 
 
 def failure_of(lines: list[str], blame: Blame) -> Failure:
-    """Return a failure in uv's words. `blame` holds unless they point to something else."""
+    """Return a failure with uv's message. `blame` applies unless that indicates another cause."""
     begin = next((at for at, line in enumerate(lines) if _ERROR.match(line)), 0)
     plain = [" ".join(_DRAWING.sub("", line).split()) for line in lines[begin:]]
     words = " ".join(filter(None, plain))
@@ -60,7 +61,7 @@ def failure_of(lines: list[str], blame: Blame) -> Failure:
     for other, pattern in _BLAMES:
         if pattern.search(words):
             blame, kind = other, MissingTool if pattern is _MISSING_TOOL else Failure
-            # A replica's status has room for little, so the cause comes early.
+            # A replica's status is short, so move the cause to the front.
             if len(words) > 200 and (cause := next(filter(pattern.search, plain[1:]), None)):
                 words = f"{plain[0]} {cause}"
             break

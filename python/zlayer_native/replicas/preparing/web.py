@@ -16,9 +16,9 @@ from urllib3.contrib.socks import SOCKSProxyManager
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.network.proxies import find_proxy
 
-#: Seconds without a byte after which a request is broken off.
+#: Seconds without data after which a request is aborted.
 _SILENCE_SECS = 30
-#: As curl.
+#: The same limit as curl's.
 _REDIRECTS_MAX = 50
 _PORTS = {"http": 80, "https": 443}
 #: The system's CAs on Debian and on Red Hat. A Python from conda or uv may look elsewhere.
@@ -26,10 +26,10 @@ _CA_FILES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle
 
 
 def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
-    """Follow a URL's redirects; return the last answer, with its body unread.
+    """Follow a URL's redirects; return the final response, with its body unread.
 
     Raises:
-        Failure: there is no such answer.
+        Failure: the URL is invalid or unreachable, or redirects too often.
     """
     url, location, logins = "", first, {}
     for _ in range(_REDIRECTS_MAX + 1):
@@ -86,7 +86,7 @@ def _pool(url: str) -> urllib3.PoolManager:
 
 
 def _tls() -> ssl.SSLContext:
-    """Trust what curl trusts. Python's default context refuses some CAs that companies have."""
+    """Return a context that trusts what curl does. Python's default rejects some corporate CAs."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.load_default_certs()
@@ -98,13 +98,16 @@ def _tls() -> ssl.SSLContext:
 
 
 def _basic(user: str, password: str | None) -> str:
-    """Return the header for a login as a URL has it."""
+    """Return the `Basic` authorization value for a percent-encoded user and password."""
     pair = unquote_to_bytes(f"{user}:{password or ''}")
     return f"Basic {base64.b64encode(pair).decode()}"
 
 
 def _netrc_login(host: str) -> str | None:
-    """Return the header for a host's entry. `default` is not used: a service can name any host."""
+    """Return the authorization value from a host's `.netrc` entry.
+
+    The `default` entry is ignored, because a service can name any host.
+    """
     with contextlib.suppress(OSError, RuntimeError, KeyError, netrc.NetrcParseError, UnicodeError):
         file = os.environ.get("NETRC") or Path.home() / ".netrc"
         user, _, password = netrc.netrc(file).hosts[host]
@@ -113,7 +116,7 @@ def _netrc_login(host: str) -> str | None:
 
 
 def cause(error: BaseException) -> str:
-    """Return the innermost error's text: urllib3 wraps it in names of its objects."""
+    """Return the innermost error's text, without the object names that urllib3 wraps it in."""
     while inner := error.__cause__ or next(
         (a for a in error.args if isinstance(a, Exception)), None
     ):

@@ -1,4 +1,4 @@
-"""POSIX ACLs as Linux stores them, and as the text that `tar --acls` has in its archives."""
+"""Converts POSIX ACLs between Linux's binary format and the text in `tar --acls` archives."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def to_text(acl: bytes) -> str:
 
 
 def from_text(text: str) -> bytes:
-    """Return an ACL as it is stored. Names without an id are those of this machine, as for `tar`.
+    """Return an ACL in binary format. Like `tar`, look up names without an id on this machine.
 
     Raises:
         ValueError: an entry can't be read, or names an unknown user or group.
@@ -49,7 +49,7 @@ def from_text(text: str) -> bytes:
 
 
 def is_only_mode(acl: bytes) -> bool:
-    """Return whether a stored ACL says no more than a file's mode."""
+    """Return whether a binary ACL grants nothing beyond a file's mode bits."""
     tags = (tag for tag, _, _ in _ENTRY.iter_unpack(acl[len(_HEADER) :]))
     return {*tags} <= {_TAGS["user"], _TAGS["group"], _TAGS["other"]}
 

@@ -26,7 +26,7 @@ def anchor_of(path: str, allowed: Iterable[str]) -> str:
 
 
 def outermost(allowed: Iterable[str]) -> list[str]:
-    """Return the paths that are not below another one."""
+    """Return the paths that are not inside another one."""
     folders = {*map(Path, allowed)}
     return [str(folder) for folder in folders if folders.isdisjoint(folder.parents)]
 
@@ -43,7 +43,7 @@ def places_in_volumes(spec: Mapping[str, Any]) -> Iterator[str]:
 
 
 def closed_folders(path: str, ids: Ids) -> list[Path]:
-    """Return the folders above a path whose mode keeps an account out, the outermost first."""
+    """Return the ancestors of a path whose mode denies an account entry, outermost first."""
     closed = []
     with contextlib.suppress(OSError):
         for folder in reversed(Path(path).parents):

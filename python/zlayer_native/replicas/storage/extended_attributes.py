@@ -15,7 +15,7 @@ from zlayer_native.replicas.storage import acl_text
 
 _PREFIX = "SCHILY.xattr."
 _ACCESS = "system.posix_acl_access"
-#: The attributes that are ACLs, and the headers that have them as text.
+#: Maps the attributes that hold ACLs to the headers that hold them as text.
 _ACLS = {_ACCESS: "SCHILY.acl.access", "system.posix_acl_default": "SCHILY.acl.default"}
 
 
@@ -37,7 +37,7 @@ def as_headers(file: int | Path) -> dict[str, str]:
         try:
             value = syscalls.getxattr(file, name)
         except OSError as error:
-            if error.errno != errno.ENODATA:  # Its program has removed it meanwhile.
+            if error.errno != errno.ENODATA:  # The replica has removed it meanwhile.
                 raise
         else:
             escaped = name.replace("%", "%25").replace("=", "%3D")  # A PAX keyword ends at "=".
@@ -65,7 +65,8 @@ def of_headers(headers: Mapping[str, str]) -> tuple[tuple[str, bytes], ...]:
     if headers.get("SCHILY.acl.ace"):
         raise ValueError("it is an NFSv4 ACL")
     for name, key in _ACLS.items():
-        if name not in found and headers.get(key):  # The attribute has ids, and the text names.
+        # Prefer the attribute: it has numeric ids, while the text has names.
+        if name not in found and headers.get(key):
             acl = acl_text.from_text(headers[key])
             if name != _ACCESS or not acl_text.is_only_mode(acl):
                 found[name] = acl

@@ -26,16 +26,16 @@ from zlayer_native.system.files.state_files import read_state
 if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
 
-#: Folders that containers have had, of which the latest are remembered.
+#: Maximum number of folders remembered as mounted in containers; the newest are kept.
 _MOUNTED_MAX = 1000
-#: Seconds after which a link is judged without the folders of others that hang.
+#: Seconds after which a link is checked without other replicas' unresponsive folders.
 _OTHERS_SECS = 3.0
 
 
 def host_paths_of(replica: NewReplica) -> dict[str, bool]:
     """Return the paths to resolve for a replica, each with whether it may write there.
 
-    A plain process of the project `default` has none: it follows links with its own rights.
+    A plain process in the project `default` has none, since it follows links with its own rights.
     """
     spec = replica["spec"]
     if not (spec.get("project") or is_contained(replica)):
@@ -58,7 +58,7 @@ class HostPaths:
     """Resolves paths, and remembers in `mounted.json` which folders containers could write.
 
     Args:
-        folder: of the guard.
+        folder: the guard's folder.
         session: for asking which folders the projects may use.
     """
 
@@ -68,7 +68,7 @@ class HostPaths:
         self._lock = threading.Lock()
 
     async def anchors(self, replica: NewReplica, ids: Ids | None) -> dict[str, str]:
-        """Return for each of a replica's paths the folder from which its account must reach it.
+        """Return each of a replica's paths with the folder from which its account must reach it.
 
         There are none if the replica's author could have chosen the worker's own account.
 
@@ -80,7 +80,8 @@ class HostPaths:
         is_bound = is_kept_apart(spec, ids) and (spec["user"] or not spec.get("image"))
         if ids is None or not (paths and is_bound):
             return {}
-        from zlayer_native.replicas.storage import anchors  # An idle worker does without it.
+        # Imported late: an idle worker doesn't need it.
+        from zlayer_native.replicas.storage import anchors
 
         named = [*paths, *anchors.places_in_volumes(spec)]
 
@@ -103,7 +104,7 @@ class HostPaths:
     async def resolve(
         self, replica: NewReplica, ids: Ids | None, anchors: Iterable[str] = ()
     ) -> dict[str, str]:
-        """Return where a replica's paths and their anchors lead; `ids` is its user, if another.
+        """Resolve a replica's paths and their anchors. `ids` is its user, if not the worker's.
 
         Raises:
             Unsupported: a path has a link that a replica could have made.
@@ -122,7 +123,7 @@ class HostPaths:
             is_complete = allowed is not None or not replica["spec"].get("project")
             subject += ", or another folder that replicas may use"
             arguments = (paths, folders, ids, is_complete)
-            try:  # With one subject for all replicas, so that only a few threads hang.
+            try:  # All replicas share this subject, so that only a few threads can hang.
                 found = await bulkhead.look_up(
                     "the folders that replicas may use",
                     self._follow,
@@ -149,7 +150,7 @@ class HostPaths:
         is_complete: bool,
         has_hanging: bool,
     ) -> dict[str, str]:
-        from zlayer_native.replicas.reach import Reach  # Few workers ever need it.
+        from zlayer_native.replicas.reach import Reach  # Imported late: few workers need it.
 
         own = [(str(one(self._folder)), True) for one in (work_folder, volumes_folder)]
         reach = Reach(
@@ -164,7 +165,10 @@ class HostPaths:
             raise Unsupported(f"{error}: name the path that it leads to") from None
 
     async def _allowed_paths(self, fence: int) -> tuple[dict[str, bool] | None, list[str] | None]:
-        """Return the folders of all projects and of the replica's; None from too old a server."""
+        """Return the allowed folders of all projects and of the replica's project.
+
+        Both are None if the server is too old.
+        """
         paths: dict[str, bool] = {}
         try:
             with contextlib.closing(self._session.client()) as client:
@@ -198,4 +202,5 @@ class HostPaths:
 
 def _has_link(paths: Mapping[str, bool]) -> bool:
     parts = (part for path in map(Path, paths) for part in (path, *path.parents))
-    return any(os.path.islink(part) or part.name == ".." for part in parts)  # noqa: PTH114 - it never raises
+    # `islink` never raises
+    return any(os.path.islink(part) or part.name == ".." for part in parts)  # noqa: PTH114

@@ -25,7 +25,7 @@ def fill(
     root: Root,
     owner: Ids | None,
 ) -> None:
-    """Make the first data of a volume in `copy`, durably; with `owner`, all of it is that one's."""
+    """Durably write a volume's initial data to `copy`. If `owner` is given, it owns everything."""
     with volume.changing:
         volume.make_parents()
         volume.close_parent()
@@ -34,13 +34,13 @@ def fill(
         copy.chmod(0o755)
         return
     folders = [(copy, source)]
-    for folder, entry in folders if declared.get("seed") else ():  # The list grows meanwhile.
+    for folder, entry in folders if declared.get("seed") else ():  # The list grows during the loop.
         folders += _copy_children(entry, folder, owner)
     for folder, entry in reversed(folders):
         _copy_status(entry.status, folder, owner)
     copy.chmod(
         stat.S_IMODE(source.status.st_mode) | stat.S_IRWXU
-    )  # A volume is there to be written.
+    )  # The owner must be able to write to a volume.
     if declared.get("seed"):
         _sync_file_system(copy)
 
@@ -66,7 +66,7 @@ def _in_image(declared: Mapping[str, Any], root: Root) -> layers.Entry | None:
 def _copy_children(
     source: layers.Entry, folder: Path, owner: Ids | None
 ) -> list[tuple[Path, layers.Entry]]:
-    """Copy all but devices and sockets; return the folders, which are still empty."""
+    """Copy everything except devices and sockets; return the subfolders, which are still empty."""
     folders = []
     for name, entry in source.children():
         path, mode = folder / name, entry.status.st_mode
@@ -90,7 +90,7 @@ def _copy_status(status: os.stat_result, path: Path, owner: Ids | None) -> None:
     if stat.S_ISDIR(status.st_mode):
         path.chmod(stat.S_IMODE(status.st_mode))
     elif not stat.S_ISLNK(status.st_mode):
-        # Not setuid or setgid: a later version without an image could run it on the host.
+        # Drop setuid and setgid: a later version without an image could run the file on the host.
         path.chmod(status.st_mode & 0o777)
     os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
 

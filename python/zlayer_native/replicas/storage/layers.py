@@ -1,6 +1,6 @@
-"""An image's files, read from its layers as the kernel's overlay shows them. All functions block.
+"""Reads an image's files from its layers, as overlayfs would show them. All functions block.
 
-Nothing can change a layer, and no link in one is followed on the host.
+Layers are immutable, and their links are never followed on the host.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from typing import NamedTuple
 from zlayer_native._bridge import syscalls
 from zlayer_native.system.files.folders import LINKS_MAX
 
-#: Marks a folder that hides those of its name in lower layers: with root, and without.
+#: Attributes that make a folder hide its namesakes in lower layers: as root, and rootless.
 _OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 
 
 class Entry(NamedTuple):
-    """A name in an image."""
+    """A file, folder or link in an image."""
 
     status: os.stat_result
-    #: Where layers have it, the top one first. Only a folder has several.
+    #: Its paths in the layers, topmost first. Only a folder has several.
     paths: Sequence[Path]
 
     @property
     def is_folder(self) -> bool:
-        """Whether it is a folder, and no link to one."""
+        """Whether it is a folder, rather than a link to one."""
         return stat.S_ISDIR(self.status.st_mode)
 
     def child(self, name: str) -> Entry | None:

@@ -1,7 +1,9 @@
-"""A volume as a tar archive, with owners, modes, times, links and ACLs. Both ways block.
+"""Packs and unpacks a volume as a tar archive, with owners, modes, times, links and ACLs.
 
-`tar` itself would follow the archive's wishes for devices and setuid files, and takes an archive
-that is cut between two entries for a whole one.
+Both directions block.
+
+We don't run `tar`: it would create the devices and setuid files in an archive, and it accepts an
+archive that is truncated between two entries.
 """
 
 from __future__ import annotations
@@ -23,13 +25,13 @@ from zlayer_native.replicas.storage import extended_attributes
 from zlayer_native.system.archives.member_paths import safe_parts
 from zlayer_native.system.files.folders import Entry, Folder
 
-#: What makes an archive whole. Whoever knows that the copy is good appends it.
+#: The end-of-archive marker. The caller appends it once it knows that the copy is good.
 END = bytes(2 * tarfile.BLOCKSIZE)
-#: Bytes of one entry's extended header, which `tarfile` reads at once.
+#: Maximum bytes of one entry's extended header, which `tarfile` reads into memory.
 _HEADER_BYTES_MAX = 1 << 20
-#: Bytes that an unpacked copy leaves free for the programs that use the same disk.
+#: Bytes that unpacking leaves free for other programs on the same disk.
 _RESERVE_BYTES = 32 << 20
-#: In the comment of a file with holes. Other readers ignore it.
+#: The PAX comment that marks a file with holes. Other readers ignore it.
 _SPARSE = "sparse"
 #: Kinds of GNU tar's entries: a folder with its listing (`-g`), and the archive's label (`-V`).
 _GNU_FOLDER, _GNU_LABEL = b"D", b"V"
@@ -78,7 +80,7 @@ def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> 
             member.type, member.linkname = tarfile.LNKTYPE, first
         file = folder.read(entry.name) if member.isreg() else None
     except FileNotFoundError:
-        return  # Its program has removed it meanwhile.
+        return  # The replica has removed it meanwhile.
     if file is None:
         yield _header(member)
         return
@@ -124,15 +126,15 @@ def _bad(why: str) -> Refused:
 
 
 class _Source:
-    """A file for `tarfile` that only goes forward. `pull` returns no bytes at the end."""
+    """A forward-only file for `tarfile`. `pull` returns empty bytes at the end."""
 
     def __init__(self, pull: Callable[[], bytes]) -> None:
         self._pull, self._rest, self._position = pull, memoryview(b""), 0
-        #: What was read last.
+        #: The result of the last `read`.
         self.last = b""
 
     def piece(self, most: int) -> memoryview:
-        """Return the next bytes, without copying them; none at the end."""
+        """Return the next bytes without copying them; empty at the end."""
         if not self._rest:
             self._rest = memoryview(self._pull())
         piece, self._rest = self._rest[:most], self._rest[most:]
@@ -140,7 +142,7 @@ class _Source:
         return piece
 
     def pieces(self, size: int) -> Iterator[memoryview]:
-        """Yield exactly so many bytes."""
+        """Yield exactly `size` bytes."""
         while size > 0:
             if not (piece := self.piece(size)):
                 raise _bad(
@@ -169,12 +171,12 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
     """Unpack an archive into an empty folder that nobody else can enter, and make it durable.
 
     Args:
-        pull: returns the next bytes of the archive; none at its end.
+        pull: returns the next bytes of the archive; empty at its end.
         path: the folder.
         owner: uid and gid of all entries; None for those of the archive. Only root sets owners.
 
     Raises:
-        Refused: it is cut, damaged or no tar archive, or has an entry that a volume must not get.
+        Refused: it is truncated, damaged or not a tar archive, or has a forbidden entry.
         OSError: it can't be written.
     """
     source = _Source(pull)
@@ -184,7 +186,8 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
             with tarfile.TarFile(fileobj=cast("IO[bytes]", source), encoding="utf-8") as archive:
                 count = 0
                 while (member := archive.next()) is not None:
-                    cast("Any", archive).members.clear()  # It would keep them all.
+                    # `tarfile` would keep every member in memory.
+                    cast("Any", archive).members.clear()
                     if member.type != _GNU_LABEL:
                         _read_incremental(member, source)
                         writer.add(member)
@@ -204,10 +207,10 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
 
 
 def _read_incremental(member: tarfile.TarInfo, source: _Source) -> None:
-    """Make an entry of `tar -g` a plain one. Refuse an archive that lacks the unchanged files."""
+    """Turn an entry of `tar -g` into a plain one. Refuse an archive that omits unchanged files."""
     header = source.last
     if header[257:265] == tarfile.GNU_MAGIC and header[345]:
-        # It has times where POSIX has the start of a long name, and `tarfile` takes them for that.
+        # GNU stores times where POSIX has the name's prefix, and `tarfile` mistakes them for one.
         times, name = (
             field.partition(b"\0")[0].decode(errors="surrogateescape")
             for field in (header[345:500], header[:100])
@@ -229,7 +232,7 @@ def _read_incremental(member: tarfile.TarInfo, source: _Source) -> None:
 
 
 class _Facts(NamedTuple):
-    """What an entry gets once it has its content."""
+    """The owner, mode and attributes that are applied to an entry after its content is written."""
 
     uid: int
     gid: int
@@ -251,11 +254,11 @@ class _Facts(NamedTuple):
 
 
 class _Writer:
-    """Makes the entries of one archive."""
+    """Creates the entries of one archive on disk."""
 
     def __init__(self, folder: Folder, source: _Source, owner: tuple[int, int] | None) -> None:
         self._folder, self._source, self._owner = folder, source, owner
-        #: These come last: a folder may be read-only, or have an ACL that its files would inherit.
+        #: Applied last: a folder may be read-only, or have an ACL that its files would inherit.
         self._folders = {"": _Facts(os.geteuid(), os.getegid(), 0o700)}
         self._unchecked = 0
 
@@ -297,7 +300,8 @@ class _Writer:
         facts = _Facts.of(member)
         with self._folder.at(name) as (parent, base):
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(base, dir_fd=parent)  # Of two entries with one name, the later counts.
+                # If two entries have the same name, the later one wins.
+                os.unlink(base, dir_fd=parent)
             if member.isreg():
                 with self._folder.create(name) as file:
                     self._fill(file, member)
@@ -320,7 +324,7 @@ class _Writer:
                 )
 
     def _fill(self, file: IO[bytes], member: tarfile.TarInfo) -> None:
-        # Of GNU tar's sparse files, the archive has only the parts that are no holes.
+        # For a GNU sparse file, the archive contains only the parts that aren't holes.
         parts = cast("Any", member).sparse or [(0, member.size)]
         has_holes = member.pax_headers.get("comment") == _SPARSE
         self._source.seek(member.offset_data)

@@ -1,4 +1,4 @@
-"""What a worker reports of the named volumes on its disk."""
+"""Scans the named volumes on a worker's disk, for its reports."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from zlayer_native.system.supervision import spawn
 
 #: Seconds after which the next step reads the disk again: an administrator may have changed it.
 _FRESH_SECS = 10.0
-#: Seconds after which another thread goes on with the other slots: a volume may be a dead mount.
+#: Seconds after which another thread takes over the remaining slots: a volume may be a dead mount.
 _SLOT_SECS = 2.0
 
 _log = get_logger("zlayer_native.replicas.volume_disk")
 
 
 class VolumeDisk:
-    """The copies of named volumes below the guard's `folder`. `wake` asks for the runner's step.
+    """The copies of named volumes below the guard's `folder`. `wake` triggers a runner step.
 
     Attributes:
-        copies: as they were last read.
-        is_known: whether they have been read at all.
+        copies: the result of the last scan.
+        is_known: whether there has been a scan.
         receiving: the partial copies that streams are writing.
     """
 
@@ -54,7 +54,7 @@ class VolumeDisk:
         return not self.is_known or time.monotonic() >= self._fresh_until
 
     async def refresh(self, starting: Collection[tuple[str, int]]) -> None:
-        """Read the disk. A slot that does not answer keeps the copies that it had."""
+        """Scan the disk. An unresponsive slot keeps the copies from its last scan."""
         self._fresh_until = time.monotonic() + _FRESH_SECS
         slots = await Bulkhead("").call("listing volumes", volume_store.slot_folders, self._folder)
         unread, rubbish = deque(slot for slot in slots if slot not in self._reading), list[Path]()
@@ -64,12 +64,13 @@ class VolumeDisk:
             with contextlib.suppress(Overdue):
                 await bulkhead.call("reading volumes", self._read, unread, rubbish, secs=_SLOT_SECS)
         if not self.is_known and self._reading:
-            await asyncio.sleep(_SLOT_SECS)  # A slot may have been begun just before the deadline.
+            # Reading a slot may have begun just before the deadline.
+            await asyncio.sleep(_SLOT_SECS)
         for slot in {*self._found} - {*slots}:
             del self._found[slot]
         copies = [copy for slot in slots for copy in self._found.get(slot, ())]
         self.is_known = True
-        # A report may be cut, and these slots wait for it.
+        # List the starting slots first: they wait for the report, which may be truncated.
         self.copies = sorted(copies, key=lambda one: (one["service"], one["slot"]) not in starting)
         if rubbish and (self._sweeper is None or self._sweeper.done()):
             self._sweeper = spawn(self._sweep(rubbish), "zlayer-volume-sweep")

@@ -50,13 +50,13 @@ def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
 def prepare_volumes(
     replica: NewReplica, folder: Path, ids: Ids | None, additions: Additions = NOTHING
 ) -> dict[str, str]:
-    """Make a replica's named volumes, give them to its user, and return all volumes' variables.
+    """Create a replica's named volumes, give them to its user, and return all volumes' variables.
 
-    `additions` has its image, and the copies that were filled from that beforehand.
+    `additions` holds its image, and the copies that were filled from the image beforehand.
 
     Raises:
         Unsupported: a path of the host can't be used.
-        CannotStart: a named volume's own data is not here, or has only just been made.
+        CannotStart: a named volume's data is not on this machine, or has only just been created.
         OSError: a folder can't be made.
     """
     mounts = mounts_of(replica, folder)
@@ -64,7 +64,7 @@ def prepare_volumes(
         if mount.is_named:
             continue
         if not mount.source.exists():
-            # It is never made: it may be on a disk that is not mounted.
+            # Never create it: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
     _claim_named(replica, folder, additions.account or Account({}, ids), additions.first_data)
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
@@ -79,7 +79,7 @@ def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
 
 
 def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolume]]:
-    """Yield the volumes with `seed` that have yet to be made, with their names."""
+    """Yield the volumes with `seed` that don't exist yet, with their names."""
     for name, declared in replica["spec"].get("volumes", {}).items():
         assigned = replica.get("volumes", {}).get(name)
         if declared.get("seed") and not (assigned and assigned["made"]):
@@ -91,8 +91,9 @@ def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolu
 def fill_from_image(
     replica: NewReplica, account: Account, name: str, volume: StoredVolume, copy: Path
 ) -> None:
-    """Make the first data of a volume in `copy`. A project's account owns all of it."""
-    from zlayer_native.replicas.storage import image_volumes  # An idle worker does without it.
+    """Write a volume's initial data to `copy`. In a project, its account owns everything."""
+    # Imported late: an idle worker doesn't need it.
+    from zlayer_native.replicas.storage import image_volumes
 
     spec = replica["spec"]
     if account.root is not None:
@@ -108,7 +109,7 @@ def _stored(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
 def _from_image(
     replica: NewReplica, account: Account, name: str, volume: StoredVolume, copy: Path | None
 ) -> Path | None:
-    """Return the copy that becomes a new volume; None for a place that is prepared already."""
+    """Return the copy that becomes a new volume; None if the volume's folder exists already."""
     if os.path.lexists(volume.path):
         if replica["spec"]["volumes"][name].get("seed"):
             raise _waits(volume, "has seed, which fills no folder that exists: remove the key, or")
@@ -121,7 +122,7 @@ def _from_image(
 def _claim_named(
     replica: NewReplica, folder: Path, account: Account, first_data: Mapping[str, Path]
 ) -> None:
-    """Check that each named volume is the slot's own, and make those that never were."""
+    """Check that each named volume holds the slot's data, and create those that never existed."""
     is_new, ids = False, account.ids
     image = account.root if account.root and account.root.layers else None
     for name, declared in replica["spec"].get("volumes", {}).items():
@@ -139,7 +140,8 @@ def _claim_named(
             with volume.changing:
                 _claim(volume, assigned, fill if image else None)
                 if image:
-                    # A move keeps the image's mode, and may end in a slot's folder that is open.
+                    # A move keeps the image's mode, and its target may be a slot folder that others
+                    # can enter.
                     if not is_shared and volume.path.stat().st_mode & 0o077:
                         volume.close_parent()
                     volume.note_image(is_shared=is_shared)
@@ -147,7 +149,7 @@ def _claim_named(
                     volume.open_parent()
                 elif ids is not None and ids.uid != 0:
                     _check_may_take(replica, volume, ids)
-                    volume.open_parent()  # That closes it to the users of images.
+                    volume.open_parent()  # This also closes the volume to the users of images.
             is_new |= assigned is not None and not assigned["made"]
             # A program that starts as root chooses the owners itself.
             if ids is not None and image is not None:
@@ -158,20 +160,23 @@ def _claim_named(
             elif ids is not None and ids.uid != 0:
                 give_tree(volume.path, ids)
     if is_new:
-        # Until then, a disk that is lost would be taken for one that never had the volume.
+        # Until it is recorded, a lost disk would look like one that never had the volume.
         raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
 
 
 def _takes_shared(replica: NewReplica, declared: Mapping[str, Any], volume: StoredVolume) -> bool:
-    """Return whether an image's user may be given a shared volume. It takes none from another."""
+    """Return whether an image's user may be given a shared volume: never another user's."""
     if replica["spec"].get("project") and replica["spec"]["user"]:
-        return True  # All its users have this account.
+        return True  # All replicas that use it have this account.
     status = volume.path.stat()
     return status.st_uid == 0 and not (declared.get("read_only") and status.st_mode & stat.S_IROTH)
 
 
 def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None:
-    """The leader compares a `user` with those of the others, but does not know `services.user`."""
+    """Refuse to take a volume from an image for the node's default user.
+
+    The leader checks a declared `user` against the others, but doesn't know `services.user`.
+    """
     spec = replica["spec"]
     if volume.is_in_image() and not spec["user"] and volume.path.stat().st_uid != ids.uid:
         other = "give the project an account" if spec.get("project") else "`user`"
@@ -182,7 +187,10 @@ def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None
 
 
 def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolume) -> None:
-    """A machine that enrols again gets another slot, maybe before it has reported its disk."""
+    """Wait if this machine has the volume's data under an earlier slot.
+
+    A machine that enrols again gets a new slot, possibly before it has reported its disk.
+    """
     slots = [slot for slot in slot_folders(folder) if slot.stem == replica["service"]]
     for one in scan(folder, slots):
         is_same = (one["service"], one["name"]) == (replica["service"], volume.path.name)
@@ -196,12 +204,15 @@ def _claim(
     assigned: AssignedVolume | None,
     fill: Callable[[], Path | None] | None = None,
 ) -> None:
-    """A database takes an empty folder for a new start, so none stands in for lost data."""
+    """Check that a volume holds the assigned data, or create it if it never existed.
+
+    Lost data is never replaced by an empty folder, which a database would take for a fresh start.
+    """
     number, failed_moves = (assigned["id"], assigned["failed_moves"]) if assigned else (0, 0)
     volume.activate(number)
     identity = volume.identity()
     if identity is None:
-        # Servers before 0.3.0 do not know whether it was made; this machine may.
+        # Servers before 0.3.0 don't know whether it was created, but this machine may.
         if assigned["made"] if assigned else volume.loss():
             raise _waits(volume, f"has lost its {volume.loss() or 'folder'}: mount or restore")
         volume.make(number or None, fill() if fill else None)

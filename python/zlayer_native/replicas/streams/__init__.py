@@ -1,1 +1,1 @@
-"""The worker's end of streams. Each kind is a module here, with `serve(stream, call)`."""
+"""The worker's end of streams. Each kind of stream is a module with `serve(stream, call)`."""

@@ -1,4 +1,4 @@
-"""What a stream is opened for."""
+"""The request that a stream is opened for."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ if TYPE_CHECKING:
 
 
 class Call(NamedTuple):
-    """A caller's request, and what the worker has for it."""
+    """A caller's request, with the parts of the worker that serve it."""
 
     kind: str
-    #: `NAME.SLOT.FENCE`; empty for a kind that is about all replicas.
+    #: `NAME.SLOT.FENCE`; empty for a kind that covers all replicas.
     replica: str
     driver: Driver
-    #: Returns the assignment with a fence; None if there is none.
+    #: Looks up the assignment with a given fence; None if there is none.
     assignment: Callable[[int], NewReplica | None]
-    #: Fences of the lanes whose left files the caller may read; None for all.
+    #: Fences of the lanes whose kept files the caller may read; None for all.
     lanes: list[int] | None = None
 
     @property
     def fence(self) -> int:
-        """The fence of the replica. Raises `Refused` unless that is there."""
+        """The replica's fence. Raises `Refused` unless it is running here."""
         fence = int(self.replica.rpartition(".")[2])
         if self.driver.live_names().get(fence) != self.replica:
             raise Refused(f"{self.label} is not running", code="not_running")
@@ -50,7 +50,7 @@ class Call(NamedTuple):
 
     @property
     def label(self) -> str:
-        """The replica, for a message."""
+        """The replica's name as shown in messages."""
         return local_name(self.replica).rpartition(".")[0]
 
     @property

@@ -1,4 +1,4 @@
-"""The kind `checks`: what this machine can run and what it lacks, as `zlayerd doctor` finds it."""
+"""The stream kind `checks`: runs the checks of `zlayerd doctor` on this machine."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from zlayer_native.system.supervision import start
 
 #: Seconds for which callers share the result of a run, which starts a process and a container.
 _SHARED_SECS = 10.0
-#: The control group of a unit that `zlayerd setup` or the manual has installed.
+#: Matches the cgroup of a unit installed by `zlayerd setup` or as the manual describes.
 _UNIT = re.compile(r"/(zlayerd[\w-]*\.service)$", re.MULTILINE)
 
-#: The run that is under way or has just ended, for each driver.
+#: The current or just finished run, for each driver.
 _runs: weakref.WeakKeyDictionary[object, asyncio.Task[Any]] = weakref.WeakKeyDictionary()
 
 
 async def serve(stream: Stream, call: Call) -> None:
-    """Send the `checks`. They run in a process of their own, which has the daemon's rights."""
+    """Send the `checks`. They run in a separate process, with the daemon's rights."""
     driver = call.processes
     if (run := _runs.get(driver)) is None:
         function = "zlayer_native.replicas.checks.node:check_node"

@@ -1,4 +1,4 @@
-"""The kinds `exec` and `attach`: a command beside a replica's program, or an interactive task."""
+"""The stream kinds `exec` (a command in a replica) and `attach` (an interactive task)."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.system.supervision import first_of, start
 from zlayer_native.system.time_limits import time_limit
 
-#: As a shell has them: for a program that can't be started, and before the number of a signal.
+#: Shell conventions: the exit code of a program that can't start, and the offset for signals.
 _NOT_STARTED, _SIGNALLED = 127, 128
-#: Version of the guard's specification that brought the `user` of a command.
+#: The version of the guard's specification that added the `user` of a command.
 _USERS_FROM = 4
 
 
@@ -63,7 +63,7 @@ async def run(
     terminal: Head | None = None,
     account: Account | None = None,
 ) -> None:
-    """Have the guard run a command, and pass its input and output on. The last frame is `exit`."""
+    """Have the guard run a command, and relay its input and output. The last frame is `exit`."""
     driver, fence = call.processes, call.fence
     if driver.spec_version < STREAMS_FROM:
         raise Refused("its worker's guard is too old: see the worker's log", code="older_worker")
@@ -83,7 +83,7 @@ async def run(
         async def end() -> int:
             try:
                 async with time_limit(ANSWER_SECS):
-                    await _answer(guard, call)  # To the greeting.
+                    await _answer(guard, call)  # The answer to `hello`.
             except TimeoutError:
                 raise GuardSilent from None
             if call.kind == "attach":
@@ -108,7 +108,7 @@ async def run(
             await first_of(stdio.take_input(stream), answer())
         finally:
             ended.cancel()
-            guard.close()  # By which the guard stops what is left.
+            guard.close()  # This makes the guard stop any remaining processes.
 
 
 def _stopped_note(call: Call, count: int) -> str:
@@ -120,7 +120,7 @@ def _stopped_note(call: Call, count: int) -> str:
 
 
 async def _ask_guard(folder: Path, request: Head, descriptors: list[int]) -> SocketStream:
-    """Send a request with descriptors, on a connection of its own."""
+    """Send a request with descriptors to the guard, on a new connection."""
     hello = frames.pack({"id": 1, "do": "hello", "min_version": VERSION, "max_version": VERSION})
     frame = frames.pack({"id": 2, **request})
     with socket.socket(socket.AF_UNIX) as own, socket_path(folder) as path:

@@ -1,4 +1,4 @@
-"""The kind `logs`: reads of this worker's logs, and waits for more in them, several at once."""
+"""The stream kind `logs`: concurrent requests to read this worker's logs or wait for more."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.replicas.driver import Driver
 
-#: Requests of one stream at a time: a wait and a read for each replica that a reader may follow.
+#: Maximum concurrent requests on a stream: a wait and a read for each replica that is followed.
 _REQUESTS_MAX = 256
-#: Seconds between two checks for a log that is not there yet: at first, and at most.
+#: Initial and maximum seconds between checks for a log that doesn't exist yet.
 _LOOK_SECS_MIN, _LOOK_SECS_MAX = 0.005, 0.25
 
 
 async def serve(stream: Stream, call: Call) -> None:
-    """Answer each request under its `id`."""
+    """Answer each request, tagging the answer with its `id`."""
     driver = call.driver
     held: dict[int, Any] = {}
     tasks: set[asyncio.Task[None]] = set()
@@ -57,7 +57,7 @@ async def serve(stream: Stream, call: Call) -> None:
             task.add_done_callback(lambda _: room.release())
 
     async def keep_holding() -> None:
-        """A reader that has stalled is still there."""
+        """Renew the holds on the logs: a reader that has stalled is still connected."""
         while True:
             await asyncio.sleep(ALIVE_SECS)
             for fence in held.keys() - driver.live_names().keys():
@@ -92,7 +92,7 @@ async def _wait(driver: Driver, asked: Any) -> bool:
 
 
 async def _start_of_tail(driver: Driver, asked: Any, lines: int) -> int:
-    """Return a position after which the log has more than so many lines, or else its start."""
+    """Return a position after which the log has more than `lines` lines, or else its start."""
     chunks: deque[tuple[int, int]] = deque()
     cursor, count = 0, 0
     asked = {**asked, "cursor": (1 << 63) - 1}

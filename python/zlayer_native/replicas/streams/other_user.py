@@ -1,4 +1,4 @@
-"""`exec --user`: a command takes the accounts that its replica could declare as `user`."""
+"""`exec --user`: a command may run as any account that its replica could declare as `user`."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from zlayer_native.replicas.containers import accounts
 
 
 def account_for(name: object, spec: Mapping[str, Any], container: Path, label: str) -> Account:
-    """Return the variables and the ids that take the place of a replica's own. Blocks.
+    """Return the variables and ids that replace a replica's own. Blocks.
 
     Args:
-        name: what the caller has asked for.
+        name: the user that the caller asked for.
         spec: the replica's declaration.
         container: the folder of its container, if it has one.
-        label: the replica, for a message.
+        label: the replica's name in messages.
 
     Raises:
-        Refused: it could not declare that account, or its node can't give it.
+        Refused: the replica couldn't declare that account, or its node can't provide it.
     """
     parts = name.split(":", 1 if spec.get("image") else 0) if isinstance(name, str) else [""]
     if not isinstance(name, str) or not all(map(labels.is_name, parts)):
@@ -50,7 +50,10 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
 
 
 def _in_image(name: str, container: Path) -> Account:
-    """The launcher's folder has the configuration, and a link to each layer by its number."""
+    """Look up a user in a running container's image.
+
+    The launcher's working directory has the configuration, and a numbered link to each layer.
+    """
     bundle = Path("/proc", (container / "started").readlink(), "cwd")
     process = json.loads((bundle / "config.json").read_bytes())["process"]
     numbers = sorted(int(one.name) for one in bundle.iterdir() if one.name.isdecimal())

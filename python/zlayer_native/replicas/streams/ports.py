@@ -1,4 +1,4 @@
-"""The kind `port-forward`: one TCP connection to a port of a replica."""
+"""The stream kind `port-forward`: one TCP connection to a port of a replica."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _SIOCGIFADDR = 0x8915
 
 
 async def serve(stream: Stream, call: Call) -> None:
-    """Answer with the number of the `port`; unless that was only a `check`, connect to it."""
+    """Answer with the `port` number, then connect to it unless the request is only a `check`."""
     request, _ = await stream.receive()
     if (replica := call.assignment(call.fence)) is None:
         raise Refused(f"{call.label} is stopping", code="not_running")
     ports, wanted = ports_of(replica), str(request["port"])
     number = ports.get(wanted) or next((one for one in ports.values() if str(one) == wanted), None)
     is_private = "network" in replica["spec"]
-    # In a namespace of its own, every port is the replica's.
+    # In its own network namespace, every port belongs to the replica.
     if is_private and wanted.isdecimal() and 0 < int(wanted[:6]) <= _PORT_MAX:
         number = number or int(wanted[:6])
     if number is None:
@@ -56,7 +56,7 @@ async def serve(stream: Stream, call: Call) -> None:
 
 
 def _address_in(namespace: Path) -> str | None:
-    """Return the address of a namespace's link."""
+    """Return the address of a namespace's `eth0`."""
     with contextlib.suppress(OSError), inside(namespace), socket.socket() as asking:
         return socket.inet_ntoa(fcntl.ioctl(asking, _SIOCGIFADDR, b"eth0".ljust(40, b"\0"))[20:24])
     return None

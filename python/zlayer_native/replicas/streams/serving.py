@@ -1,4 +1,4 @@
-"""Hands each stream that a caller asks for to the module of its kind."""
+"""Dispatches each stream that a caller opens to the module for its kind."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.session import NewReplica
     from zlayer_native.replicas.driver import Driver
 
-#: The module of each kind. It is imported at the first use: most workers never need it.
+#: The module for each kind. It is imported on first use: most workers never need it.
 _KINDS = {
     "logs": "logs",
     "usage": "usage",
@@ -35,11 +35,11 @@ _KINDS = {
 }
 #: The kinds that enter a replica. The server records an event unless the replica is missing.
 _ENTERING = ("exec", "attach", "cp", "port-forward")
-#: Streams of one worker at a time. Each has two descriptors, and up to 2 MiB of buffers.
+#: Maximum open streams per worker. Each has two descriptors, and up to 2 MiB of buffers.
 STREAMS_MAX = 256
 #: Seconds in which a caller has to name the kind.
 _OPEN_SECS = 10.0
-#: Seconds after which a stream that has carried nothing is ended. A task may be silent for longer.
+#: Seconds after which an idle stream is closed. An attached task may be silent for longer.
 _IDLE_SECS = 24 * 3600
 
 _log = get_logger(__name__)
@@ -49,7 +49,7 @@ class StreamServer:
     """The open streams of a worker.
 
     Args:
-        driver: has the replicas.
+        driver: runs the replicas.
         assignment: as in `Call`.
         refused: the kinds that the configuration turns off.
     """
@@ -62,7 +62,8 @@ class StreamServer:
     ) -> None:
         self._driver, self._assignment, self._refused = driver, assignment, refused
         self._tasks: set[asyncio.Task[None]] = set()
-        #: Streams wait for it: before, a replica of an earlier process would seem not to run.
+        #: Streams wait for this; until then, an earlier process's replicas would seem not to be
+        #: running.
         self.has_adopted = asyncio.Event()
 
     def serve(self, descriptor: int) -> None:
@@ -86,7 +87,7 @@ class StreamServer:
                 await stream.send({"refused": str(error), "code": getattr(error, "code", "failed")})
             except (KeyError, TypeError, ValueError) as error:
                 await stream.send({"refused": f"malformed request: {error!r}", "code": "invalid"})
-            # The caller closes first. Otherwise its next frame could cost it the last ones of ours.
+            # Let the caller close first: otherwise its next frame could make it lose our last ones.
             await first_of(stream.discard(), _show_alive(stream, _IDLE_SECS))
 
     async def _answer(self, stream: SocketStream) -> None:
@@ -119,7 +120,7 @@ class StreamServer:
 
 
 async def _show_alive(stream: SocketStream, idle_secs: float) -> None:
-    """Send empty frames. A kind that is not reading finds out by them that its caller is gone."""
+    """Send empty frames, so that a handler that isn't reading notices when its caller is gone."""
     idle = 0.0
     while idle < idle_secs:
         before = stream.frames

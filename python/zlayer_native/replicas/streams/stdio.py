@@ -43,7 +43,7 @@ class Stdio:
                 self._ours[fd] = reading if fd else writing
                 self.theirs.append(writing if fd else reading)
                 os.fchmod(reading, 0o666)  # Another user's program may open /dev/stdout.
-                with contextlib.suppress(OSError):  # Above a limit of the system.
+                with contextlib.suppress(OSError):  # It may exceed a system limit.
                     fcntl.fcntl(reading, fcntl.F_SETPIPE_SZ, 4096 if fd == 2 else CHUNK_BYTES)
         else:
             self._ours[1], theirs = os.openpty()
@@ -56,13 +56,13 @@ class Stdio:
             os.set_blocking(descriptor, False)
 
     def hand_over(self) -> None:
-        """Close the command's ends here, once the guard has them."""
+        """Close our copies of the command's ends, once the guard has them."""
         for descriptor in set(self.theirs):
             os.close(descriptor)
         self.theirs = []
 
     def close(self) -> None:
-        """Close all."""
+        """Close all descriptors."""
         self.hand_over()
         while self._ours:
             os.close(self._ours.popitem()[1])
@@ -72,7 +72,7 @@ class Stdio:
             termios.tcsetwinsize(self._ours[1], (size[0] & 0xFFFF, size[1] & 0xFFFF))
 
     async def take_input(self, stream: Stream) -> None:
-        """Carry out the caller's frames, until the stream breaks."""
+        """Apply the caller's frames (input, resize, end of input) until the stream breaks."""
         while True:
             head, data = await stream.receive()
             if "size" in head:
@@ -80,7 +80,7 @@ class Stdio:
             elif "eof" in head and not self._is_terminal and 0 in self._ours:
                 os.close(self._ours.pop(0))
             elif 0 in self._ours:
-                with contextlib.suppress(OSError):  # The command does not read any more.
+                with contextlib.suppress(OSError):  # The command has stopped reading.
                     await self._write(memoryview(b"\x04" if "eof" in head else data))
 
     async def _write(self, data: memoryview) -> None:
@@ -91,7 +91,7 @@ class Stdio:
                 await ready(self._ours[0], for_writing=True)
 
     async def send_output(self, stream: Stream, ended: asyncio.Future[int]) -> None:
-        """Send what the command writes, up to its end."""
+        """Send the command's output until it ends."""
 
         async def send(fd: int) -> None:
             while True:
@@ -101,9 +101,9 @@ class Stdio:
                         return
                 except BlockingIOError:
                     if was_over:
-                        return  # A process that is not the command's has the other end.
+                        return  # The command has ended; an unrelated process holds the other end.
                 except OSError as error:
-                    if error.errno != errno.EIO:  # A terminal's end.
+                    if error.errno != errno.EIO:  # A terminal reports its end as EIO.
                         raise
                     return
                 else:

@@ -1,4 +1,4 @@
-"""The kind `usage`: CPU and memory of all replicas, from one pass over the processes."""
+"""The stream kind `usage`: CPU and memory of all replicas, from one pass over the processes."""
 
 from __future__ import annotations
 
@@ -13,16 +13,17 @@ from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.streams.call import Call
 
-#: Seconds between the two samples of a rate: at least, and at most.
+#: Minimum and maximum seconds between the two samples of a rate.
 _SPAN_MIN, _SPAN_MAX = 0.5, 30.0
-#: Places in /proc/PID/stat, after the name.
+#: Field indexes in /proc/PID/stat, counted from after the name.
 _PARENT, _SESSION, _TIMES, _RESIDENT = 1, 3, slice(11, 15), 21
 
 
 class _Process(NamedTuple):
-    #: Its CPU clock just before the rest was read, nanoseconds.
+    #: Its CPU clock in nanoseconds, read just before the other fields.
     clock: int
-    #: Until when the rest holds, unless it runs. It can lose pages or its parent while it sleeps.
+    #: When the other fields expire even if it hasn't run: it can lose pages or its parent while
+    #: asleep.
     until: float
     parent: int
     session: int
@@ -37,7 +38,7 @@ class _Sample(NamedTuple):
     processes: dict[int, _Process]
 
 
-#: The last sample of each driver: a caller that asks again and again costs one pass each time.
+#: The last sample for each driver, so that a polling caller costs only one pass per request.
 _last: weakref.WeakKeyDictionary[object, _Sample] = weakref.WeakKeyDictionary()
 
 
@@ -61,12 +62,12 @@ async def serve(stream: Stream, call: Call) -> None:
 
 
 def sample(pids: Mapping[int, int], before: _Sample | None = None) -> _Sample:
-    """Add up the processes that are in the session of a main process, or descend from those."""
+    """Sum the usage of the processes in each main process's session, and of their descendants."""
     processes = _processes(before.processes if before else {})
     used = {pid: [0, 0] for pid in pids.values()}
     for process in processes.values():
         ancestor: _Process | None = process
-        for _ in range(64):  # Ids that were reused during the pass could form a circle.
+        for _ in range(64):  # Bounded: pids that were reused during the pass could form a cycle.
             if not ancestor:
                 break
             if (own := used.get(ancestor.session)) is not None:
@@ -78,11 +79,12 @@ def sample(pids: Mapping[int, int], before: _Sample | None = None) -> _Sample:
 
 
 def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
-    """Read only those that have run: a look at a CPU clock costs a fraction of a read."""
+    """Return all processes, rereading only those that have run: a CPU clock is cheap to check."""
     found, now = {}, time.monotonic()
-    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):  # noqa: PTH208 - the quickest
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):  # noqa: PTH208 - the fastest way
         try:
-            clock = time.clock_gettime_ns(~pid << 3 | 2)  # As from clock_getcpuclockid(3).
+            # The id that clock_getcpuclockid(3) returns.
+            clock = time.clock_gettime_ns(~pid << 3 | 2)
             if (old := known.get(pid)) and old.clock == clock and now < old.until:
                 found[pid] = old
                 continue

@@ -1,7 +1,7 @@
-"""The kind `volumes`: what a server has done to named volumes. docs/protocol.md has the frames.
+"""The stream kind `volumes`: a server's operations on named volumes. See docs/protocol.md.
 
-The worker checks no rights here. It does check that a request means the data that is there, by
-its id, and that no replica has data that is to change.
+The worker checks no permissions here. It does check that a request's id matches the data on disk,
+and that no replica is using data that is about to change.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.system.supervision import start
 
-#: Seconds for an import, whose pace is its caller's. A stream that is silent ends sooner.
+#: Seconds allowed for an import, whose speed depends on its caller. An idle stream ends sooner.
 _IMPORT_SECS = 30 * BULK_SECS
 
 _T = TypeVar("_T")
@@ -36,7 +36,7 @@ _Arguments = TypeVarTuple("_Arguments")
 
 
 async def serve(stream: Stream, call: Call) -> None:
-    """Carry out one request; its first known key says which."""
+    """Carry out one request. Its first known key selects the operation."""
     request, _ = await stream.receive()
     try:
         if "measure" in request:
@@ -52,14 +52,14 @@ async def serve(stream: Stream, call: Call) -> None:
 async def _read(
     volume: StoredVolume, function: Callable[[*_Arguments], _T], *arguments: *_Arguments
 ) -> _T:
-    """Look at a volume, which may be a mount that hangs."""
+    """Call a function that reads a volume, in a thread: it may be a mount that hangs."""
     return await Bulkhead("").look_up(str(volume.path), function, *arguments)
 
 
 async def _change(
     volume: StoredVolume, function: Callable[[*_Arguments], _T], *arguments: *_Arguments
 ) -> _T:
-    """Change a volume, once no start works on it any more."""
+    """Call a function that changes a volume, once no replica's start is working on it."""
     slot = volume.path.parent.name
     bulkhead = Bulkhead(slot, claims=[volume_store.claim_of(slot)])
     return await bulkhead.call("changing a volume", function, *arguments)
@@ -84,7 +84,10 @@ async def _measure(stream: Stream, call: Call, request: Head) -> None:
 
 
 def _check_idle(call: Call, path: Path) -> None:
-    """A replica that is not assigned may have any volume of its slot, or any shared one."""
+    """Refuse if a running replica may be using the volume.
+
+    One that is no longer assigned may have any volume of its slot, or any shared one.
+    """
     slot, shared = path.parent.name, is_shared(path.parent.name)
     for fence, name in call.driver.live_names().items():
         if project_of(name) == project_of(slot) if shared else name.rpartition(".")[0] == slot:
@@ -120,7 +123,7 @@ async def _sweep(call: Call, volume: StoredVolume) -> None:
 
 
 async def _remove(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
-    """Delete the copy with the `id`. Other data of that name stays."""
+    """Delete the copy with the `id`. Other data with the same name is kept."""
     number, identity = request.get("id", 0), await _read(volume, volume.identity)
     is_removed = await _is_staged(volume, number)
     await _change(volume, volume.set_aside, number)
@@ -135,7 +138,7 @@ async def _remove(stream: Stream, call: Call, volume: StoredVolume, request: Hea
 
 
 async def _activate(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
-    """Put the copy with the `id` to use, as the next start would. `adopt` also lifts its mark."""
+    """Activate the copy with the `id`, as the next start would. `adopt` also clears its mark."""
     number = request["id"]
     if await _is_staged(volume, number):
         _check_idle(call, volume.path)
@@ -164,13 +167,13 @@ async def _supersede(stream: Stream, call: Call, volume: StoredVolume, request: 
     """Mark the source of a move, so that no older record starts a replica on it."""
     _check_idle(call, volume.path)
     identity = await _own(volume, request["id"])
-    latest = max(request["failed_moves"], identity.superseded_at or 0)  # A request may come late.
+    latest = max(request["failed_moves"], identity.superseded_at or 0)  # A request may arrive late.
     await _change(volume, volume.mark, Identity(identity.id, latest))
     await stream.send({"superseded": identity.id})
 
 
 async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
-    """Send the archive. The last frame has its end, which the server passes on if all is well."""
+    """Send the archive. The last frame has the end marker, which the server forwards on success."""
     if request["idle"] or await _is_staged(volume, request["id"]):
         _check_idle(call, volume.path)
         await _change(volume, volume.activate, request["id"])
@@ -188,7 +191,7 @@ async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Hea
 
 
 async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
-    """Stage the archive that follows as the copy with the `id`; with `check`, only say whether."""
+    """Stage the archive that follows as the copy with the `id`. `check` only tests the target."""
     owner = await _change(volume, _check_target, volume, request)
     await stream.send({"ready": True})
     if request.get("check"):
@@ -239,11 +242,12 @@ async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: He
 
 
 def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None:
-    """Refuse a copy that would not fit, or would replace unnamed data. Return who owns it."""
+    """Refuse a copy that wouldn't fit, or would replace unexpected data. Return its owner."""
     _check_unmounted(volume)
     if volume.path.is_symlink():
         raise Refused(f"{volume.path} is a link, which a copy would replace", code="refused")
-    # An earlier import may have been cut after its switch. A backup must not bring that back later.
+    # An earlier import may have been interrupted after its switch. Finish it now, so that a
+    # restored backup can't bring it back later.
     volume.activate(request["replaces"] or 0)
     there = volume.identity()
     if there and there.superseded_at is None and request["replaces"] not in (0, there.id):

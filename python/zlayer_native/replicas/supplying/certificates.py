@@ -1,4 +1,4 @@
-"""Checks that a version's `certificates` fit their keys, before a program would serve them."""
+"""Checks that a version's `certificates` match their keys, before a program serves them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.driver import CannotStart
 
-#: OpenSSL's reasons for another key of the same algorithm, and for one of another algorithm.
+#: OpenSSL's reasons for a wrong key of the same algorithm, and for a key of another algorithm.
 _MISMATCHES = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
 
 
@@ -18,7 +18,7 @@ def check_certificates(spec: Mapping[str, Any], contents: Mapping[str, bytes]) -
     """Check each certificate with its key; `contents` has those files by name.
 
     Raises:
-        CannotStart: a pair does not fit, or is not PEM.
+        CannotStart: a pair doesn't match, or is not PEM.
     """
     for certificate, key in spec["certificates"].items():
         try:

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 
 #: The entry of `files` whose content the worker replaces.
 CA_FILE = "zlayer-cluster-ca.pem"
-#: Seconds between two checks, and after a failure.
+#: Seconds between checks, and before a retry after a failure.
 _CHECK_SECS, _RETRY_SECS = 0.5, 30.0
 
 _log = get_logger("zlayer_native.replicas.secrets")
 
 
 class ClusterCaFiles:
-    """Rewrites those files when the worker's own CAs change, for as long as there are any."""
+    """Rewrites those files when the worker's own CAs change, for as long as any exist."""
 
     def __init__(self, session: Session) -> None:
         self._session = session

@@ -27,19 +27,19 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
     from zlayer_native.replicas.private_folders import PrivateFolders
 
-#: Names the replica's folder, which has the two files.
+#: The variable with the path of the replica's folder, which holds the two files.
 VARIABLE = "REPLICA_IDENTITY"
 IDENTITY_FILE = "identity.json"
 SERVERS_FILE = "servers.json"
 
 _KIND = "identity"
-#: Seconds between two checks. Chosen: a CA rotation may end right after the worker has renewed.
+#: Seconds between checks. Short, since a CA rotation may end right after the worker has renewed.
 _CHECK_SECS = 0.5
-#: Seconds until a failed renewal is repeated. Chosen: well below a lock's default TTL.
+#: Seconds before a failed renewal is retried. Well below a lock's default TTL.
 _RETRY_SECS = 2.0
-#: Seconds for replacing a file, which the next renewals of other replicas wait for.
+#: Seconds allowed for replacing a file, which delays the next renewals of other replicas.
 _WRITE_SECS = 5.0
-#: Requests at a time. Chosen: with those for secrets, below what a server takes from one worker.
+#: Maximum concurrent requests. Together with those for secrets, below a server's limit per worker.
 _REQUESTS_MAX = 8
 
 _log = get_logger("zlayer_native.replicas.identities")
@@ -49,9 +49,9 @@ class IdentityProvider:
     """Fetches identities over the worker's session, and writes them to files; a `Provider`.
 
     Args:
-        session: of this worker.
-        folder: of the guard.
-        data_dir: the outermost folder around `folder` whose mode may be changed.
+        session: this worker's session.
+        folder: the guard's folder.
+        data_dir: the outermost ancestor of `folder` whose mode may be changed.
     """
 
     def __init__(self, session: Session, folder: Path, data_dir: Path) -> None:
@@ -59,7 +59,8 @@ class IdentityProvider:
         self._folder, self._data_dir = folder, data_dir
         self._requests = asyncio.Semaphore(_REQUESTS_MAX)
         self._folders: PrivateFolders | None = None
-        #: When each replica's identity is renewed. The wall clock also runs during a suspend.
+        #: When each replica's identity is due for renewal, by the wall clock, which runs during a
+        #: suspend.
         self._due: dict[int, float] = {}
         self._failing: set[int] = set()
         self._task: asyncio.Task[None] | None = None
@@ -98,7 +99,7 @@ class IdentityProvider:
 
     def _adopt(self, fences: Set[int]) -> None:
         """Renew the identities of an earlier process at once: the CA or a port may have changed."""
-        # An idle worker does without what `PrivateFolders` imports.
+        # Check the link first, so that an idle worker needn't import `PrivateFolders`.
         if private_link(self._folder, _KIND).is_symlink():
             for fence in self._open_folders().fences() & fences:
                 self._schedule(fence, 0.0)
@@ -110,7 +111,10 @@ class IdentityProvider:
         return self._folders
 
     def _renewals_and_servers(self) -> tuple[int, bytes]:
-        """Return what outdates the files: the worker's own renewals, and the content of one."""
+        """Return the worker's renewal count and the servers file.
+
+        A change outdates replicas' files.
+        """
         current = self._session.state()["server"]
         servers = dict.fromkeys([*([current] if current else []), *self._session.servers])
         return self._session.renewals, json.dumps({"servers": list(servers)}).encode()
@@ -166,7 +170,7 @@ class IdentityProvider:
 
 
 def _for_network(servers: bytes) -> bytes:
-    """Return the file of servers for a replica whose loopback is not its node's."""
+    """Rewrite the servers file for a replica whose loopback is not its node's."""
     listed = [
         f"{NODE_NAME}:{local[1]}" if (local := on_loopback(server)) else server
         for server in json.loads(servers)["servers"]

@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
 
 def reads_stored_files(replica: NewReplica) -> bool:
-    """Return whether it is a lane with inputs or needs, which the cache holds."""
+    """Return whether a replica is a lane with inputs or needs, which are kept in the cache."""
     job = replica["spec"].get("job")
     return bool(job and (job.get("each") or replica["spec"].get("needs")))
 
 
 class NeedsProvider:
-    """A `Provider`; `programs` has the cache."""
+    """The `Provider` of needs and inputs. `programs` owns the cache."""
 
     def __init__(self, session: Session, programs: Callable[[], Programs]) -> None:
         self._session, self._programs = session, programs

@@ -1,4 +1,4 @@
-"""The stage before a replica's start: one task for each replica that needs something first.
+"""Prepares replicas before their start, with one task for each replica that needs something.
 
 A version that will replace a running replica is prepared in the same way, so that the leader can
 keep the old one until the new one is able to start.
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from zlayer_native.replicas.preparing.programs import Programs
     from zlayer_native.replicas.supplying.roots import Roots
 
-#: Seconds between two attempts: at first, and at most. Chosen.
+#: Initial and maximum seconds between attempts.
 _RETRY_FIRST_SECS, _RETRY_MAX_SECS = 1.0, 10.0
 
 _log = get_logger("zlayer_native.replicas.preparer")
@@ -43,12 +43,13 @@ _Work = Callable[[Progress], Awaitable[Additions]]
 
 
 class _Job:
-    """Repeats a preparation until it succeeds, or fails for good."""
+    """Retries a preparation until it succeeds or fails permanently."""
 
     def __init__(self, work: _Work, progress: Progress, *, never_gives_up: bool) -> None:
         self.progress = progress
         self.result: Additions | None = None
-        #: Of the last attempt. A node's fault stays during the next: the leader times it.
+        #: The last attempt's error. A node fault is kept during the retry: the leader measures how
+        #: long it lasts.
         self.error: CannotStart | None = None
         self.task = start(self._run(work, never_gives_up), "zlayer-prepare")
 
@@ -74,12 +75,12 @@ class _Job:
 
 
 class Preparer:
-    """Prepares replicas in the background, and wakes the runner when one gets further.
+    """Prepares replicas in the background, and wakes the runner when one makes progress.
 
     Args:
         driver: keeps the replicas' logs.
-        folder: of the guard.
-        programs: makes what fetches and installs; called when it is first needed.
+        folder: the guard's folder.
+        programs: creates the object that fetches and installs; called on first use.
         providers: add variables and files.
         user: account of the replicas whose service names none; None for this process's own.
         roots: prepares images and sandboxes.
@@ -109,18 +110,18 @@ class Preparer:
         self._user, self._roots, self._host_paths = user, roots, host_paths
         self._networks = networks
         self._jobs: dict[int, _Job] = {}
-        #: About the installation of running replicas, by their fences.
+        #: Warnings about the installation of running replicas, by fence.
         self._warnings: dict[int, str] = {}
-        #: The copies that are filled for new volumes, by fence. The disk's sweep leaves them.
+        #: The copies being filled for new volumes, by fence. The disk's sweep skips them.
         self._first_data: dict[int, dict[str, Path]] = {}
         #: By the fence of the running replica, and the version that will replace it.
         self._successors: dict[tuple[int, int], _Job] = {}
 
     def prepare(self, replica: NewReplica) -> Additions | ReplicaStatus:
-        """Return what a replica starts with, or its status while that is under way.
+        """Return what a replica starts with, or its status while it is still being prepared.
 
         Raises:
-            CannotStart: its preparation has failed for good.
+            CannotStart: its preparation has failed permanently.
         """
         fence = replica["fence"]
         if fence not in self._jobs:
@@ -159,7 +160,7 @@ class Preparer:
         return any(job.result is None for job in self._successors.values())
 
     def add_successors(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
-        """Return the statuses, with warnings, and how far the versions that replace them are."""
+        """Return the statuses, with warnings and the progress of their successors added."""
         found = {status["fence"]: status for status in statuses}
         for fence, warning in self._warnings.items():
             if (status := found.get(fence)) and status["state"] == "healthy":
@@ -181,7 +182,7 @@ class Preparer:
         return [*found.values()]
 
     def keep_only(self, starting: AbstractSet[int], alive: AbstractSet[int]) -> None:
-        """End the preparation of all but `starting`; release what neither they nor `alive` use."""
+        """Cancel all preparations except `starting`; release what neither they nor `alive` use."""
         for fence in self._jobs.keys() - starting:
             self._jobs.pop(fence).task.cancel()
         for fence in self._first_data.keys() - starting:
@@ -205,7 +206,7 @@ class Preparer:
             await self._roots.make_room()
 
     async def close(self) -> None:
-        """End all preparations. What is complete stays in the cache."""
+        """Cancel all preparations. Completed entries stay in the cache."""
         tasks = [job.task for job in (*self._jobs.values(), *self._successors.values())]
         self._jobs.clear()
         self._successors.clear()
@@ -278,14 +279,14 @@ class Preparer:
     async def _seed(
         self, replica: NewReplica, account: Account, progress: Progress
     ) -> dict[str, Path]:
-        """Copy the image's files for new volumes here, where it holds up no other replica."""
+        """Seed new volumes from the image. Doing it at this stage delays no other replica."""
         receiving, copies = self._driver.disk.receiving, dict[str, Path]()
         if not any(volume.get("seed") for volume in replica["spec"].get("volumes", {}).values()):
             return copies
         bulkhead, unseeded = Bulkhead.of(replica), to_seed(replica, self._driver.folder)
         for name, volume in await bulkhead.call("looking at its volumes", lambda: [*unseeded]):
             known = self._first_data.setdefault(replica["fence"], {})
-            receiving -= {known[name]} if name in known else set()  # Of a failed attempt.
+            receiving -= {known[name]} if name in known else set()  # Left by a failed attempt.
             copies[name] = known[name] = volume.new_copy()
             receiving.add(copies[name])
             progress.enter("fetching", lambda: "copying the image's files into a volume")

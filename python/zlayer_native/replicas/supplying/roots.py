@@ -1,4 +1,4 @@
-"""Prepares what replicas run in: an image, or a sandbox. A node without any loads none of that."""
+"""Prepares the image or sandbox that a replica runs in. That code is imported only if needed."""
 
 from __future__ import annotations
 
@@ -27,13 +27,14 @@ _ONE_USER = (
 
 
 class Roots:
-    """Gives each replica in a container its account, and with that its `Root`.
+    """Gives each replica in a container its account, which includes its `Root`.
 
     Args:
-        folder: of the guard.
+        folder: the guard's folder.
         private: the daemon's files and folders.
-        max_bytes: of the images.
-        secret: gets a secret, by a replica's fence, whether it is its successor's, and its name.
+        max_bytes: maximum size of the images.
+        secret: fetches a secret, given a replica's fence, whether it is for its successor, and its
+            name.
     """
 
     def __init__(
@@ -70,7 +71,7 @@ class Roots:
 
     @staticmethod
     def closed_ports(replica: NewReplica) -> list[str]:
-        """Return a warning for each port that no container of a worker without root can bind."""
+        """Return a warning for each port that a rootless worker's container can't bind."""
         lowest = 1024
         with contextlib.suppress(OSError, ValueError):
             lowest = int(Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").read_text())
@@ -91,7 +92,7 @@ class Roots:
             await self._images.make_room()
 
     async def close(self) -> None:
-        """End the work in the background."""
+        """Stop the background work."""
         self._had_images = False
         if self._images is not None:
             await self._images.close()

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from zlayer_native.replicas.private_folders import PrivateFolders
 
 _KIND = "files"
-#: Requests at a time. Chosen: below what a server takes from one worker.
+#: Maximum concurrent requests: below a server's limit per worker.
 _REQUESTS_MAX = 8
-#: The file that tells a task why it is stopped, and the seconds that its stop waits for that.
+#: The file that tells a task why it is stopped, and the seconds that a stop waits to write it.
 _CAUSE_FILE, _CAUSE_SECS = ".stop-cause", 2.0
 
 _log = get_logger("zlayer_native.replicas.secrets")
@@ -38,9 +38,9 @@ class SecretsProvider:
     """Fetches secrets over the worker's session, and writes files; a `Provider`.
 
     Args:
-        session: of this worker.
-        folder: of the guard.
-        data_dir: the outermost folder around `folder` whose mode may be changed.
+        session: this worker's session.
+        folder: the guard's folder.
+        data_dir: the outermost ancestor of `folder` whose mode may be changed.
     """
 
     def __init__(self, session: Session, folder: Path, data_dir: Path) -> None:
@@ -95,7 +95,8 @@ class SecretsProvider:
         """Check the certificates of the version that will replace a running replica.
 
         Raises:
-            CannotStart: one does not fit its key; with `is_early`, a secret can't be fetched yet.
+            CannotStart: one doesn't match its key or, with `is_early`, a secret can't be fetched
+                yet.
         """
         spec, contents = successor["spec"], dict[str, bytes]()
         for name in {name for pair in spec.get("certificates", {}).items() for name in pair}:
@@ -112,7 +113,7 @@ class SecretsProvider:
         await _check(successor, contents)
 
     async def text(self, fence: int, of_successor: bool, name: str) -> str:
-        """Return a secret of a replica, or of the version that will replace it, as a variable."""
+        """Return a secret of a replica, or of its successor, as the text of a variable."""
         return _text(name, await self._fetch(fence, name, of_successor=of_successor))
 
     async def write_stop_cause(self, fence: int, cause: str) -> None:
@@ -137,7 +138,7 @@ class SecretsProvider:
             await self._folders.wait_for_removals()
 
     def _open_folders(self) -> PrivateFolders:
-        # An idle worker does without what this module imports.
+        # Imported late: an idle worker doesn't need it.
         from zlayer_native.replicas.private_folders import PrivateFolders
 
         return PrivateFolders(self._folder, _KIND, self._data_dir)
@@ -156,7 +157,7 @@ class SecretsProvider:
 
 async def _check(replica: NewReplica, contents: Mapping[str, bytes]) -> None:
     if (spec := replica["spec"]).get("certificates"):
-        # Most workers do without what this module imports.
+        # Imported late: most workers don't need it.
         from zlayer_native.replicas.supplying.certificates import check_certificates
 
         await Bulkhead.of(replica).call(
@@ -165,7 +166,7 @@ async def _check(replica: NewReplica, contents: Mapping[str, bytes]) -> None:
 
 
 def _text(name: str, value: bytes) -> str:
-    """Return a variable's value. Line breaks at the end, as `echo` adds one, are dropped."""
+    """Decode a secret for a variable, dropping trailing line breaks such as `echo` adds."""
     try:
         if "\0" not in (text := value.decode()):
             return text.rstrip("\r\n")
