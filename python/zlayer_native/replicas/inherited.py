@@ -69,8 +69,8 @@ def interpreter_command() -> list[str]:
     return [
         find_interpreter(),
         *["-O"] * flags.optimize,
-        *["-B"] * bool(flags.dont_write_bytecode),
-        *["-s"] * bool(flags.no_user_site),
+        *(["-B"] if flags.dont_write_bytecode else []),
+        *(["-s"] if flags.no_user_site else []),
         *(f"-W{option}" for option in sys.warnoptions),
         *(
             f"-X{key}" if value is True else f"-X{key}={value}"

@@ -42,7 +42,7 @@ class Reach:
     ) -> None:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
         #: The owner whose links are refused wherever they are.
-        self._suspect = self._ids.uid if self._ids else None if is_complete else os.geteuid()
+        self._suspect = self._ids.uid if self._ids else (None if is_complete else os.geteuid())
         self._given = [*folders]
         self._remote = RemoteMounts() if has_hanging else None
         self._folders = functools.cache(self._identify)
@@ -71,7 +71,9 @@ class Reach:
             LinkRefused: a replica could have made one of the links.
             OSError: the links form a loop, or a folder has disappeared meanwhile.
         """
-        here, left, links = Path("/"), [*reversed(Path(path).parts)], 0
+        here = Path("/")
+        left = [*reversed(Path(path).parts)]
+        links = 0
         while left:
             part = left.pop()
             link = here.parent if part == ".." else Path("/") if part[0] == "/" else here / part
@@ -99,11 +101,12 @@ class Reach:
             is_given |= has_all_rights is not None
             # In a sticky folder such as /tmp, only its owner can replace the folders of others.
             mode = 0 if found.st_mode & stat.S_ISVTX and one != folder else found.st_mode
-            is_owned, is_shared = is_given and found.st_uid != 0, is_given
+            is_owned = is_given and found.st_uid != 0
+            is_shared = is_given
             if (ids := self._ids) is not None:
                 is_owned |= found.st_uid == ids.uid
                 is_shared |= found.st_gid in (ids.gid, *ids.groups)
-            writers = stat.S_IWOTH | stat.S_IWGRP * is_shared
+            writers = stat.S_IWOTH | (stat.S_IWGRP if is_shared else 0)
             if has_all_rights or is_owned or mode & writers or not stat.S_ISDIR(found.st_mode):
                 return one
         return None

@@ -91,7 +91,8 @@ def _state(state: Mapping[str, Any]) -> Any:
 
 def detail_of(state: Mapping[str, Any]) -> str:
     """Explain why a replica isn't running, isn't healthy or isn't as declared; else return ""."""
-    phase, left = state["phase"], ", ".join(str(pid) for pid, _ in state["left"])
+    phase = state["phase"]
+    left = ", ".join(str(pid) for pid, _ in state["left"])
     if phase == "running" and state["health"] in ("healthy", None):
         warnings = (_unenforced(state["limits_missing"]), _on_loopback(state, "warning: "))
         unprobed = f"warning: {state['health_detail']}" if state.get("is_unprobed") else ""

@@ -23,7 +23,8 @@ class StopDelays:
 
     def delayed(self, plan: Plan, statuses: Mapping[int, ReplicaStatus]) -> set[int]:
         """Begin the delays of the plan's stops; return the fences that must not be stopped yet."""
-        loop, stops = asyncio.get_running_loop(), set(plan["stop"])
+        loop = asyncio.get_running_loop()
+        stops = set(plan["stop"])
         self._ends = {fence: end for fence, end in self._ends.items() if fence in stops}
         self._over &= stops
         for delay in plan.get("stop_delays", ()):

@@ -81,11 +81,15 @@ class Storing:
     async def _until_stored(
         self, session: Session | None, arguments: Mapping[str, Any]
     ) -> dict[str, Any]:
-        began, pause, has_said = time.monotonic(), _RETRY_SECS_MIN, False
-        fence, packed = self._outcome["fence"], None
+        began = time.monotonic()
+        pause = _RETRY_SECS_MIN
+        has_said = False
+        fence = self._outcome["fence"]
+        packed = None
         while True:
             try:
-                if not (packed := packed or await self._pack(arguments)):
+                packed = packed or await self._pack(arguments)
+                if not packed:
                     return await self._found_nothing()
                 output = {"sha256": packed["sha256"], "size": packed["size"]}
                 if session is not None:
@@ -113,9 +117,8 @@ class Storing:
             pause = min(2 * pause, _RETRY_SECS_MAX)
         for line in packed["left_out"]:
             await self._say(line)
-        return {self._field: output} | (
-            await self._failed(why) if (why := packed["problem"]) else {}
-        )
+        failure = await self._failed(packed["problem"]) if packed["problem"] else {}
+        return {self._field: output} | failure
 
     async def _pack(self, arguments: Mapping[str, Any]) -> Any:
         own = {"file": self._file, "fence": self._outcome["fence"]}

@@ -20,7 +20,8 @@ _NOT_ENFORCED = "`resources.limit: hard` is not enforced"
 
 async def check_limits(subject: Subject) -> Check:
     """Ask the guard which controllers it has, and find out why if it lacks some."""
-    name, isolation = "hard-limits", await _isolation(subject.guard_folder)
+    name = "hard-limits"
+    isolation = await _isolation(subject.guard_folder)
     if set(isolation.get("controllers", ())) >= _NEEDED:
         return passed(name, "the kernel enforces limits of CPU and memory")
     if not _has_controllers():

@@ -76,14 +76,17 @@ def contain(
         ZLayerError: there is nothing to run.
         OSError: the node can't give it its GPUs.
     """
-    declared, own = replica["spec"], container_folder(folder, name_of(replica))
-    mounts, inside = _mounts(replica, additions, folder), _start_in_image(replica, root)
+    declared = replica["spec"]
+    own = container_folder(folder, name_of(replica))
+    mounts = _mounts(replica, additions, folder)
+    inside = _start_in_image(replica, root)
     places = (Path(one["destination"]) for one in mounts)
     cwd = inside or declared["workdir"] or _seen_at(spec["workdir"], mounts)
     if inside is None and not any(map(Path(cwd).is_relative_to, places)):
         if not Path(spec["workdir"]).is_dir():
             raise ZLayerError(f"working directory {cwd}: there is no such folder")
-        mounts += [oci.pinned(spec["workdir"], cwd)] * (cwd != "/")
+        if cwd != "/":
+            mounts.append(oci.pinned(spec["workdir"], cwd))
     if spec.get("tasks", {}).pop("tmp_prefix", None):
         mounts.append(oci.bind(own / view.TASK_TMP, _TASK_TMP))
         spec["env"]["TMPDIR"] = _TASK_TMP

@@ -103,7 +103,8 @@ def _closed_to_others(folder: str) -> Iterator[str]:
         for entry in (one for one in entries if not one.is_symlink()):
             with contextlib.suppress(OSError):
                 if not entry.stat().st_mode & stat.S_IROTH:
-                    yield from [entry.path] * os.access(entry, os.R_OK)
+                    if os.access(entry, os.R_OK):
+                        yield entry.path
                 elif entry.is_dir():
                     yield from _closed_to_others(entry.path)
 

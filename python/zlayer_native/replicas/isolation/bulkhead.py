@@ -99,7 +99,8 @@ class Bulkhead:
         It claims nothing, and counts against the subject instead of the job, so a job that no
         longer names a hung subject can start.
         """
-        work, limits = functools.partial(function, *arguments), [_limit(subject, THREADS_PER_JOB)]
+        work = functools.partial(function, *arguments)
+        limits = [_limit(subject, THREADS_PER_JOB)]
         kind = getattr(function, "__qualname__", "")
         return await self._run(kind, f"waiting for {subject}", work, limits, secs or LOOK_UP_SECS)
 
@@ -135,7 +136,8 @@ def activity(fence: int, doing: str) -> Iterator[None]:
 
 def slow_activities() -> dict[int, str]:
     """Return each replica's innermost slow activity, by fence."""
-    own, before = asyncio.get_running_loop(), time.monotonic() - _SHOWN_AFTER_SECS
+    own = asyncio.get_running_loop()
+    before = time.monotonic() - _SHOWN_AFTER_SECS
     return {
         fence: f"still {doing}"
         for loop, fence, doing, began in _activities.copy().values()

@@ -267,7 +267,8 @@ class KeptFiles:
         lane.seen = max(lane.seen, end)
 
     def _begin_count(self, lane: _Lane) -> None:
-        began, is_busy = time.monotonic(), lane.counting and not lane.counting.done()
+        began = time.monotonic()
+        is_busy = lane.counting and not lane.counting.done()
         if is_busy or lane.counted == lane.seen:
             return
         lane.counted = lane.seen
@@ -290,7 +291,8 @@ class KeptFiles:
 
     def reports(self) -> list[LeftFiles]:
         """Return the reports for the cluster: on current lanes, and on recently changed ones."""
-        now, found = time.monotonic(), []
+        now = time.monotonic()
+        found = []
         for at, (name, (lane, changed)) in enumerate([*reversed(self._news.items())]):
             if _fence_of(name) in self._lanes or (at < _NEWS_MAX and now - changed < _NEWS_SECS):
                 found.append(_report(lane))

@@ -29,7 +29,8 @@ async def find(
             among them.
     """
     job, task, fences = which
-    label, has_lost = f"{local_name(job)}.{task}", False
+    label = f"{local_name(job)}.{task}"
+    has_lost = False
     wanted = {str(fence) for fence in fences}
     names = (name.rsplit(".", 2) for name in [*kept.store.lanes])
     lanes = [".".join(parts) for parts in names if parts[0] == job and parts[2] in wanted]

@@ -60,7 +60,8 @@ class Keeper:
     def __init__(self, session: Session, driver: ProcessDriver, hub: Hub) -> None:
         self._session, self._driver, self._hub = session, driver, hub
         self._map: NetworkMap | None = None
-        self._confirmed_at, self._poll_error = time.monotonic(), ""
+        self._confirmed_at = time.monotonic()
+        self._poll_error = ""
         self._stale_faults: dict[int, str] = {}
         self._needed: dict[str, dict[str, str]] = {}
         #: The input and the result of the last round.
@@ -133,14 +134,16 @@ class Keeper:
             if page:
                 head, _, part = page.partition(b"\n")
                 new_digest, length = map(int, head.split())
-                digest, text = new_digest, (text if new_digest == digest else b"") + part
+                text = text + part if new_digest == digest else part
+                digest = new_digest
                 if len(text) == length:
                     self._map = json.loads(text)
                     self._is_due.set()
 
     async def _keep(self) -> None:
         if saved := await self._call(self._hub.adopt):
-            self._map, self._needed = self._map or saved["map"], saved["needed"] | self._needed
+            self._map = self._map or saved["map"]
+            self._needed = saved["needed"] | self._needed
         check_at = time.monotonic() + CHECK_SECS
         while True:
             self._is_due.clear()
@@ -157,7 +160,8 @@ class Keeper:
         self._needed = {key: names for key, names in self._needed.items() if int(key) in fences}
         wanted: Wanted = {"map": network_map, "needed": {**self._needed}}
         local = filter(None, map(on_loopback, self._session.servers))
-        servers, before = [LoopbackPort(*server) for server in local], self.faults
+        servers = [LoopbackPort(*server) for server in local]
+        before = self.faults
         work = functools.partial(self._hub.apply, wanted, self._alive(), servers, is_check=is_check)
         try:
             self._outcome = await self._call(work)
@@ -165,7 +169,8 @@ class Keeper:
             self._outcome = Outcome(faults=_fault_for_all(network_map, text_of(error)))
             if self.faults != before:
                 log_if_unexpected(error)
-        self._tried, self._stale_faults = wanted, self._faults_if_stale(network_map)
+        self._tried = wanted
+        self._stale_faults = self._faults_if_stale(network_map)
         self._round_ended.set()
         self._round_ended.clear()
         for why in {*self.faults.values()} - {*before.values()}:

@@ -16,7 +16,11 @@ _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
 #: `socket.AF_NETLINK` is missing from a Python that was built without Linux headers.
 _AF_NETLINK = 16
 #: From linux/netlink.h and linux/netfilter/nfnetlink_conntrack.h.
-_NETLINK_NETFILTER, _CT_DELETE, _REQUEST_WITH_ACK, _CTA_MARK, _CTA_MARK_MASK = 12, 0x102, 5, 8, 21
+_NETLINK_NETFILTER = 12
+_CT_DELETE = 0x102
+_REQUEST_WITH_ACK = 5
+_CTA_MARK = 8
+_CTA_MARK_MASK = 21
 
 
 @contextlib.contextmanager

@@ -26,11 +26,13 @@ class Reservations:
         wanted = {_key(port["declared"]): port for port in ports}
         for key in self._sockets.keys() - wanted.keys():
             self._sockets.pop(key).close()
-        opened, refusals = [], dict[int, str]()
+        opened = []
+        refusals: dict[int, str] = {}
         for key, port in wanted.items():
             try:
                 self._reserve(key, is_inherited=port["is_inherited"])
-                opened += [port["declared"]] if port["targets"] else []
+                if port["targets"]:
+                    opened.append(port["declared"])
             except OSError as error:
                 refusals |= dict.fromkeys(port["fences"], _refusal(key, error))
         return opened, refusals

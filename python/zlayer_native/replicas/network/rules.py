@@ -25,11 +25,9 @@ _NUMBER, _UDP = 0xFFFF, 0x10000
 #: On the host, the mark of a UDP flow that began before its port was published.
 EARLY_FLOW = 0x7A6C0001
 
-_FROM_REPLICA, _FROM_HOST, _TO_HOST = (
-    f'iifname "{REPLICA_LINK}*"',
-    f'iifname "{UPLINK}"',
-    f'oifname "{UPLINK}"',
-)
+_FROM_REPLICA = f'iifname "{REPLICA_LINK}*"'
+_FROM_HOST = f'iifname "{UPLINK}"'
+_TO_HOST = f'oifname "{UPLINK}"'
 _LOOPBACK = "127.0.0.0/8"
 
 

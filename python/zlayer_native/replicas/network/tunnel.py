@@ -96,14 +96,17 @@ class Tunnel:
         """Forget the link's state, and leave the link in place."""
         if self._pinger is not None:
             self._pinger.close()
-        self._configuration, self._pinger, self._misses = "", None, {}
+        self._configuration = ""
+        self._pinger = None
+        self._misses = {}
 
     def clear_remains(self) -> None:
         """Once the hub has no link, remove a half-made one and wait for wireguard-go to exit."""
         self.close()
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")
-        control, end = Path(f"/run/wireguard/{self._link}.sock"), time.monotonic() + _END_SECS
+        control = Path(f"/run/wireguard/{self._link}.sock")
+        end = time.monotonic() + _END_SECS
         while control.exists() and time.monotonic() < end:
             time.sleep(0.02)
         control.unlink(missing_ok=True)  # This also makes it exit.

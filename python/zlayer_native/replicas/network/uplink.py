@@ -41,7 +41,7 @@ class Uplink:
         # Set the MAC address ourselves, so that udev doesn't change it while the hub uses it.
         pair = f"address 02:7a:{packed.hex(':')} type veth peer name {UPLINK} netns {link}"
         kernel.ip(
-            *[f"link add {link} {pair}"] * (link not in kernel.links()),
+            *([] if link in kernel.links() else [f"link add {link} {pair}"]),
             f"link set {link} mtu {self._mtu} up",
             f"address replace {host} peer {hub} dev {link}",
             f"route replace {range_of(node)} via {hub} dev {link} src {host} metric {metric}",

@@ -104,7 +104,8 @@ def _start_contained(
     order: BuildOrder, argv: list[str], env: dict[str, str], cwd: Path
 ) -> subprocess.Popen[str]:
     root = Root(**order["root"])._replace(user=Ids(**order["root"]["user"]))
-    folder, mounts = Path(order["scratch"], "container"), [oci.bind(order["target"])]
+    folder = Path(order["scratch"], "container")
+    mounts = [oci.bind(order["target"])]
     mounts += view.of_environment(order["environment"]) if order["environment"] else []
     made = view.container(root, folder, view.configuration(root, folder, str(cwd), mounts))
     env |= dict.fromkeys(("HOME", "TMPDIR"), "/tmp")  # noqa: S108 - the container's own

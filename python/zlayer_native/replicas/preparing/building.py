@@ -47,7 +47,8 @@ class Build:
         packages: Packages | None,
         account: Account,
     ) -> None:
-        named, secrets = named_in(spec["build"]) | {"PATH"}, spec.get("env_from_secret", {})
+        named = named_in(spec["build"]) | {"PATH"}
+        secrets = spec.get("env_from_secret", {})
         self._declared = {name: spec["env"][name] for name in sorted(named & spec["env"].keys())}
         self._secrets = {name: secrets[name] for name in sorted(named & secrets.keys())}
         self._account = account

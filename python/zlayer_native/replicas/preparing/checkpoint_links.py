@@ -87,6 +87,7 @@ def targets(root: Folder) -> set[str]:
     for entry in root.walk():
         if stat.S_ISLNK(entry.status.st_mode):
             with contextlib.suppress(OSError):
-                root.status(goal := root.resolve(entry.name))
+                goal = root.resolve(entry.name)
+                root.status(goal)
                 found.add(goal)
     return found - {""}

@@ -15,7 +15,9 @@ from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself.
-_DELAY_SECS, _OVER_SECS, _INTERVAL_SECS = 5.0, 30.0, 3600.0
+_DELAY_SECS = 5.0
+# Seconds between rounds without a change: while the cache is too large, and otherwise.
+_OVER_SECS, _INTERVAL_SECS = 30.0, 3600.0
 
 _log = get_logger(__name__)
 

@@ -57,7 +57,8 @@ def install(order: Order, recipe: Recipe, output: Callable[[str], None]) -> None
     if recipe.project is not None:
         output(_NOTE)
     if lock := _lock_of(recipe):
-        file, at.uv.workdir = str(at.scratch / "requirements.txt"), (at.source / lock).parent
+        file = str(at.scratch / "requirements.txt")
+        at.uv.workdir = (at.source / lock).parent
         export = ("export", "--quiet", "--frozen", "--no-dev", "--no-emit-project", python)
         at.uv.run(*export, f"--output-file={file}")
     if file or recipe.listed:

@@ -108,7 +108,9 @@ def _open(url: str, part: Path, offset: int) -> urllib3.BaseHTTPResponse:
     if status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
         given = urlsplit(url)
         if status == HTTPStatus.FORBIDDEN and _may_be_of_proxy(answer):
-            told, may_pass = f"{told}, or the node's proxy does", True
+            told += ", or the node's proxy does"
+            may_pass = True
         elif given.username is None and not given.query:
-            told, may_pass = f"{told}; put a login into the URL or the worker's .netrc", True
+            told += "; put a login into the URL or the worker's .netrc"
+            may_pass = True
     raise Failure(told, "node" if may_pass else "version")

@@ -69,7 +69,8 @@ class Wanted:
         self.uid = os.geteuid() if ids is None else ids.uid
         self.variables: dict[str, str] = {}
         self.secrets: dict[str, str] = {}
-        recipe, context = Recipe(spec, tree), [self.python, sys.version, self.uid]
+        recipe = Recipe(spec, tree)
+        context = [self.python, sys.version, self.uid]
         # Projects may have different secrets with the same name.
         context += filter(None, [spec.get("project")])
         if not spec.get("exact_requirements"):
@@ -80,7 +81,9 @@ class Wanted:
         named = recipe.variables()
         shown = {} if is_kept_apart(spec, ids) else os.environ
         of_worker = {name: shown[name] for name in named & shown.keys()}
-        self.variables = {name: one for name, one in of_worker.items() if name[:7] != "ZLAYER_"}
+        self.variables = {
+            name: one for name, one in of_worker.items() if not name.startswith("ZLAYER_")
+        }
         for name, value in spec["env"].items():
             if name in named or _OF_INDEXES.fullmatch(name) or _OF_BUILDS.fullmatch(name):
                 self.variables[name] = fill(value, self.variables)
@@ -130,8 +133,9 @@ async def install(
     cache: Cache, wanted: Wanted, secret: Callable[[str], Awaitable[str]], progress: Progress
 ) -> None:
     """Install into the cache. Calls with the same `family` must not overlap."""
-    secrets = {name: await secret(one) for name, one in wanted.secrets.items()}
-    has_layers, prefix = wanted.key != wanted.family, f"{wanted.family}-"
+    secrets = {name: await secret(source) for name, source in wanted.secrets.items()}
+    has_layers = wanted.key != wanted.family
+    prefix = f"{wanted.family}-"
     key = f"{prefix}{os.urandom(4).hex()}" if has_layers else wanted.key
     known = cache.with_prefix(prefix)
     uv_folder = cache.uv_folder(wanted.uid)
@@ -145,11 +149,16 @@ async def install(
         kept = ("artifact", "requirements", "exact_requirements")
         order = {
             "spec": {name: wanted.spec.get(name) for name in kept},
-            **{"tree": wanted.tree, "target": target, "scratch": scratch, "cache": uv_folder},
+            "tree": wanted.tree,
+            "target": target,
+            "scratch": scratch,
+            "cache": uv_folder,
             **({"code": code} if code else {}),
-            **{"uv": _find_uv(), "python": wanted.python},
+            "uv": _find_uv(),
+            "python": wanted.python,
             "ids": None if wanted.ids is None else dataclasses.asdict(wanted.ids),
-            **{"variables": wanted.variables, "secrets": secrets},
+            "variables": wanted.variables,
+            "secrets": secrets,
         }
         environments = [{**cache.notes(one), "folder": folder} for one, folder in known.items()]
         reminder = start(_remind(progress), "zlayer-install")

@@ -131,7 +131,8 @@ class Images:
                 record.unlink()
             (self._folder / "former").mkdir(0o700, exist_ok=True)
             store.rename(self._folder / "former" / os.urandom(8).hex())
-        (new := marker.with_suffix(".new")).write_text(own)
+        new = marker.with_suffix(".new")
+        new.write_text(own)
         new.replace(marker)
 
     def _located(self, record: dict[str, Any]) -> dict[str, Any]:
@@ -199,8 +200,10 @@ class Images:
 
         A shared layer counts for each image.
         """
-        used, sizes = {key for _, key in self._users}, dict[str, int]()
-        room, self._is_full = 0 if self._is_full else self._max_bytes, False
+        used = {key for _, key in self._users}
+        sizes: dict[str, int] = {}
+        room = 0 if self._is_full else self._max_bytes
+        self._is_full = False
         times = {one.name: one.stat().st_mtime for one in self._records.glob("*")}
         for key in sorted(times, key=lambda key: (key not in used, -times[key])):
             if found := self._read(key):

@@ -138,10 +138,12 @@ class _Packer:
         names: dict[str, str] = {}
         for pattern in patterns:
             outside: LeftOut = {}
-            names |= (matched := listing.matches(root, pattern, outside))
+            matched = listing.matches(root, pattern, outside)
+            names |= matched
             self.left_out |= outside
             if not listing.has_wildcard(pattern):
-                self._missing += [] if matched or outside else [pattern]
+                if not (matched or outside):
+                    self._missing.append(pattern)
                 self._required += (a for a, b in matched.items() if not self._is_link(b))
         self.found = entries(root, names, self.left_out)
         self._check_size(sum(item.size for item in self.found.values()))
@@ -194,6 +196,7 @@ class _Packer:
         # tar ignores data after the end. Servers use it to tell when the archive can go
         # (`outputs.rs`).
         mark = f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
-        digest.update(end := packing.end(self.left_out) + mark)
+        end = packing.end(self.left_out) + mark
+        digest.update(end)
         archive.write(end)
         return digest.hexdigest()

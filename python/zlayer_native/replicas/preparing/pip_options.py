@@ -66,7 +66,9 @@ def translate(
         lines: the lines of the requirements files, with variables substituted.
         of_project: the uv settings in the artifact.
     """
-    pip, variables, own_pip = dict(worker.pip), dict(worker.variables), pip_variables(of_service)
+    pip = dict(worker.pip)
+    variables = dict(worker.variables)
+    own_pip = pip_variables(of_service)
     hosts = [*variables.get("UV_INSECURE_HOST", "").split(), *pip.get("trusted-host", "").split()]
     if "index-url" in own_pip or any(map(of_service.get, _UV_DEFAULT)):
         _remove(variables, *_UV_DEFAULT)
@@ -78,7 +80,7 @@ def translate(
         _remove(variables, *_UV_DEFAULT)
         _remove(pip, "index-url", "extra-index-url")
     of_uv = [*of_project, *worker.uv]
-    for option, value, flag in (one for line in lines for one in OF_FILES.findall(line)):
+    for option, value, flag in (match for line in lines for match in OF_FILES.findall(line)):
         if option == "--trusted-host":
             hosts.append(value)
         elif flag:
@@ -88,10 +90,13 @@ def translate(
             _remove(pip, "extra-index-url")
             pip["index-url"] = value.strip("\"'")
             if indexes_of(worker.uv, default=False):
-                variables["UV_NO_CONFIG"], of_uv = "1", []
+                variables["UV_NO_CONFIG"] = "1"
+                of_uv = []
     # pip takes the best version across all indexes. Indexes configured for uv keep uv's rule.
-    tables = [*of_uv, *(one["pip"] for one in of_uv if isinstance(one.get("pip"), dict))]
-    has_rule = indexes_of(of_uv, default=False) or any("index-strategy" in one for one in tables)
+    tables = [*of_uv, *(table["pip"] for table in of_uv if isinstance(table.get("pip"), dict))]
+    has_rule = indexes_of(of_uv, default=False) or any(
+        "index-strategy" in table for table in tables
+    )
     if not (has_rule or any(map(variables.get, _UV_EXTRA))):
         variables.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")
     elif indexes_of(of_project, default=False):
@@ -113,9 +118,12 @@ def translate(
     arguments = [*of_index, *(f"--constraints={one}" for one in pip.get("constraint", "").split())]
     for option in ("only-binary", "no-binary"):
         arguments += [f"--{option}={one}" for one in pip.get(option, "").replace(",", " ").split()]
-    arguments += ["--prerelease=allow"] * ("pre" in is_on) + ["--no-deps"] * ("no-deps" in is_on)
+    if "pre" in is_on:
+        arguments.append("--prerelease=allow")
+    if "no-deps" in is_on:
+        arguments.append("--no-deps")
     has_own = any(map(variables.get, (*_UV_DEFAULT, "UV_FIND_LINKS"))) or any(
-        indexes_of([one], default=True) or one.get("find-links") for one in worker.uv
+        indexes_of([table], default=True) or table.get("find-links") for table in worker.uv
     )
     return Translation(
         {name: value for name, value in variables.items() if value},

@@ -88,7 +88,8 @@ class Programs:
             CannotStart: it has failed; `cause` says what is to blame.
         """
         tree, packages = await self._cached(replica, account, progress, is_successor=False)
-        additions, ids = Additions(), account.ids
+        additions = Additions()
+        ids = account.ids
         if packages is not None:
             additions = Additions(None, packages.environment, warnings=packages.warnings)
         built = await self._built(replica, account, progress, (tree, packages), is_successor=False)
@@ -100,7 +101,8 @@ class Programs:
             if built is None and code is None:
                 if replica["spec"].get("image") and ids is None:
                     # Its entrypoint may change to another user. The outer folder stays closed.
-                    (own := own / "source").mkdir()
+                    own /= "source"
+                    own.mkdir()
                     own.chmod(0o755)
                 owner = None if ids is None else [ids.uid, ids.gid]
                 await run_step("copy", {"source": tree, "target": own, "owner": owner})
@@ -146,7 +148,8 @@ class Programs:
         is_successor: bool,
     ) -> Path | None:
         """Return the entry with the result of a version's `build`, if it has one."""
-        (tree, packages), fence = cached, replica["fence"]
+        tree, packages = cached
+        fence = replica["fence"]
         if not replica["spec"].get("build"):
             return None
         build = Build(replica["spec"], tree, packages, account)
@@ -189,7 +192,8 @@ class Programs:
             if (found := cache.find(key)) is not None:
                 return found / _FILES
             with cache.new_folder(key, 0o700) as downloads, cache.new_folder(key, 0o700) as entry:
-                (target := entry / _FILES).mkdir()
+                target = entry / _FILES
+                target.mkdir()
                 target.chmod(0o755)
                 wanted = iter({one["sha256"]: one["size"] for one in places.values()}.items())
 
@@ -268,11 +272,12 @@ class Programs:
 
         Projects never share one, since a URL may claim any hash.
         """
-        name, file = artifact["name"], self._cache.downloads / artifact["sha256"]
+        name = artifact["name"]
+        file = self._cache.downloads / artifact["sha256"]
         # Release a44bb0f0 unpacked these differently, so they get a new key. Not for a URL, which
         # may be gone.
         is_renewed = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
-        described = f"{project}{file.name}/{name}{'/2' * is_renewed}"
+        described = f"{project}{file.name}/{name}{'/2' if is_renewed else ''}"
         key = hashlib.sha256(described.encode()).hexdigest()[:32]
         part = file.with_suffix(".part")
         self._cache.claim(fence, key)

@@ -89,7 +89,8 @@ def _find_python(at: Installation, project: Path, ranges: Sequence[str] = ("*",)
         variables["UV_PYTHON_PREFERENCE"] = "system"
     requests = [[] if one == "*" else [one] for one in ranges]
     # Without settings, uv respects only `requires-python`, and not `.python-version`.
-    for arguments in (*requests, *[["--no-config"]] * (requests == [[]])):
+    fallback = [["--no-config"]] if requests == [[]] else []
+    for arguments in (*requests, *fallback):
         # Shims such as pyenv's follow the `.python-version` in the project's folder, and fail there
         # if they lack that version. Outside that folder, they let uv continue its search.
         found = at.uv.attempt(*find, *arguments, variables=variables, workdir=project)

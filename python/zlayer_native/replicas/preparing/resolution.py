@@ -90,7 +90,7 @@ class Unlocked:
                 # Only with this strategy does uv report that an index has refused the worker.
                 again = (*arguments, "--index-strategy=first-index")
                 try:
-                    dry_run = ["--dry-run"] * ("install" in arguments)
+                    dry_run = ["--dry-run"] if "install" in arguments else []
                     self._uv.run(*again, *dry_run, given=self._listed, silent=True)
                 except Failure as other:
                     failure = other if other.blame == "node" else failure

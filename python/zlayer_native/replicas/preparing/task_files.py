@@ -21,7 +21,8 @@ from zlayer_native.system.archives import unpacking as archives
 def lay_out(target: str, files: Mapping[str, str]) -> int:
     """Unpack the outputs of needed tasks. All tasks of a run on this node read this one copy."""
     for place, file in files.items():
-        (folder := Path(target, place).resolve()).mkdir(parents=True)
+        folder = Path(target, place).resolve()
+        folder.mkdir(parents=True)
         try:
             with Path(file).open("rb") as archive:
                 archives.unpack(archive, folder)

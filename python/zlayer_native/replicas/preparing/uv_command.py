@@ -17,7 +17,8 @@ from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Blame, Failure
 from zlayer_native.replicas.preparing.uv_errors import failure_of
 
-_LINE_CHARACTERS_MAX, _LINES_KEPT = 8192, 200
+_LINE_CHARACTERS_MAX = 8192
+_LINES_KEPT = 200
 _USER_AND_PASSWORD = re.compile(r"(?<=://)[^/\s]+(?=@)")
 #: uv's misleading warning about requirements-file options that we pass to it in another way.
 _UNTRUE = re.compile(r"Ignoring unsupported option.*`--(pre|trusted-host|require-hashes)\b(?!-)")

@@ -60,7 +60,8 @@ def failure_of(lines: list[str], blame: Blame) -> Failure:
     kind = Failure
     for other, pattern in _BLAMES:
         if pattern.search(words):
-            blame, kind = other, MissingTool if pattern is _MISSING_TOOL else Failure
+            blame = other
+            kind = MissingTool if pattern is _MISSING_TOOL else Failure
             # A replica's status is short, so move the cause to the front.
             if len(words) > 200 and (cause := next(filter(pattern.search, plain[1:]), None)):
                 words = f"{plain[0]} {cause}"

@@ -31,7 +31,8 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
     Raises:
         Failure: the URL is invalid or unreachable, or redirects too often.
     """
-    url, location, logins = "", first, {}
+    url, location = "", first
+    logins = {}
     for _ in range(_REDIRECTS_MAX + 1):
         try:
             parts = urlsplit(urljoin(url, location))
@@ -59,7 +60,7 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
                 decode_content=False,
             )
         except (urllib3.exceptions.HTTPError, ValueError) as error:
-            way = " through the node's proxy" * bool(find_proxy(url))
+            way = " through the node's proxy" if find_proxy(url) else ""
             raise Failure(f"{shown(url)} can't be reached{way}: {cause(error)}", "node") from None
         answer.url = url
         if not (location := answer.get_redirect_location() or ""):

@@ -49,7 +49,8 @@ def closed_folders(path: str, ids: Ids) -> list[Path]:
         for folder in reversed(Path(path).parents):
             found = folder.stat()
             needed = stat.S_IXGRP if found.st_gid in (ids.gid, *ids.groups) else stat.S_IXOTH
-            needed = stat.S_IXUSR if found.st_uid == ids.uid else needed
+            if found.st_uid == ids.uid:
+                needed = stat.S_IXUSR
             if stat.S_ISDIR(found.st_mode) and not found.st_mode & needed:
                 closed.append(folder)
     return closed

@@ -76,7 +76,8 @@ class HostPaths:
             Unsupported: the account can't reach a path.
             CannotStart: the servers can't be asked yet.
         """
-        spec, paths = replica["spec"], host_paths_of(replica)
+        spec = replica["spec"]
+        paths = host_paths_of(replica)
         is_bound = is_kept_apart(spec, ids) and (spec["user"] or not spec.get("image"))
         if ids is None or not (paths and is_bound):
             return {}
@@ -88,7 +89,8 @@ class HostPaths:
         def is_open() -> bool:
             return not (_has_link(paths) or any(anchors.closed_folders(at, ids) for at in named))
 
-        bulkhead, subject = Bulkhead("", replica["fence"]), " or ".join(paths)
+        bulkhead = Bulkhead("", replica["fence"])
+        subject = " or ".join(paths)
         if await bulkhead.look_up(subject, is_open):
             return dict.fromkeys(paths, "/")
         of_all, own = await self._allowed_paths(replica["fence"])
@@ -112,7 +114,8 @@ class HostPaths:
         """
         if not (paths := host_paths_of(replica)):
             return {}
-        subject, paths = " or ".join(paths), dict.fromkeys(anchors, False) | paths
+        subject = " or ".join(paths)
+        paths = dict.fromkeys(anchors, False) | paths
         has_all_rights = ids is None or ids.uid == os.geteuid()
         written = [path for path in paths if paths[path] and is_contained(replica)]
         found = {path: path for path in paths}
@@ -195,7 +198,8 @@ class HostPaths:
             added = {path: has_all_rights or known.get(path, False) for path in paths}
             if not added.items() <= known.items():
                 self._folder.mkdir(0o700, parents=True, exist_ok=True)
-                (new := self._file.with_suffix(".new")).touch(0o600)
+                new = self._file.with_suffix(".new")
+                new.touch(0o600)
                 new.write_text(json.dumps([*(known | added).items()][-_MOUNTED_MAX:]))
                 new.replace(self._file)
 

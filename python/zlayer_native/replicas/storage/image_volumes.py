@@ -47,7 +47,8 @@ def fill(
 
 def give(volume: StoredVolume, declared: Mapping[str, Any], root: Root, ids: Ids) -> None:
     """Give a volume to its user, unless it is as the image has it and lets that user write."""
-    own, source = volume.path.stat(), _in_image(declared, root)
+    own = volume.path.stat()
+    source = _in_image(declared, root)
     shift = 3 if own.st_gid in (ids.gid, *ids.groups) else 0
     may_write = (own.st_mode >> shift) & 0o7 == 0o7
     if not (may_write and source and _rights(source.status) == _rights(own)):

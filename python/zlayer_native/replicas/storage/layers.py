@@ -58,14 +58,17 @@ class Entry(NamedTuple):
 def find(layers: Sequence[str], path: str) -> Entry | None:
     """Return what an absolute path leads to in an image; its links stay within the image."""
     way = [Entry(Path(layers[0]).stat(), [*map(Path, layers)])]
-    left, links = path.split("/")[::-1], 0
+    left = path.split("/")[::-1]
+    links = 0
     while left:
         if (name := left.pop()) in ("", ".", ".."):
-            way = way[:-1] if name == ".." and way[1:] else way
+            if name == ".." and len(way) > 1:
+                way = way[:-1]
         elif (entry := way[-1].child(name)) is None or links > LINKS_MAX:
             return None
         elif stat.S_ISLNK(entry.status.st_mode):
-            target, links = str(entry.paths[0].readlink()), links + 1
+            target = str(entry.paths[0].readlink())
+            links += 1
             way = way[:1] if target.startswith("/") else way
             left += target.split("/")[::-1]
         else:

@@ -70,7 +70,8 @@ def _pieces(folder: Folder) -> Iterator[bytes]:
 
 
 def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> Iterator[bytes]:
-    member = _member(f"./{entry.name}", status := entry.status)
+    status = entry.status
+    member = _member(f"./{entry.name}", status)
     try:
         if member.issym():
             member.linkname = os.readlink(entry.base, dir_fd=entry.parent)
@@ -129,7 +130,9 @@ class _Source:
     """A forward-only file for `tarfile`. `pull` returns empty bytes at the end."""
 
     def __init__(self, pull: Callable[[], bytes]) -> None:
-        self._pull, self._rest, self._position = pull, memoryview(b""), 0
+        self._pull = pull
+        self._rest = memoryview(b"")
+        self._position = 0
         #: The result of the last `read`.
         self.last = b""
 
@@ -342,7 +345,8 @@ class _Writer:
     def _check_room(self, written: int) -> None:
         self._unchecked += written
         if self._unchecked >= _RESERVE_BYTES // 2:
-            self._unchecked, room = 0, os.fstatvfs(self._folder.fd)
+            self._unchecked = 0
+            room = os.fstatvfs(self._folder.fd)
             if room.f_bavail * room.f_frsize < _RESERVE_BYTES:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

@@ -57,7 +57,8 @@ class VolumeDisk:
         """Scan the disk. An unresponsive slot keeps the copies from its last scan."""
         self._fresh_until = time.monotonic() + _FRESH_SECS
         slots = await Bulkhead("").call("listing volumes", volume_store.slot_folders, self._folder)
-        unread, rubbish = deque(slot for slot in slots if slot not in self._reading), list[Path]()
+        unread = deque(slot for slot in slots if slot not in self._reading)
+        rubbish: list[Path] = []
         while unread:
             # Each slot that hangs holds one thread, which must not count against the others.
             bulkhead = Bulkhead(f"beside {len(self._reading)} slots")

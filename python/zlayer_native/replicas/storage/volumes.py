@@ -115,7 +115,8 @@ def _from_image(
             raise _waits(volume, "has seed, which fills no folder that exists: remove the key, or")
         return None
     if copy is None or not copy.is_dir():
-        fill_from_image(replica, account, name, volume, copy := volume.new_copy())
+        copy = volume.new_copy()
+        fill_from_image(replica, account, name, volume, copy)
     return copy
 
 
@@ -123,7 +124,8 @@ def _claim_named(
     replica: NewReplica, folder: Path, account: Account, first_data: Mapping[str, Path]
 ) -> None:
     """Check that each named volume holds the slot's data, and create those that never existed."""
-    is_new, ids = False, account.ids
+    is_new = False
+    ids = account.ids
     image = account.root if account.root and account.root.layers else None
     for name, declared in replica["spec"].get("volumes", {}).items():
         if not declared.get("host"):
@@ -213,7 +215,8 @@ def _claim(
     identity = volume.identity()
     if identity is None:
         # Servers before 0.3.0 don't know whether it was created, but this machine may.
-        if assigned["made"] if assigned else volume.loss():
+        was_made = assigned["made"] if assigned else volume.loss()
+        if was_made:
             raise _waits(volume, f"has lost its {volume.loss() or 'folder'}: mount or restore")
         volume.make(number or None, fill() if fill else None)
     elif number not in (0, identity.id):

@@ -36,7 +36,8 @@ _USERS_FROM = 4
 async def serve(stream: Stream, call: Call) -> None:
     """Run what the first frame asks for."""
     request, _ = await stream.receive()
-    argv, account = request.get("argv", []), None
+    argv = request.get("argv", [])
+    account = None
     if (other := request.get("as")) is not None and call.kind == "exec":
         argv, account = other["argv"], await _account(call, other["user"])
         await stream.send({"as": other["user"]})

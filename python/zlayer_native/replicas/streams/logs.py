@@ -52,7 +52,8 @@ async def serve(stream: Stream, call: Call) -> None:
             asked, _ = await stream.receive()
             if asked.get("hold"):
                 held[asked["fence"]] = asked
-            tasks.add(task := spawn(answer(asked), "zlayer-logs"))
+            task = spawn(answer(asked), "zlayer-logs")
+            tasks.add(task)
             task.add_done_callback(tasks.discard)
             task.add_done_callback(lambda _: room.release())
 
@@ -75,7 +76,8 @@ async def serve(stream: Stream, call: Call) -> None:
 
 async def _wait(driver: Driver, asked: Any) -> bool:
     """Return whether the log has more, or has ended, within `wait_ms`."""
-    pause, hold = _LOOK_SECS_MIN, bool(asked.get("hold"))
+    pause = _LOOK_SECS_MIN
+    hold = bool(asked.get("hold"))
     with contextlib.suppress(TimeoutError):
         async with time_limit(asked["wait_ms"] / 1000):
             while True:
@@ -83,7 +85,8 @@ async def _wait(driver: Driver, asked: Any) -> bool:
                     asked, max_bytes=1, wait_ms=asked["wait_ms"], hold=hold
                 )
                 if found["error"]:
-                    await asyncio.sleep(pause := min(2 * pause, _LOOK_SECS_MAX))
+                    pause = min(2 * pause, _LOOK_SECS_MAX)
+                    await asyncio.sleep(pause)
                 elif found["records"] or found["skipped"] or found["ended"]:
                     return True
                 else:
@@ -103,7 +106,8 @@ async def _start_of_tail(driver: Driver, asked: Any, lines: int) -> int:
         if not data:
             break
         chunks.append((cursor, data.count(b"\n")))
-        cursor, count = found["next"], count + chunks[-1][1]
+        cursor = found["next"]
+        count += chunks[-1][1]
         while count - chunks[0][1] > lines:
             count -= chunks.popleft()[1]
     return chunks[0][0] if chunks else 0

@@ -43,7 +43,9 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
         raise Refused(f"{label}: {error}", code="invalid") from None
     except (FileNotFoundError, ProcessLookupError):
         raise Refused(f"{label}: its program is not running", code="not_running") from None
-    kept = {*spec["env"], *spec.get("env_from_secret", ()), *["HOME"] * spec.get("sandbox", False)}
+    kept = {*spec["env"], *spec.get("env_from_secret", ())}
+    if spec.get("sandbox"):
+        kept.add("HOME")
     return Account(
         {key: one for key, one in account.variables.items() if key not in kept}, account.ids
     )

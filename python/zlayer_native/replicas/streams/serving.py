@@ -68,7 +68,8 @@ class StreamServer:
 
     def serve(self, descriptor: int) -> None:
         """Serve a stream in the background."""
-        self._tasks.add(task := spawn(self._serve(descriptor), "zlayer-stream"))
+        task = spawn(self._serve(descriptor), "zlayer-stream")
+        self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
@@ -93,7 +94,8 @@ class StreamServer:
     async def _answer(self, stream: SocketStream) -> None:
         async with time_limit(_OPEN_SECS):
             opening, _ = await stream.receive()
-        self._check(kind := opening["kind"])
+        kind = opening["kind"]
+        self._check(kind)
         module = importlib.import_module(f"{__package__}.{_KINDS[kind]}")
         call = Call(kind, opening["replica"], self._driver, self._assignment, opening.get("lanes"))
         if call.replica:

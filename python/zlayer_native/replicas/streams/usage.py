@@ -44,7 +44,8 @@ _last: weakref.WeakKeyDictionary[object, _Sample] = weakref.WeakKeyDictionary()
 
 async def serve(stream: Stream, call: Call) -> None:
     """Send the cores and the bytes in use, by fence."""
-    pids, before = call.processes.main_pids(), _last.get(call.driver)
+    pids = call.processes.main_pids()
+    before = _last.get(call.driver)
     is_usable = before and time.monotonic() - before.at < _SPAN_MAX
     if not (before and is_usable and before.used.keys() >= set(pids.values())):
         before = await Bulkhead("").look_up("the list of processes", sample, pids, before)
@@ -52,7 +53,8 @@ async def serve(stream: Stream, call: Call) -> None:
     now = _last[call.driver] = await Bulkhead("").look_up(
         "the list of processes", sample, pids, before
     )
-    ticks, page = os.sysconf("SC_CLK_TCK") * (now.at - before.at), os.sysconf("SC_PAGE_SIZE")
+    ticks = os.sysconf("SC_CLK_TCK") * (now.at - before.at)
+    page = os.sysconf("SC_PAGE_SIZE")
     usage = {
         fence: (round(max(used[0] - before.used[pid][0], 0) / ticks, 3), used[1] * page)
         for fence, pid in pids.items()
@@ -80,7 +82,8 @@ def sample(pids: Mapping[int, int], before: _Sample | None = None) -> _Sample:
 
 def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
     """Return all processes, rereading only those that have run: a CPU clock is cheap to check."""
-    found, now = {}, time.monotonic()
+    found = {}
+    now = time.monotonic()
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):  # noqa: PTH208 - the fastest way
         try:
             # The id that clock_getcpuclockid(3) returns.

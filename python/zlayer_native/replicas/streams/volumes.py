@@ -74,7 +74,8 @@ async def _measure(stream: Stream, call: Call, request: Head) -> None:
     for at, name in enumerate(request["measure"]):
         volume = StoredVolume(call.processes.folder, name)
         staged = volume.copy("staged", request["ids"][at] if "ids" in request else 0)
-        paths.append(path := staged if await _read(volume, staged.is_dir) else volume.path)
+        path = staged if await _read(volume, staged.is_dir) else volume.path
+        paths.append(path)
         await stream.send({"path": str(path) if await _read(volume, path.is_dir) else None})
     try:
         sizes = await run_step("measure", {"folders": paths, "unshared": False})
@@ -124,7 +125,8 @@ async def _sweep(call: Call, volume: StoredVolume) -> None:
 
 async def _remove(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Delete the copy with the `id`. Other data with the same name is kept."""
-    number, identity = request.get("id", 0), await _read(volume, volume.identity)
+    number = request.get("id", 0)
+    identity = await _read(volume, volume.identity)
     is_removed = await _is_staged(volume, number)
     await _change(volume, volume.set_aside, number)
     if not request.get("staged") and (identity is None or number in (0, identity.id)):
@@ -180,7 +182,8 @@ async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Hea
     if (await _own(volume, request["id"])).is_stale(request["failed_moves"]):
         why = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
         raise Refused(why, code="refused")
-    chunks, doing = volume_archive.pack(volume.path), "exporting a volume"
+    chunks = volume_archive.pack(volume.path)
+    doing = "exporting a volume"
     bulkhead = Bulkhead(volume.path.parent.name, claims=[f"export {id(chunks)}"])
     try:
         while (chunk := await bulkhead.call(doing, lambda: next(chunks, None))) is not None:
@@ -196,9 +199,11 @@ async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: He
     await stream.send({"ready": True})
     if request.get("check"):
         return
-    partial, receiving = volume.copy("partial", request["id"]), call.processes.disk.receiving
+    partial = volume.copy("partial", request["id"])
+    receiving = call.processes.disk.receiving
     chunks: asyncio.Queue[bytes] = asyncio.Queue(2)
-    loop, is_over = asyncio.get_running_loop(), False
+    loop = asyncio.get_running_loop()
+    is_over = False
 
     def pull() -> bytes:
         return b"" if is_over else asyncio.run_coroutine_threadsafe(chunks.get(), loop).result()

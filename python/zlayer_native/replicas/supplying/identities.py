@@ -70,7 +70,8 @@ class IdentityProvider:
         return bool(replica["spec"].get("allow"))
 
     async def provide(self, replica: NewReplica, ids: Ids | None) -> Mapping[str, str]:  # noqa: D102
-        fence, before = replica["fence"], self._renewals_and_servers()
+        fence = replica["fence"]
+        before = self._renewals_and_servers()
         try:
             identity, due = await self._fetch(fence)
         except ZLayerError as error:

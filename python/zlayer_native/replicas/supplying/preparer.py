@@ -247,8 +247,10 @@ class Preparer:
         return NOTHING
 
     async def _prepare(self, replica: NewReplica, progress: Progress) -> Additions:
-        account, additions = await self._account(replica, progress), NOTHING
-        paths, anchors = dict[str, str](), dict[str, str]()
+        account = await self._account(replica, progress)
+        additions = NOTHING
+        paths: dict[str, str] = {}
+        anchors: dict[str, str] = {}
         if self._host_paths is not None:
             anchors = await self._host_paths.anchors(replica, account.ids)
             paths = await self._host_paths.resolve(replica, account.ids, anchors.values())
@@ -280,10 +282,12 @@ class Preparer:
         self, replica: NewReplica, account: Account, progress: Progress
     ) -> dict[str, Path]:
         """Seed new volumes from the image. Doing it at this stage delays no other replica."""
-        receiving, copies = self._driver.disk.receiving, dict[str, Path]()
+        receiving = self._driver.disk.receiving
+        copies: dict[str, Path] = {}
         if not any(volume.get("seed") for volume in replica["spec"].get("volumes", {}).values()):
             return copies
-        bulkhead, unseeded = Bulkhead.of(replica), to_seed(replica, self._driver.folder)
+        bulkhead = Bulkhead.of(replica)
+        unseeded = to_seed(replica, self._driver.folder)
         for name, volume in await bulkhead.call("looking at its volumes", lambda: [*unseeded]):
             known = self._first_data.setdefault(replica["fence"], {})
             receiving -= {known[name]} if name in known else set()  # Left by a failed attempt.

@@ -70,7 +70,8 @@ class SecretsProvider:
         if CA_FILE in contents:
             contents[CA_FILE] = self._session.ca_pem.encode()
         await _check(replica, contents)
-        bulkhead, doing = Bulkhead.of(replica), "writing its files"
+        bulkhead = Bulkhead.of(replica)
+        doing = "writing its files"
         folders = self._folders = self._folders or self._open_folders()
         try:
             if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
@@ -98,7 +99,8 @@ class SecretsProvider:
             CannotStart: one doesn't match its key or, with `is_early`, a secret can't be fetched
                 yet.
         """
-        spec, contents = successor["spec"], dict[str, bytes]()
+        spec = successor["spec"]
+        contents: dict[str, bytes] = {}
         for name in {name for pair in spec.get("certificates", {}).items() for name in pair}:
             file: Any = spec["files"][name]
             if "content" in file:
