@@ -57,7 +57,7 @@ def ports_of(replica: NewReplica) -> dict[str, int]:
 
 def low_ports(replica: NewReplica, lowest_free: int = 1024) -> list[int]:
     """Return the declared ports of a replica that need a privilege."""
-    declared = (one["port"] for one in replica["spec"]["place"]["ports"])
+    declared = (port["port"] for port in replica["spec"]["place"]["ports"])
     return [port for port in declared if 0 < port < lowest_free]
 
 
@@ -80,23 +80,27 @@ def variables_of(
     visible = visible_gpus(replica, gpus)
     # An image sees only its own GPUs, numbered from 0.
     if visible and replica["spec"].get("image"):
-        whole = [one for one in visible if gpus.get(one) is not None]
-        gpus = {one: at for at, one in enumerate(sorted(whole, key=lambda one: gpus[one] or 0))}
-    given = {**_given(replica, node_id, gpus), **(prepared or {})}
-    variables = {**inherited, **given, **_cuda(visible, gpus)}
+        whole_gpus = [gpu for gpu in visible if gpus.get(gpu) is not None]
+        gpus = {
+            gpu: index
+            for index, gpu in enumerate(sorted(whole_gpus, key=lambda gpu: gpus[gpu] or 0))
+        }
+    given = {**_cluster_variables(replica, node_id, gpus), **(prepared or {})}
+    variables = {**inherited, **given, **_cuda_variables(visible, gpus)}
     # In a declared `CUDA_VISIBLE_DEVICES`, the indices match the default, in a form that every
     # program reads.
     special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]
     return variables | {
         name: fill(
-            value, {**given, **special.get(name, {}), name: variables.get(name, _of_worker(name))}
+            value,
+            {**given, **special.get(name, {}), name: variables.get(name, _worker_variable(name))},
         )
         for name, value in declared.items()
     }
 
 
-def _given(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
+def _cluster_variables(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
     given = {
         "ZLAYER_SERVICE": local_name(replica["service"]),
         "ZLAYER_SLOT": str(replica["slot"]),
@@ -121,17 +125,17 @@ def _given(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
 
 def _indices(ids: Iterable[str], gpus: Gpus) -> str:
     """List GPUs by number. An instance of a divided GPU has only its id."""
-    return ",".join(one if gpus.get(one) is None else str(gpus[one]) for one in ids)
+    return ",".join(gpu if gpus.get(gpu) is None else str(gpus[gpu]) for gpu in ids)
 
 
-def _cuda(visible: list[str], gpus: Gpus) -> dict[str, str]:
+def _cuda_variables(visible: list[str], gpus: Gpus) -> dict[str, str]:
     """Return the variables that limit CUDA to these GPUs. Leaving them unset would mean all."""
     if visible:
         return {_VISIBLE: ",".join(visible), "CUDA_DEVICE_ORDER": "PCI_BUS_ID"}
     return {_VISIBLE: ""} if gpus else {}
 
 
-def _of_worker(name: str) -> str:
+def _worker_variable(name: str) -> str:
     """Return a variable of this process, unless it is one of the daemon's own settings."""
     return "" if name.startswith("ZLAYER_") else os.environ.get(name, "")
 
@@ -146,4 +150,6 @@ def volume_slot(replica: NewReplica, name: str) -> tuple[str, int]:
 def volume_slots(replica: NewReplica) -> set[tuple[str, int]]:
     """Return the service and slot of each of a replica's named volumes."""
     declared = replica["spec"].get("volumes", {})
-    return {volume_slot(replica, name) for name, one in declared.items() if not one.get("host")}
+    return {
+        volume_slot(replica, name) for name, volume in declared.items() if not volume.get("host")
+    }

@@ -10,7 +10,7 @@ from pathlib import Path
 from zlayer_native.replicas.workdir import work_folder
 
 #: The slot of a job whose name `zlayerd run` has generated.
-_OF_RUN = re.compile(r"run-[0-9a-f]{10}\.[0-9]+")
+_GENERATED_SLOT = re.compile(r"run-[0-9a-f]{10}\.[0-9]+")
 #: The head of a log's record: length, stream and task, and Unix milliseconds.
 _HEAD = struct.Struct("<IIQ")
 _MAGIC_BYTES, _GUARD_STREAM = 8, 3
@@ -29,16 +29,16 @@ def find_leftovers(folder: Path) -> tuple[list[str], list[str]]:
     in_doubt: set[str] = set()
     for log in (folder / "logs").glob("*.*.*"):
         slot = log.name.rpartition(".")[0]
-        if (at := _start_of_lane(log)) is not None:
+        if (started := _start_of_lane(log)) is not None:
             lanes.append(log.name)
-            began[slot] = min(at, began.get(slot, at))
+            began[slot] = min(started, began.get(slot, started))
         else:
             in_doubt.add(slot)
     slots = [
         path.name
         for path in work_folder(folder).glob("*.*")
         if path.name not in in_doubt
-        if _OF_RUN.fullmatch(path.name)
+        if _GENERATED_SLOT.fullmatch(path.name)
         or (path.name in began and _is_all_newer(path, began[path.name] - _SLACK_SECS))
     ]
     return lanes, slots

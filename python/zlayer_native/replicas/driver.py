@@ -116,7 +116,7 @@ class Driver(Protocol):
     async def forget(self, fence: int) -> None:
         """Drop an ended replica."""
 
-    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:
+    async def read_logs(self, request: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:
         """Return the requested part of a replica's output, and its data.
 
         `options` are further arguments of `GuardClient.logs`.
@@ -132,14 +132,14 @@ class Driver(Protocol):
         """Detach from the replicas without stopping them."""
 
 
-def no_logs(asked: LogsAsked, why: str) -> LogsAnswer:
+def no_logs(request: LogsAsked, reason: str) -> LogsAnswer:
     """Return the response to a request for output that does not exist."""
     return {
-        "id": asked["id"],
-        "fence": asked["fence"],
-        "next": asked["cursor"],
+        "id": request["id"],
+        "fence": request["fence"],
+        "next": request["cursor"],
         "skipped": 0,
         "ended": True,
-        "error": why,
+        "error": reason,
         "records": [],
     }

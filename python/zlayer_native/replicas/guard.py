@@ -136,14 +136,14 @@ class GuardClient:
 
     async def start(self, spec: Mapping[str, Any]) -> dict[str, Any]:
         """Start a replica and return its state. Repeating the request changes nothing."""
-        return self._object(await self._ask("start", spec=dict(spec)))
+        return self._as_state(await self._ask("start", spec=dict(spec)))
 
     async def stop(
         self, replica: str, fence: int, *, timeout_ms: int | None = None
     ) -> dict[str, Any]:
         """Ask a replica to stop; it has ended when its `phase` is `ended`."""
-        answer = await self._ask("stop", replica=replica, fence=fence, timeout_ms=timeout_ms)
-        return self._object(answer)
+        response = await self._ask("stop", replica=replica, fence=fence, timeout_ms=timeout_ms)
+        return self._as_state(response)
 
     async def hand_tasks(self, replica: str, fence: int, handed: Mapping[str, Any]) -> None:
         """Replace the tasks of a lane."""
@@ -168,13 +168,13 @@ class GuardClient:
 
     async def list(self) -> list[dict[str, Any]]:
         """Return the states of all replicas."""
-        answer: list[dict[str, Any]] = await self._ask("list")
-        return answer
+        response: list[dict[str, Any]] = await self._ask("list")
+        return response
 
     async def renew_lease(self, until_boot_ms: int) -> int:
         """Tell the guard when the worker's lease ends; return the deadline that it will use."""
-        answer: int = await self._ask("lease", until_boot_ms=until_boot_ms)
-        return answer
+        response: int = await self._ask("lease", until_boot_ms=until_boot_ms)
+        return response
 
     async def set_address(self, address: str) -> None:
         """Tell the guard the node's present IP address."""
@@ -248,8 +248,8 @@ class GuardClient:
         await self._stream.discard()
 
     @staticmethod
-    def _object(answer: Any) -> dict[str, Any]:
-        state: dict[str, Any] = answer
+    def _as_state(response: Any) -> dict[str, Any]:
+        state: dict[str, Any] = response
         return state
 
     async def _greet(self) -> None:
@@ -263,12 +263,12 @@ class GuardClient:
             raise GuardGone("the guard closed the connection")
         number = next(self._ids)
         frame = frames.pack({"id": number, "do": verb, **fields})
-        answer: asyncio.Future[tuple[Any, bytes]] = asyncio.get_running_loop().create_future()
-        self._waiting[number] = answer
+        response: asyncio.Future[tuple[Any, bytes]] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = response
         try:
             self._stream.put(frame)
             async with time_limit(ANSWER_SECS + fields.get("wait_ms", 0) / 1000):
-                return await answer
+                return await response
         except TimeoutError:
             raise GuardSilent from None
         finally:
@@ -277,17 +277,17 @@ class GuardClient:
     async def _receive(self) -> None:
         try:
             while True:
-                self._take(*frames.unpack(await self._stream.receive_frame()))
+                self._handle_message(*frames.unpack(await self._stream.receive_frame()))
         except (ZLayerError, ValueError):
             pass
         finally:
             self._gone = True
             self._woken.set()
-            for answer in self._waiting.values():
-                if not answer.done():
-                    answer.set_exception(GuardGone("the guard closed the connection"))
+            for response in self._waiting.values():
+                if not response.done():
+                    response.set_exception(GuardGone("the guard closed the connection"))
 
-    def _take(self, message: dict[str, Any], data: bytes) -> None:
+    def _handle_message(self, message: dict[str, Any], data: bytes) -> None:
         if message.get("event") == "replica":
             state = message["replica"]
             self._changed[state["replica"]] = state
@@ -295,11 +295,11 @@ class GuardClient:
         elif message.get("event") == "forgotten":
             self._changed[message["name"]] = None
             self._woken.set()
-        elif (answer := self._waiting.get(message.get("id", 0))) and not answer.done():
+        elif (response := self._waiting.get(message.get("id", 0))) and not response.done():
             if (error := message.get("error")) is not None:
-                answer.set_exception(GuardRefused(error["message"], code=error["code"]))
+                response.set_exception(GuardRefused(error["message"], code=error["code"]))
             else:
-                answer.set_result((message["ok"], data))
+                response.set_result((message["ok"], data))
 
 
 def _records(head: Mapping[str, Any], data: bytes) -> Iterator[LogRecord]:
@@ -308,12 +308,12 @@ def _records(head: Mapping[str, Any], data: bytes) -> Iterator[LogRecord]:
     if "tasks" not in head:
         yield from _joined(places, data)
         return
-    first = at = 0
-    for task, same in itertools.groupby(head["tasks"]):
-        own = places[first : first + len(list(same))]
-        length = sum(map(itemgetter(2), own))
-        yield from _joined(own, data[at : at + length], task)
-        first, at = first + len(own), at + length
+    first = offset = 0
+    for task, group in itertools.groupby(head["tasks"]):
+        task_places = places[first : first + len(list(group))]
+        length = sum(map(itemgetter(2), task_places))
+        yield from _joined(task_places, data[offset : offset + length], task)
+        first, offset = first + len(task_places), offset + length
 
 
 def _joined(
@@ -323,13 +323,13 @@ def _joined(
 
     An unbuffered program has a record for each line, so no Python code here runs once per record.
     """
-    at = 0
+    offset = 0
     for (unix_ms, stream), neighbours in itertools.groupby(places, itemgetter(0, 1)):
         lengths = map(itemgetter(2), neighbours)
         # The guard's own notes stay apart: a reader recognises them by their start.
         for length in lengths if stream == "guard" else [sum(lengths)]:
-            yield LogRecord(unix_ms, stream, data[at : at + length], task)
-            at += length
+            yield LogRecord(unix_ms, stream, data[offset : offset + length], task)
+            offset += length
 
 
 @contextlib.contextmanager
@@ -366,13 +366,13 @@ async def empty_guard(folder: Path) -> None:
     with contextlib.suppress(FileNotFoundError, ConnectionRefusedError, GuardGone):
         guard = await GuardClient.connect(folder)
         try:
-            left = {state["replica"]: state["fence"] for state in await guard.list()}
-            for name, fence in left.items():
+            remaining = {state["replica"]: state["fence"] for state in await guard.list()}
+            for name, fence in remaining.items():
                 await guard.stop(name, fence)
             changes = guard.watch()
-            while left:
+            while remaining:
                 name, state = await anext(changes)
-                if name in left and state is not None and state["phase"] == "ended":
-                    await guard.forget(name, left.pop(name))
+                if name in remaining and state is not None and state["phase"] == "ended":
+                    await guard.forget(name, remaining.pop(name))
         finally:
             await guard.close()

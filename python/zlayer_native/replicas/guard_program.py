@@ -68,13 +68,13 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
         ) from None
     try:
         async with time_limit(_START_SECS):
-            _, said = await child.communicate()
+            _, stderr = await child.communicate()
     except TimeoutError:
         raise ZLayerError(f"the guard did not start within {_START_SECS} s") from None
     finally:
         await end_process(child)
     if child.returncode != 0:
-        text = said.decode(errors="replace").strip().removeprefix("zlayer-guard: ")
+        text = stderr.decode(errors="replace").strip().removeprefix("zlayer-guard: ")
         raise ZLayerError(f"the guard did not start: {text}")
 
 

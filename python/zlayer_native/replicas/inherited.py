@@ -14,33 +14,35 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 #: Variables of the worker that every replica gets, besides those of the locale (`LC_…`).
 _NAMES = ("CUDA_DEVICE_ORDER", "CUDA_VISIBLE_DEVICES", "LANG", "LANGUAGE", "PATH", "TZ")
 #: Variables that an interpreter's environment depends on, besides its own (`PYTHON…`).
-_OF_INTERPRETER = ("CONDA_PREFIX", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
+_INTERPRETER_NAMES = ("CONDA_PREFIX", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
 
 
 def worker_variables() -> dict[str, str]:
     """Return the variables that every replica starts from."""
-    found = {
+    variables = {
         name: value
         for name, value in os.environ.items()
         if name in _NAMES or name.startswith("LC_")
     }
     # Output goes to a pipe, where Python would buffer it, and lose it at a stop.
-    return {**found, "PYTHONUNBUFFERED": "1"}
+    return {**variables, "PYTHONUNBUFFERED": "1"}
 
 
 def interpreter_variables() -> dict[str, str]:
     """Return the variables with which another process finds the modules that this one finds."""
-    found = {name: os.environ[name] for name in _OF_INTERPRETER if name in os.environ}
+    variables = {name: os.environ[name] for name in _INTERPRETER_NAMES if name in os.environ}
     if not sys.flags.ignore_environment:
-        found |= {name: value for name, value in os.environ.items() if name.startswith("PYTHON")}
+        variables |= {
+            name: value for name, value in os.environ.items() if name.startswith("PYTHON")
+        }
     if utf8_mode.was_entered():  # A replica follows its own locale.
-        found.pop(utf8_mode.VARIABLE, None)
-    if paths := found.get("PYTHONPATH"):  # The replica has another working directory.
+        variables.pop(utf8_mode.VARIABLE, None)
+    if paths := variables.get("PYTHONPATH"):  # The replica has another working directory.
         absolute = (str(Path(path).absolute()) for path in paths.split(os.pathsep))
-        found["PYTHONPATH"] = os.pathsep.join(absolute)
+        variables["PYTHONPATH"] = os.pathsep.join(absolute)
     if site.USER_BASE and site.USER_SITE in sys.path:  # The replica may have another home.
-        found["PYTHONUSERBASE"] = site.USER_BASE
-    return found
+        variables["PYTHONUSERBASE"] = site.USER_BASE
+    return variables
 
 
 def only_utf8(variables: dict[str, str]) -> dict[str, str]:
@@ -56,7 +58,7 @@ def only_utf8(variables: dict[str, str]) -> dict[str, str]:
 def module_folders() -> list[str]:
     """Return the folders outside the interpreter's own in which those variables find modules."""
     paths = only_utf8(interpreter_variables()).get("PYTHONPATH", "").split(os.pathsep)
-    return [one for one in (*paths, *{site.USER_SITE} & {*sys.path}) if one and one != "/"]
+    return [path for path in (*paths, *{site.USER_SITE} & {*sys.path}) if path and path != "/"]
 
 
 def interpreter_command() -> list[str]:

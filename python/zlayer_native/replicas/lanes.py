@@ -77,12 +77,12 @@ def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:
     """Substitute variables in a command, except inputs in scripts, where they'd become code."""
     safe = {name: value for name, value in env.items() if _INPUT_MARK not in value}
     scripts = script_positions(words)
-    return [fill(word, safe if at in scripts else env) for at, word in enumerate(words)]
+    return [fill(word, safe if index in scripts else env) for index, word in enumerate(words)]
 
 
 def is_any_awaited(assigned: Sequence[AssignedLane], outcomes: Sequence[TaskOutcome]) -> bool:
     """Return whether the cluster has yet to record one of these outcomes."""
-    ranges = {one["fence"]: one["lane"]["tasks"] for one in assigned}
+    ranges = {lane["fence"]: lane["lane"]["tasks"] for lane in assigned}
     return any(
         tasks["seq"] < outcome["seq"] + outcome["count"]
         and outcome["seq"] < tasks["seq"] + tasks["count"]
@@ -111,9 +111,9 @@ class Lanes:
         assigned: Sequence[AssignedLane],
     ) -> None:
         """Send the guard each lane whose tasks have changed. This also acknowledges outcomes."""
-        wanted = {one["fence"]: one for one in assigned}
+        wanted = {entry["fence"]: entry for entry in assigned}
         self._left = {fence: left for fence, left in self._left.items() if fence in wanted}
-        self._handed = {fence: one for fence, one in self._handed.items() if fence in wanted}
+        self._handed = {fence: entry for fence, entry in self._handed.items() if fence in wanted}
         if guard is None:
             return
         for fence, lane in wanted.items():
@@ -124,16 +124,16 @@ class Lanes:
 
     def outcomes(self, states: Mapping[int, Mapping[str, Any]]) -> list[TaskOutcome]:
         """Return the outcomes that the cluster has not acknowledged."""
-        found: list[Any] = [
+        pending: list[Any] = [
             {**outcome, "fence": fence}
-            for fence, outcomes in (self._left | self._outcomes_of(states)).items()
+            for fence, outcomes in (self._left | self._guard_outcomes(states)).items()
             for outcome in outcomes
         ]
-        return found
+        return pending
 
     def outlive_guard(self, states: Mapping[int, Mapping[str, Any]]) -> None:
         """Keep the outcomes of a guard that has ended: the worker's last report needs them."""
-        self._left |= self._outcomes_of(states)
+        self._left |= self._guard_outcomes(states)
         self._handed.clear()
 
     async def _hand(self, guard: GuardClient, name: str, assigned: AssignedLane) -> None:
@@ -152,7 +152,7 @@ class Lanes:
         await guard.hand_tasks(name, assigned["fence"], handed)
         self._handed[assigned["fence"]] = assigned
 
-    def _outcomes_of(self, states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
+    def _guard_outcomes(self, states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
         return {
             fence: self._faults.call(fence, "reading its outcomes", _corrected, state) or []
             for fence, state in states.items()
@@ -169,10 +169,10 @@ def _corrected(state: Mapping[str, Any]) -> list[Any]:
     end = state["exit"] or {}
     if end.get("reason") not in ("stopped", "fence") or end.get("exit_code") != 0:
         return outcomes
-    last = next((one for one in reversed(outcomes) if one["end"] != "returned"), None)
+    last = next((outcome for outcome in reversed(outcomes) if outcome["end"] != "returned"), None)
     if last is None or last["end"] != "succeeded":
         return outcomes
     done = last["count"] - 1
     stopped = {"seq": last["seq"] + done, "first": last["first"] + done, "count": 1}
     parts = [{**last, "count": done}, {**stopped, "end": "interrupted", "busy_ms": 0}]
-    return [one for one in (*outcomes, *parts) if one is not last and one["count"]]
+    return [outcome for outcome in (*outcomes, *parts) if outcome is not last and outcome["count"]]

@@ -55,8 +55,8 @@ class Progress:
     async def output(self, text: str) -> None:
         """Write the output of a tool into the log."""
         # Ignore durations and temporary folder names, which differ on each attempt.
-        line = hash(re.sub(r"[\d.]+m?s\b|[0-9a-f]{16}|\.tmp\w+", "", text))
+        line_hash = hash(re.sub(r"[\d.]+m?s\b|[0-9a-f]{16}|\.tmp\w+", "", text))
         if len(self._written) < _REMEMBERED_MAX:
-            self._written.add(line)
-        if line not in self._repeated:
+            self._written.add(line_hash)
+        if line_hash not in self._repeated:
             await self._write("stderr", text)

@@ -42,7 +42,9 @@ class Reach:
     ) -> None:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
         #: The owner whose links are refused wherever they are.
-        self._suspect = self._ids.uid if self._ids else (None if is_complete else os.geteuid())
+        self._untrusted_uid = (
+            self._ids.uid if self._ids else (None if is_complete else os.geteuid())
+        )
         self._given = [*folders]
         self._remote = RemoteMounts() if has_hanging else None
         self._folders = functools.cache(self._identify)
@@ -56,8 +58,8 @@ class Reach:
             with contextlib.suppress(OSError):
                 # Skip `/`: a replica with access to it needs no link, and it would make us refuse
                 # every link.
-                if not os.path.samestat(found := Path(folder).stat(), Path("/").stat()):
-                    key = found.st_dev, found.st_ino
+                if not os.path.samestat(status := Path(folder).stat(), Path("/").stat()):
+                    key = status.st_dev, status.st_ino
                     is_open = has_all_rights or os.geteuid() != 0
                     folders[key] = folders.get(key, False) or is_open
         return folders
@@ -71,42 +73,48 @@ class Reach:
             LinkRefused: a replica could have made one of the links.
             OSError: the links form a loop, or a folder has disappeared meanwhile.
         """
-        here = Path("/")
-        left = [*reversed(Path(path).parts)]
+        resolved = Path("/")
+        remaining = [*reversed(Path(path).parts)]
         links = 0
-        while left:
-            part = left.pop()
-            link = here.parent if part == ".." else Path("/") if part[0] == "/" else here / part
+        while remaining:
+            part = remaining.pop()
+            link = (
+                resolved.parent
+                if part == ".."
+                else Path("/")
+                if part[0] == "/"
+                else resolved / part
+            )
             try:
                 target = link.readlink()
             except OSError:
-                here = link
+                resolved = link
                 continue
-            if (folder := self._writable_around(here)) is not None:
+            if (folder := self._writable_ancestor(resolved)) is not None:
                 raise LinkRefused(link, f"is a link, and replicas can write in {folder}")
-            if link.lstat().st_uid == self._suspect:
+            if link.lstat().st_uid == self._untrusted_uid:
                 raise LinkRefused(link, "is a link that belongs to the replica's account")
             if (links := links + 1) > LINKS_MAX:
                 raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
-            left += reversed(target.parts)
-        return str(here)
+            remaining += reversed(target.parts)
+        return str(resolved)
 
-    def _writable_around(self, folder: Path) -> Path | None:
+    def _writable_ancestor(self, folder: Path) -> Path | None:
         """Return the outermost folder through which a replica could modify `folder`, if any."""
         is_given = False
-        for one in (*reversed(folder.parents), folder):
-            found = one.lstat()
-            given = self._folders(folder) if one.name else {}  # The root never counts.
-            has_all_rights = given.get((found.st_dev, found.st_ino))
+        for ancestor in (*reversed(folder.parents), folder):
+            status = ancestor.lstat()
+            given = self._folders(folder) if ancestor.name else {}  # The root never counts.
+            has_all_rights = given.get((status.st_dev, status.st_ino))
             is_given |= has_all_rights is not None
             # In a sticky folder such as /tmp, only its owner can replace the folders of others.
-            mode = 0 if found.st_mode & stat.S_ISVTX and one != folder else found.st_mode
-            is_owned = is_given and found.st_uid != 0
+            mode = 0 if status.st_mode & stat.S_ISVTX and ancestor != folder else status.st_mode
+            is_owned = is_given and status.st_uid != 0
             is_shared = is_given
             if (ids := self._ids) is not None:
-                is_owned |= found.st_uid == ids.uid
-                is_shared |= found.st_gid in (ids.gid, *ids.groups)
+                is_owned |= status.st_uid == ids.uid
+                is_shared |= status.st_gid in (ids.gid, *ids.groups)
             writers = stat.S_IWOTH | (stat.S_IWGRP if is_shared else 0)
-            if has_all_rights or is_owned or mode & writers or not stat.S_ISDIR(found.st_mode):
-                return one
+            if has_all_rights or is_owned or mode & writers or not stat.S_ISDIR(status.st_mode):
+                return ancestor
         return None

@@ -19,22 +19,24 @@ class RemoteMounts:
 
     def is_apart(self, path: str, folder: Path) -> bool:
         """Whether `path` leads to a remote file system that no part of `folder`'s path is on."""
-        shared = {mount.device for mount in self._around(folder)}
-        here = Path(path)
+        shared = {mount.device for mount in self._enclosing_mounts(folder)}
+        current = Path(path)
         for _ in range(LINKS_MAX):
-            for mount in self._around(here)[:1]:
+            for mount in self._enclosing_mounts(current)[:1]:
                 if mount.kind not in _LOCAL and mount.device not in shared:
                     return True
             try:
-                link = next(part for part in (*reversed(here.parents), here) if part.is_symlink())
-                above, target = link.parent, link.readlink()
+                link = next(
+                    part for part in (*reversed(current.parents), current) if part.is_symlink()
+                )
+                base, target = link.parent, link.readlink()
             except (StopIteration, OSError):
                 break
             while target.parts[:1] == ("..",):
-                above, target = above.parent, Path(*target.parts[1:])
-            here = above / target / here.relative_to(link)
+                base, target = base.parent, Path(*target.parts[1:])
+            current = base / target / current.relative_to(link)
         return False
 
-    def _around(self, path: Path) -> list[Mount]:
+    def _enclosing_mounts(self, path: Path) -> list[Mount]:
         """Return the mounts at and above a path, the innermost first."""
         return [self._mounts[part] for part in (path, *path.parents) if part in self._mounts]

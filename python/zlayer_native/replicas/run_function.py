@@ -13,10 +13,10 @@ def main(name: str) -> object:
     """Call `module:function`. A coroutine function is run to completion."""
     module, _, path = name.partition(":")
     sys.path.insert(0, os.getcwd())  # noqa: PTH109 - like `python -m`
-    found = importlib.import_module(module)
+    target = importlib.import_module(module)
     for part in path.split("."):
-        found = getattr(found, part)
-    function = found
+        target = getattr(target, part)
+    function = target
     if not callable(function):
         raise TypeError(f"{name} is not a function")
     result = function()

@@ -87,9 +87,9 @@ def runnable(services: ServiceSettings | None) -> ServiceSettings | None:
     """
     if services is not None and services.user is not None:
         _check_user(services.user)
-    if services is None or services.handlers or not (why := why_no_pidfd() or _why_no_guard()):
+    if services is None or services.handlers or not (reason := why_no_pidfd() or _guard_problem()):
         return services
-    _log.warning("this node can't run replicas, so none are placed on it", why=why)
+    _log.warning("this node can't run replicas, so none are placed on it", why=reason)
     return None
 
 
@@ -101,7 +101,7 @@ def _check_user(name: str) -> None:
         _log.warning("replicas that name no user can't start: see services.user", why=str(error))
 
 
-def _why_no_guard() -> str:
+def _guard_problem() -> str:
     try:
         find_guard()
     except ZLayerError as error:

@@ -25,11 +25,11 @@ _REFUSED = re.compile(r"(\S+): .*Connection refused")
 
 def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
     """Return the status to report for a replica that is still assigned, from the guard's state."""
-    if fault := state.get("start_fault") or _survivors(state):
+    if fault := state.get("start_fault") or _survivors_detail(state):
         # Report it like the backoff after a start that failed because of the machine.
         failure = {"reason": "machine", "detail": fault}
         state = {**state, "phase": "backoff", "cause": None, "exit": failure}
-    held = detail_of(state) if "outcomes" in state and _is_held(state) else ""
+    stuck = detail_of(state) if "outcomes" in state and _is_stuck(state) else ""
     if "outcomes" in state:
         state = _as_replica(state)
     status: ReplicaStatus = {
@@ -38,20 +38,20 @@ def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
         "restarts": state["restarts"],
         "detail": detail_of(state),
     }
-    if held:
-        status.update({"detail": f"{NODE_FAULT}{held}", "cause": "node"})
+    if stuck:
+        status.update({"detail": f"{NODE_FAULT}{stuck}", "cause": "node"})
     elif status["detail"]:
-        end = _end_that_counts(state)
+        end = _described_exit(state)
         status["cause"] = "version" if end is None else cause_of(end)
     return status
 
 
-def _is_held(state: Mapping[str, Any]) -> bool:
+def _is_stuck(state: Mapping[str, Any]) -> bool:
     is_waiting = state["phase"] == "killing" and any(letter == "D" for _, letter in state["left"])
     return bool(is_waiting and state["again_at"] - state["since"] >= _HELD_MS)
 
 
-def _survivors(state: Mapping[str, Any]) -> str:
+def _survivors_detail(state: Mapping[str, Any]) -> str:
     if not state.get("is_survivor"):
         return ""
     pids = ", ".join(str(pid) for pid, _ in state["left"])
@@ -69,7 +69,7 @@ def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:
     return {**lane, "exit": {"reason": "stopped"}}
 
 
-def _end_that_counts(state: Mapping[str, Any]) -> Mapping[str, Any] | None:
+def _described_exit(state: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """Return the exit that `detail_of` describes, if it describes one."""
     phase = state["phase"]
     if phase == "running" or (phase in ("killing", "finishing") and state["left"]):
@@ -92,22 +92,25 @@ def _state(state: Mapping[str, Any]) -> Any:
 def detail_of(state: Mapping[str, Any]) -> str:
     """Explain why a replica isn't running, isn't healthy or isn't as declared; else return ""."""
     phase = state["phase"]
-    left = ", ".join(str(pid) for pid, _ in state["left"])
+    pids = ", ".join(str(pid) for pid, _ in state["left"])
     if phase == "running" and state["health"] in ("healthy", None):
-        warnings = (_unenforced(state["limits_missing"]), _on_loopback(state, "warning: "))
+        warnings = (
+            _unenforced_warning(state["limits_missing"]),
+            _loopback_warning(state, "warning: "),
+        )
         unprobed = f"warning: {state['health_detail']}" if state.get("is_unprobed") else ""
         return "; ".join(filter(None, (unprobed, *warnings)))
     if phase == "running":
-        found = str(state["health_detail"] or "")
-        if state["health"] == "unhealthy" or _REFUSED.match(found):
-            found = _on_loopback(state) or found
-        if state["health"] == "starting" and (refused := _REFUSED.match(found)):
+        detail = str(state["health_detail"] or "")
+        if state["health"] == "unhealthy" or _REFUSED.match(detail):
+            detail = _loopback_warning(state) or detail
+        if state["health"] == "starting" and (refused := _REFUSED.match(detail)):
             return f"waiting for the program to listen on {refused[1]}"
-        return found
-    if phase == "killing" and left:
-        return f"processes that do not end: {left}"
-    if phase == "finishing" and left:
-        return f"its main process has ended; waiting for processes {left}"
+        return detail
+    if phase == "killing" and pids:
+        return f"processes that do not end: {pids}"
+    if phase == "finishing" and pids:
+        return f"its main process has ended; waiting for processes {pids}"
     cause = state.get("cause")  # Missing from an older guard that could not be upgraded.
     if cause is not None:
         return "" if cause["reason"] == "stopped" else exit_text(cause)
@@ -118,18 +121,18 @@ def detail_of(state: Mapping[str, Any]) -> str:
     return exit_text(end)
 
 
-def _on_loopback(state: Mapping[str, Any], start: str = "") -> str:
+def _loopback_warning(state: Mapping[str, Any], prefix: str = "") -> str:
     # A port named `internal`, like that of the ingress, is meant for its own machine.
-    names = (name for name in state.get("on_loopback", ()) if not (start and name == "internal"))
+    names = (name for name in state.get("on_loopback", ()) if not (prefix and name == "internal"))
     if not (ports := ", ".join(names)):
         return ""
     return (
-        f"{start}port {ports} is open on loopback alone, where other machines can't reach it:"
+        f"{prefix}port {ports} is open on loopback alone, where other machines can't reach it:"
         " have the program listen on 0.0.0.0 or on ${REPLICA_ADDRESS}"
     )
 
 
-def _unenforced(missing: list[str]) -> str:
+def _unenforced_warning(missing: list[str]) -> str:
     if not missing:
         return ""
     names = ", ".join(_LIMITS.get(name, name) for name in missing)
@@ -142,7 +145,7 @@ def exit_text(end: Mapping[str, Any]) -> str:
         case "code":
             return f"exit code {end['code']}"
         case "signal":
-            return f"killed by {_signal(end['signal'])}"
+            return f"killed by {_signal_name(end['signal'])}"
         case "oom":
             return "out of memory"
         case "probe":
@@ -161,7 +164,7 @@ def exit_text(end: Mapping[str, Any]) -> str:
             return str(other)
 
 
-def _signal(number: int) -> str:
+def _signal_name(number: int) -> str:
     try:
         return signal.Signals(number).name
     except ValueError:

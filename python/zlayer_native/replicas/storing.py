@@ -31,7 +31,7 @@ CHECKPOINT_STOPPED_SECS = 600
 #: The same after `job cancel --now`: enough for a few small files.
 KILLED_SECS = 5
 #: Seconds between checks of a folder that is being packed after a stop.
-_LOOK_SECS = 1.0
+_POLL_SECS = 1.0
 #: Initial and maximum seconds between attempts.
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
 #: Seconds before a problem other than a full disk is reported: it may just be an election.
@@ -66,7 +66,7 @@ class Storing:
         self._on_trouble, self._write_log = on_trouble, write_log
         self._has_succeeded = outcome["end"] == "succeeded"
         #: Why the last attempt failed.
-        self._trouble = "it takes too long"
+        self._last_error = "it takes too long"
 
     async def run(self, session: Session | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Return the changes to the outcome. `arguments` are passed to the step `collect`."""
@@ -74,7 +74,9 @@ class Storing:
             async with time_limit(STORE_SECS):
                 return await first_of(self._until_stored(session, arguments), self._after_stop())
         except TimeoutError:
-            return await self._failed(f"not stored in {STORE_SECS // 3600} hours: {self._trouble}")
+            return await self._failed(
+                f"not stored in {STORE_SECS // 3600} hours: {self._last_error}"
+            )
         finally:
             self._file.unlink(missing_ok=True)
 
@@ -83,7 +85,7 @@ class Storing:
     ) -> dict[str, Any]:
         began = time.monotonic()
         pause = _RETRY_SECS_MIN
-        has_said = False
+        has_logged = False
         fence = self._outcome["fence"]
         packed = None
         while True:
@@ -98,37 +100,37 @@ class Storing:
             except Exception as error:
                 if not is_expected(error):
                     raise
-                kind = _kind_of(error)
+                kind = _error_kind(error)
                 if kind in ("version", "too_large"):
                     return await self._failed(str(error))
                 if not packed or kind == "corrupt":
                     packed = None
                     self._file.unlink(missing_ok=True)
-                self._trouble = str(error)
+                self._last_error = str(error)
             if kind == "disk" and self._stopped.is_set():
-                return await self._given_up()
+                return await self._give_up()
             if kind == "disk" or time.monotonic() - began >= _QUIET_SECS:
-                self._on_trouble(self._trouble)
-                if not has_said:
-                    has_said = True
-                    await self._write_log(f"{OUTPUTS_WAIT}{self._trouble}")
+                self._on_trouble(self._last_error)
+                if not has_logged:
+                    has_logged = True
+                    await self._write_log(f"{OUTPUTS_WAIT}{self._last_error}")
             waits = [] if self._stopped.is_set() else [self._stopped.wait()]
             await first_of(asyncio.sleep(pause, True), *waits)
             pause = min(2 * pause, _RETRY_SECS_MAX)
         for line in packed["left_out"]:
-            await self._say(line)
+            await self._log_line(line)
         failure = await self._failed(packed["problem"]) if packed["problem"] else {}
         return {self._field: output} | failure
 
     async def _pack(self, arguments: Mapping[str, Any]) -> Any:
-        own = {"file": self._file, "fence": self._outcome["fence"]}
+        extra = {"file": self._file, "fence": self._outcome["fence"]}
         # A user's path may hang. Probe it first: a stuck thread costs less than a stuck process.
         folder = arguments["folder"]
         await Bulkhead("", self._outcome["fence"]).look_up(folder, os.path.exists, folder)
         try:
             async with time_limit(PACK_SECS):
-                own["has_succeeded"] = self._has_succeeded
-                packing = run_step("collect", {**arguments, **own})
+                extra["has_succeeded"] = self._has_succeeded
+                packing = run_step("collect", {**arguments, **extra})
                 return await first_of(packing, self._watch_after_stop(folder))
         except TimeoutError:
             raise Failure(f"packing took more than {PACK_SECS // 60} minutes", "version") from None
@@ -140,7 +142,7 @@ class Storing:
         """
         await self._stopped.wait()
         while True:
-            await asyncio.sleep(_LOOK_SECS)
+            await asyncio.sleep(_POLL_SECS)
             try:  # A network file system can't answer this from its cache.
                 await Bulkhead("", self._outcome["fence"]).look_up(folder, os.statvfs, folder)
             except OSError as error:
@@ -161,22 +163,22 @@ class Storing:
         await first_of(
             after(self._stopped, self._secs_after_stop()), after(self._killed, KILLED_SECS)
         )
-        return await self._given_up()
+        return await self._give_up()
 
-    async def _given_up(self) -> dict[str, Any]:
+    async def _give_up(self) -> dict[str, Any]:
         """Give up, since a stopped lane can't wait.
 
         Without its outputs, a task hasn't succeeded.
         """
-        await self._say(f"not stored, and left on this node: {self._trouble}")
+        await self._log_line(f"not stored, and left on this node: {self._last_error}")
         return {"end": "interrupted"} if self._has_succeeded else {}
 
-    async def _failed(self, why: str) -> dict[str, Any]:
-        why = printable(why)
-        await self._say(why)
-        return {"end": {"no_output": why[:200]}} if self._has_succeeded else {}
+    async def _failed(self, reason: str) -> dict[str, Any]:
+        reason = printable(reason)
+        await self._log_line(reason)
+        return {"end": {"no_output": reason[:200]}} if self._has_succeeded else {}
 
-    async def _say(self, text: str) -> None:
+    async def _log_line(self, text: str) -> None:
         await self._write_log(f"{self._noun} of task {self._outcome['first']}: {text}")
 
 
@@ -192,11 +194,11 @@ class StoringCheckpoint(Storing):
         stored = await super().run(session, {**arguments, "is_checkpoint": True})
         if not stored:
             start = "with the earlier one" if arguments["replaces"] else "without one"
-            await self._say(f"none was stored, so the next attempt starts {start}")
+            await self._log_line(f"none was stored, so the next attempt starts {start}")
         return stored
 
     async def _found_nothing(self) -> dict[str, Any]:
-        await self._say("the task has left no such file")
+        await self._log_line("the task has left no such file")
         return {}
 
     def _secs_after_stop(self) -> float:
@@ -228,23 +230,23 @@ async def store_files(
     async def checkpoint() -> dict[str, Any]:
         if "checkpoint" not in facts:
             return {}
-        own = {"patterns": facts["checkpoint"], "replaces": facts.get("has_resumed", False)}
-        return await StoringCheckpoint(outcome, *arguments).run(session, place | own)
+        extra = {"patterns": facts["checkpoint"], "replaces": facts.get("has_resumed", False)}
+        return await StoringCheckpoint(outcome, *arguments).run(session, place | extra)
 
     # The checkpoint goes first, since time may be short. A gang may fail after this member.
     is_needed = outcome["end"] != "succeeded" or facts.get("is_gang")
     changes = await checkpoint() if is_needed else {}
     if facts["outputs"]:
         artifact = facts["artifact"] if facts["is_own"] else None
-        own = {"patterns": facts["outputs"], "artifact": artifact}
-        changes |= await Storing(outcome, *arguments).run(session, place | own)
+        extra = {"patterns": facts["outputs"], "artifact": artifact}
+        changes |= await Storing(outcome, *arguments).run(session, place | extra)
     # The task has failed because its outputs weren't stored.
     if not is_needed and "end" in changes:
         changes |= await checkpoint()
     return changes
 
 
-def _kind_of(error: Exception) -> str:
+def _error_kind(error: Exception) -> str:
     if isinstance(error, Failure):
         return error.blame
     if isinstance(error, Overdue):

@@ -25,19 +25,19 @@ def visible_gpus(replica: NewReplica, gpus: Gpus) -> list[str]:
         replica: the assignment.
         gpus: all GPUs that this worker offers.
     """
-    grants = [one for one in replica["devices"] if one["kind"] == "gpu"]
-    own = [one["id"] for one in grants]
+    grants = [gpu for gpu in replica["devices"] if gpu["kind"] == "gpu"]
+    own = [gpu["id"] for gpu in grants]
     lane = replica.get("lane")
     gang = None if lane is None else lane.get("gang")
     # A process can use only one instance of a partitioned GPU: the first that it sees.
     if gang is None or not own or own[0].startswith("MIG-") or _has_launcher(replica):
         return own
-    others = [one["id"] for one in replica.get("gang_devices", ()) if one["kind"] == "gpu"]
-    visible = [one for one in dict.fromkeys([*own, *others]) if one != own[0]]
+    others = [gpu["id"] for gpu in replica.get("gang_devices", ()) if gpu["kind"] == "gpu"]
+    visible = [gpu for gpu in dict.fromkeys([*own, *others]) if gpu != own[0]]
     rank = gang["local_rank"]
     if grants[0]["thousandths"] == _WHOLE and len(visible) < rank:
         # Servers before 0.2.0 drop a task's GPUs when it ends; pad the list with other GPUs.
-        visible += [one for one in gpus if one not in (*own, *others)][: rank - len(visible)]
+        visible += [gpu for gpu in gpus if gpu not in (*own, *others)][: rank - len(visible)]
     visible.insert(rank % (len(visible) + 1), own[0])
     return visible
 

@@ -52,7 +52,11 @@ class AttachedDriver:
 
     def live_names(self) -> Mapping[int, str]:  # noqa: D102 - see Driver
         replicas = self._replicas.items()
-        return {fence: one.name for fence, one in replicas if one.status()["state"] != "ended"}
+        return {
+            fence: replica.name
+            for fence, replica in replicas
+            if replica.status()["state"] != "ended"
+        }
 
     async def adopt(self) -> None:
         """Do nothing: replicas end with their process."""
@@ -102,8 +106,8 @@ class AttachedDriver:
     async def forget(self, fence: int) -> None:  # noqa: D102 - see Driver
         del self._replicas[fence]
 
-    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
-        return no_logs(asked, "an attached replica writes where its program does"), b""
+    async def read_logs(self, request: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
+        return no_logs(request, "an attached replica writes where its program does"), b""
 
     async def stop_all(self) -> None:
         """Ask every handler to return, and wait for up to their stop timeout."""

@@ -55,7 +55,7 @@ class AttachedReplica:
         self._restarts = 0
         self._assignment = self._new_assignment()
         self._stopping = asyncio.Event()
-        self._why_stopped = ""
+        self._stop_reason = ""
         #: Seconds that the handler has to return after a stop request.
         self.stop_secs: float = spec["update"]["stop_within_ms"] / 1000
         #: When to stop the replica after the worker's lease ends; None for never.
@@ -72,7 +72,7 @@ class AttachedReplica:
             "detail": self._detail[:_DETAIL_MAX],
         }
         if self._detail:
-            status["cause"] = "node" if self._detail == self._why_stopped else "version"
+            status["cause"] = "node" if self._detail == self._stop_reason else "version"
         return status
 
     def note_lease_lost(self, since_ms: float) -> None:
@@ -82,17 +82,17 @@ class AttachedReplica:
             self.stop_secs = fencing.grace_ms / 1000
             self.stop("stopped: the worker's lease has ended")
 
-    def stop(self, why: str = "") -> None:
+    def stop(self, reason: str = "") -> None:
         """Ask the handler to return, and do not restart it.
 
         Args:
-            why: the reason for the status; "" if the cluster requested the stop.
+            reason: the reason for the status; "" if the cluster requested the stop.
         """
         if self._state != "ended" and not self._stopping.is_set():
-            self._why_stopped = why
+            self._stop_reason = reason
             self._stopping.set()
             self._assignment.stopping.make()
-            self._note("stopping", why)
+            self._set_state("stopping", reason)
 
     async def _run(self) -> None:
         backoff = Backoff(self._replica["spec"]["restart"])
@@ -101,19 +101,19 @@ class AttachedReplica:
             error = await self._call()
             if error is not None:
                 _log.error("a handler has failed", exc_info=error, replica=self.name)
-            end = "the handler returned" if error is None else _text_of(error)
+            end = "the handler returned" if error is None else _error_text(error)
             wait = backoff.next_secs(time.monotonic() - began, has_failed=error is not None)
             if wait is not None and not self._stopping.is_set():
-                self._note("unhealthy", end)
+                self._set_state("unhealthy", end)
                 with contextlib.suppress(TimeoutError):
                     async with time_limit(wait):
                         await self._stopping.wait()
             if wait is None or self._stopping.is_set():
-                self._note("ended", self._why_stopped or end)
+                self._set_state("ended", self._stop_reason or end)
                 return
             self._restarts += 1
             self._assignment = self._new_assignment()
-            self._note("starting", end)
+            self._set_state("starting", end)
 
     async def _call(self) -> BaseException | None:
         """Run the handler until it ends; return its error, if any."""
@@ -129,7 +129,7 @@ class AttachedReplica:
                 if not call.cancel():
                     text += ": a thread runs until it returns or the program exits"
                 _log.warning(text, replica=self.name)
-                self._note("stopping", text)
+                self._set_state("stopping", text)
             return await call.ended
         finally:
             stopping.cancel()
@@ -139,7 +139,7 @@ class AttachedReplica:
 
         def note_ready() -> None:
             with contextlib.suppress(RuntimeError):  # The loop has ended.
-                self._loop.call_soon_threadsafe(self._note_ready, assignment)
+                self._loop.call_soon_threadsafe(self._on_ready, assignment)
 
         assignment = Assignment(
             service=replica["service"],
@@ -152,16 +152,16 @@ class AttachedReplica:
         )
         return assignment
 
-    def _note_ready(self, assignment: Assignment) -> None:
+    def _on_ready(self, assignment: Assignment) -> None:
         # Ignore `ready()` from an earlier run.
         if assignment is self._assignment and self._state == "starting":
-            self._note("healthy", "")
+            self._set_state("healthy", "")
 
-    def _note(self, state: _State, detail: str) -> None:
+    def _set_state(self, state: _State, detail: str) -> None:
         self._state, self._detail = state, detail
         self._on_change()
 
 
-def _text_of(error: BaseException) -> str:
+def _error_text(error: BaseException) -> str:
     """Format an error like the last line of its traceback."""
     return f"{type(error).__name__}: {error}".removesuffix(": ")

@@ -27,7 +27,7 @@ class HandlerCall:
         self.ended = asyncio.get_running_loop().create_future()
         if inspect.iscoroutinefunction(handler):
             self._task = start(handler(assignment), name)
-            self._task.add_done_callback(self._note_task)
+            self._task.add_done_callback(self._on_task_done)
         else:
             # A daemon thread does not prevent the program from exiting.
             thread = threading.Thread(
@@ -39,9 +39,9 @@ class HandlerCall:
         """Cancel the call; return whether that is possible. A thread can't be cancelled."""
         return self._task is not None and self._task.cancel()
 
-    def _note_task(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         # Cancellation is not an error.
-        self._note(None if task.cancelled() else task.exception())
+        self._finish(None if task.cancelled() else task.exception())
 
     def _work(self, handler: Handler, assignment: Assignment) -> None:
         error: BaseException | None = None
@@ -50,8 +50,8 @@ class HandlerCall:
         except BaseException as raised:  # Includes `sys.exit`, which only ends this thread.
             error = raised
         with contextlib.suppress(RuntimeError):  # The loop is already closed.
-            self.ended.get_loop().call_soon_threadsafe(self._note, error)
+            self.ended.get_loop().call_soon_threadsafe(self._finish, error)
 
-    def _note(self, error: BaseException | None) -> None:
+    def _finish(self, error: BaseException | None) -> None:
         if not self.ended.done():
             self.ended.set_result(error)

@@ -45,7 +45,7 @@ async def call(
         raise ZLayerError(f"{words[0]} can't be started: {error.strerror}") from None
     try:
         async with time_limit(_CALL_SECS):
-            answer, errors = await child.communicate(json.dumps(arguments).encode())
+            response, errors = await child.communicate(json.dumps(arguments).encode())
     except TimeoutError:
         raise ZLayerError(f"a helper process did not end within {_CALL_SECS} s") from None
     finally:
@@ -53,7 +53,7 @@ async def call(
     if child.returncode:
         last = errors.decode(errors="replace").strip().rpartition("\n")[2]
         raise ZLayerError(f"a helper process exited with {child.returncode}: {last}")
-    return json.loads(answer)
+    return json.loads(response)
 
 
 if __name__ == "__main__":

@@ -47,17 +47,21 @@ def check_installation(user: str) -> Check:
         )
         return passed("installation", f"{user} can run {sys.prefix}")
     detail = f"the account {user} can't run the installation in {sys.prefix}"
-    ways = (Path(sys.executable), Path(sys.executable).resolve(), _PACKAGE / "__init__.py")
-    outside = (one for way in ways for one in way.parents if not one.is_relative_to(sys.prefix))
-    if closed := next((one for one in outside if not one.stat().st_mode & stat.S_IXOTH), None):
+    paths = (Path(sys.executable), Path(sys.executable).resolve(), _PACKAGE / "__init__.py")
+    outside = (
+        parent for path in paths for parent in path.parents if not parent.is_relative_to(sys.prefix)
+    )
+    if closed := next(
+        (parent for parent in outside if not parent.stat().st_mode & stat.S_IXOTH), None
+    ):
         return failed(
             "installation",
             f"{detail}, because it can't enter {closed}: install zlayer-native and its Python where"
             " every account can read them, such as in /opt/zlayer",
         )
     # Never suggest a `chmod` of all of /usr.
-    own = sys.prefix if sys.prefix != sys.base_prefix else _PACKAGE.parent
-    return failed("installation", detail, command("chmod", "-R", "a+rX", own))
+    target = sys.prefix if sys.prefix != sys.base_prefix else _PACKAGE.parent
+    return failed("installation", detail, command("chmod", "-R", "a+rX", target))
 
 
 def check_restart(subject: Subject) -> Check:
@@ -85,7 +89,11 @@ def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
         return False
 
     # Installers always rewrite RECORD, even if they link the other files from a cache.
-    records = (one for at in sys.path for one in Path(at).glob("zlayer_native-*.dist-info/RECORD"))
+    records = (
+        record
+        for folder in sys.path
+        for record in Path(folder).glob("zlayer_native-*.dist-info/RECORD")
+    )
     if any(map(is_newer, (_PACKAGE / "__init__.py", *records))):
         yield "the package zlayer-native", True
     yield from ((file, False) for file in subject.files if is_newer(file))

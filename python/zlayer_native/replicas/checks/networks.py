@@ -28,28 +28,28 @@ def check_networks(subject: Subject) -> list[Check]:
     """Return the check `networks`, and `tunnel` for a root daemon that is not alone. Blocks."""
     state = support.support_of(NetworkSettings(range=subject.network_range))
     if state == "not_root":
-        why = "`network` needs a daemon that runs as root, with CAP_NET_ADMIN and CAP_SYS_ADMIN"
-        return [warned("networks", why)]
+        reason = "`network` needs a daemon that runs as root, with CAP_NET_ADMIN and CAP_SYS_ADMIN"
+        return [warned("networks", reason)]
     has_tunnel = subject.role == "worker" or subject.has_peers
-    return [_on_this_node(subject), *([_tunnel(subject)] if has_tunnel else [])]
+    return [_check_local_networks(subject), *([_check_tunnel(subject)] if has_tunnel else [])]
 
 
-def _on_this_node(subject: Subject) -> Check:
+def _check_local_networks(subject: Subject) -> Check:
     name, addresses = "networks", subject.network_range
     if missing := [
         package for tool, package in _PACKAGES.items() if not support.find_program(tool)
     ]:
         return warned(name, f"`network` needs {' and '.join(missing)}", subject.install(missing))
     if route := support.overlapping_route(addresses):
-        why = f"`network` can't use {addresses}, which overlaps the route {route}"
-        return warned(name, f"{why}: set another services.network.range on all nodes")
+        reason = f"`network` can't use {addresses}, which overlaps the route {route}"
+        return warned(name, f"{reason}: set another services.network.range on all nodes")
     if _has_firewalld() and _firewalld("--zone=trusted", f"--query-interface={PREFIX}+") is None:
         fix = _FIREWALLD.format(f"--zone=trusted --add-interface={PREFIX}+")
         return warned(name, "firewalld keeps replicas with `network` from the outside", fix)
     return passed(name, f"replicas can have private addresses in {addresses}")
 
 
-def _tunnel(subject: Subject) -> Check:
+def _check_tunnel(subject: Subject) -> Check:
     name, port, needs = "tunnel", subject.network_port, "`network` across nodes needs"
     is_in_kernel = _MODULE.exists() or _output("modprobe", "--dry-run", "wireguard") is not None
     packages = {"wg": "wireguard-tools"} | (
@@ -60,8 +60,8 @@ def _tunnel(subject: Subject) -> Check:
     if not is_in_kernel and not _TUN.exists():
         return warned(name, f"{needs} WireGuard in the kernel, or {_TUN} for wireguard-go")
     if _is_taken(port) and not _is_own_port(subject):
-        why = f"{needs} UDP port {port}, which is in use"
-        return warned(name, f"{why}: set another services.network.port on this node")
+        reason = f"{needs} UDP port {port}, which is in use"
+        return warned(name, f"{reason}: set another services.network.port on this node")
     for firewall, fix in _firewalls_without(port):
         return warned(name, f"{needs} UDP port {port}, and {firewall} lists no rule for it", fix)
     kind = "the kernel's WireGuard" if is_in_kernel else "wireguard-go, slower than the kernel's"

@@ -62,7 +62,7 @@ async def check_gpus(subject: Subject, *, runs_images: bool) -> Check:
         install = command(sys.executable, "-m", "pip", "install", "nvidia-ml-py")
         detail = "this machine has NVIDIA's driver, but the extra `gpu` is not installed"
         return failed("gpus", detail, subject.and_restart(install))
-    if not (found := await gpus.find_gpus()):
+    if not (usable := await gpus.find_gpus()):
         if has_driver:
             return failed("gpus", "NVIDIA's driver lists no GPU: check that `nvidia-smi` works")
         return passed("gpus", "this machine has no NVIDIA driver")
@@ -70,7 +70,7 @@ async def check_gpus(subject: Subject, *, runs_images: bool) -> Check:
         from zlayer_native.replicas.containers.devices import GENERATE, add_gpus
 
         try:
-            add_gpus({"mounts": []}, list(found), found)
+            add_gpus({"mounts": []}, list(usable), usable)
         except OSError as error:
             return failed("gpus", f"images can't use the GPUs: {error}", GENERATE)
-    return passed("gpus", f"{len(found)} can be given to replicas")
+    return passed("gpus", f"{len(usable)} can be given to replicas")

@@ -33,24 +33,24 @@ def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequenc
     """
     config, layers, named = image["config"], image["layers"], spec["user"]
     wanted = named or config.get("User") or "0"
-    found = None if named and spec.get("project") else look_up(wanted, layers)
-    if found is None and not named:
+    account = None if named and spec.get("project") else look_up(wanted, layers)
+    if account is None and not named:
         raise Unsupported(f"the image runs as {wanted[:64]}, which it does not define: set user")
-    if found is None:
-        found = of_machine(named)
-    user = found.ids or Ids(os.geteuid(), os.getegid(), [])
-    declared = dict(one.split("=", 1) for one in config.get("Env") or () if "=" in one)
-    variables = {"PATH": _PATH, "PYTHONUNBUFFERED": "1", **found.variables, **declared}
+    if account is None:
+        account = machine_account(named)
+    user = account.ids or Ids(os.geteuid(), os.getegid(), [])
+    declared = dict(setting.split("=", 1) for setting in config.get("Env") or () if "=" in setting)
+    variables = {"PATH": _PATH, "PYTHONUNBUFFERED": "1", **account.variables, **declared}
     # Without root, the launcher maps the user to the worker's account.
     ids = user if os.geteuid() == 0 and user.uid != 0 else None
     return Account(variables, ids, Root(user, private, layers, config))
 
 
-def of_machine(name: str) -> Account:
+def machine_account(name: str) -> Account:
     """Return an account of this machine for an image, which does not have its home or its shell."""
-    found = account_of(name)
-    found.variables.update(HOME="/tmp", SHELL="/bin/sh")  # noqa: S108 - the container's own
-    return found
+    account = account_of(name)
+    account.variables.update(HOME="/tmp", SHELL="/bin/sh")  # noqa: S108 - the container's own
+    return account
 
 
 def look_up(wanted: str, layers: Sequence[str]) -> Account | None:
@@ -59,12 +59,13 @@ def look_up(wanted: str, layers: Sequence[str]) -> Account | None:
     users = [*_table(layers, "passwd", 7), ["root", "", "0", "0", "", "/", ""]]
     groups = [*_table(layers, "group", 4), ["root", "", "0", ""]]
     unlisted = ["", "", user or "0", "0", "", "/", ""]
-    name, _, uid, gid, _, home, _ = next((one for one in users if user in one[0:3:2]), unlisted)
-    others = [one[2] for one in groups if name and not group and name in one[3].split(",")]
+    name, _, uid, gid, _, home, _ = next((row for row in users if user in row[0:3:2]), unlisted)
+    others = [row[2] for row in groups if name and not group and name in row[3].split(",")]
     if group:
-        gid = next((one[2] for one in groups if one[0] == group), group)
+        gid = next((row[2] for row in groups if row[0] == group), group)
     if not all(
-        one.isdecimal() and len(one) <= 10 and int(one) < 2**31 for one in (uid, gid, *others)
+        number.isdecimal() and len(number) <= 10 and int(number) < 2**31
+        for number in (uid, gid, *others)
     ):
         return None
     variables = {"HOME": home or "/"} | ({"USER": name, "LOGNAME": name} if name else {})

@@ -36,27 +36,27 @@ def add_gpus(
 
 def _edits(wanted: Sequence[str], gpus: Gpus, folders: Sequence[str]) -> list[dict[str, Any]]:
     known = {}
-    for file in (one for folder in folders for one in sorted(Path(folder).glob("*"))):
+    for file in (path for folder in folders for path in sorted(Path(folder).glob("*"))):
         if file.suffix in (".json", ".yaml"):
             spec = yaml.safe_load(file.read_text().expandtabs())
             for device in spec["devices"] if spec["kind"] == _KIND else ():
                 known[str(device["name"])] = spec.get("containerEdits"), device["containerEdits"]
     edits: list[dict[str, Any]] = []
     for gpu in wanted:
-        if not (found := known.get(gpu) or known.get(str(gpus.get(gpu)))):
+        if not (gpu_edits := known.get(gpu) or known.get(str(gpus.get(gpu)))):
             raise OSError(f"no CDI file lists {gpu}: {_REMEDY}")
-        edits += [one for one in found if one and one not in edits]
+        edits += [edit for edit in gpu_edits if edit and edit not in edits]
     return edits
 
 
 def _apply(config: dict[str, Any], edits: Sequence[dict[str, Any]]) -> dict[str, str]:
     def listed(key: str) -> list[Any]:
-        return [one for edit in edits for one in edit.get(key) or ()]
+        return [item for edit in edits for item in edit.get(key) or ()]
 
     nodes, files = listed("deviceNodes"), listed("mounts")
-    mounts = [oci.bind(one.get("hostPath") or one["path"], one["path"]) for one in nodes]
-    mounts += [oci.bind(one["hostPath"], one["containerPath"], read_only=True) for one in files]
-    for path in (one["source"] for one in mounts):
+    mounts = [oci.bind(node.get("hostPath") or node["path"], node["path"]) for node in nodes]
+    mounts += [oci.bind(file["hostPath"], file["containerPath"], read_only=True) for file in files]
+    for path in (mount["source"] for mount in mounts):
         if not Path(path).exists():
             raise OSError(f"a CDI file names {path}, which is gone: {_REMEDY}")
     config["mounts"] += mounts
@@ -68,4 +68,4 @@ def _apply(config: dict[str, Any], edits: Sequence[dict[str, Any]]) -> dict[str,
             words = ["unshare", "--map-root-user", hook["path"], *(hook.get("args") or ())[1:]]
             fields |= {"path": shutil.which("unshare") or "/usr/bin/unshare", "args": words}
         config.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(fields)
-    return dict(one.split("=", 1) for one in listed("env"))
+    return dict(setting.split("=", 1) for setting in listed("env"))

@@ -86,7 +86,7 @@ def configuration(
     allowed = [f"CAP_{name}" for name in _CAPABILITIES.split()]
     held = allowed if user.uid == 0 else []
     size = f"size={memory_bytes or '50%'}"
-    own = [
+    standard = [
         special("proc", "/proc", "nosuid", "noexec", "nodev"),
         special("tmpfs", "/dev", "nosuid", "mode=755", "size=1m"),
         special("devpts", "/dev/pts", "nosuid", "newinstance", "ptmxmode=0666", "mode=0620"),
@@ -104,7 +104,9 @@ def configuration(
             "capabilities": {"bounding": allowed, "effective": held, "permitted": held},
             "noNewPrivileges": True,
         },
-        "mounts": sorted([*own, *mounts], key=lambda one: len(Path(one["destination"]).parts)),
+        "mounts": sorted(
+            [*standard, *mounts], key=lambda mount: len(Path(mount["destination"]).parts)
+        ),
         "linux": {
             "maskedPaths": _MASKED.split(),
             "readonlyPaths": _READ_ONLY.split(),
@@ -136,10 +138,12 @@ def container(folder: Path, config: Mapping[str, Any], layers: Sequence[str]) ->
 
 @contextlib.contextmanager
 def launcher(
-    made: Mapping[str, Any], argv: Sequence[str], env: Mapping[str, str]
+    container_spec: Mapping[str, Any], argv: Sequence[str], env: Mapping[str, str]
 ) -> Iterator[tuple[list[str], int]]:
     """Yield the command that runs a program in a container without a guard, and its descriptor."""
-    with in_memory({"container": made, "role": "alone", "argv": argv, "env": env}) as descriptor:
+    with in_memory(
+        {"container": container_spec, "role": "alone", "argv": argv, "env": env}
+    ) as descriptor:
         yield [str(find_guard()), "launch", str(descriptor)], descriptor
 
 

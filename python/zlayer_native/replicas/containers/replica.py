@@ -46,7 +46,9 @@ def outputs_place(
     """
     if (cwd := _start_in_image(replica, root)) is None:
         return None
-    volumes = {one["destination"]: one["source"] for one in _volumes(replica, additions, folder)}
+    volumes = {
+        mount["destination"]: mount["source"] for mount in _volumes(replica, additions, folder)
+    }
     for at in sorted(volumes, reverse=True):
         if Path(cwd).is_relative_to(at):
             return volumes[at], str(Path(cwd).relative_to(at))
@@ -77,10 +79,10 @@ def contain(
         OSError: the node can't give it its GPUs.
     """
     declared = replica["spec"]
-    own = container_folder(folder, name_of(replica))
+    run_folder = container_folder(folder, name_of(replica))
     mounts = _mounts(replica, additions, folder)
     inside = _start_in_image(replica, root)
-    places = (Path(one["destination"]) for one in mounts)
+    places = (Path(mount["destination"]) for mount in mounts)
     cwd = inside or declared["workdir"] or _seen_at(spec["workdir"], mounts)
     if inside is None and not any(map(Path(cwd).is_relative_to, places)):
         if not Path(spec["workdir"]).is_dir():
@@ -88,14 +90,14 @@ def contain(
         if cwd != "/":
             mounts.append(oci.pinned(spec["workdir"], cwd))
     if spec.get("tasks", {}).pop("tmp_prefix", None):
-        mounts.append(oci.bind(own / view.TASK_TMP, _TASK_TMP))
+        mounts.append(oci.bind(run_folder / view.TASK_TMP, _TASK_TMP))
         spec["env"]["TMPDIR"] = _TASK_TMP
     wanted = visible_gpus(replica, gpus)
     if wanted and not root.layers:
         mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
-    of_network, name_files = _network(replica, additions, folder, version)
+    network_keys, name_files = _network(replica, additions, folder, version)
     mounts = oci.anchored([*name_files, *mounts], additions.anchors)
-    config = view.configuration(root, own, cwd, mounts, declared["place"]["memory_bytes"])
+    config = view.configuration(root, run_folder, cwd, mounts, declared["place"]["memory_bytes"])
     has_account = declared.get("project") and declared["user"]
     if root.layers and spec["user"] and low_ports(replica) and not has_account:
         oci.allow_low_ports(config)
@@ -105,13 +107,13 @@ def contain(
         from zlayer_native.replicas.containers.devices import add_gpus
 
         spec["env"] |= add_gpus(config, wanted, gpus)
-    spec["container"] = view.container(root, own, config) | of_network
+    spec["container"] = view.container(root, run_folder, config) | network_keys
     spec["container"] |= {} if declared.get("init", True) else {"init": False}
     place = outputs_place(replica, folder, root, additions)
     if place and place[0] is None and keeps_changes(replica):
         spec["container"]["changes"] = f"{spec['workdir']}/{_CHANGES}"
     if image := declared.get("image"):
-        _follow_image(spec, root.image, keeps_entrypoint=image["keeps_entrypoint"])
+        _apply_image_defaults(spec, root.image, keeps_entrypoint=image["keeps_entrypoint"])
 
 
 def _network(
@@ -143,7 +145,7 @@ def _hosts(replica: NewReplica, additions: Additions) -> dict[str, str]:
         name, address = os.uname().nodename, replica.get("address")
         if replica["spec"].get("image") and address and name not in listed:
             hosts.setdefault(name, address)
-    return {name: at for name, at in hosts.items() if at and name != "localhost"}
+    return {name: ip for name, ip in hosts.items() if ip and name != "localhost"}
 
 
 def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci.Mount]:
@@ -153,17 +155,17 @@ def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci
     has_slot = declared.get("image") or not declared["workdir"]
     mounts = [oci.pinned(os.path.realpath(slot), slot)] if has_slot else []
     copies = filter(None, (additions.folder, additions.packages))
-    mounts += [oci.pinned(without_own_links(one), one) for one in copies]
+    mounts += [oci.pinned(without_own_links(path), path) for path in copies]
     provided = (name for name, key in _PROVIDED.items() if declared.get(key))
     trusted = {*provided} & additions.variables.keys() - declared.get("env_from_secret", {}).keys()
     given = (additions.variables[name] for name in sorted(trusted))
-    mounts += [oci.pinned(without_own_links(one), one, read_only=True) for one in given]
+    mounts += [oci.pinned(without_own_links(path), path, read_only=True) for path in given]
     if "REPLICA_FILES" in additions.variables and "files_at" in declared:
         files = without_own_links(additions.variables["REPLICA_FILES"])
         places = declared["files_at"].items()
         mounts += [oci.pinned(f"{files}/{name}", at, read_only=True) for name, at in places]
     if additions.environment is not None:
-        mounts += view.of_environment(additions.environment)
+        mounts += view.environment_mounts(additions.environment)
     elif "python" in declared["run"]:
         mounts += oci.read_only(inherited.module_folders())
     return [*mounts, *_volumes(replica, additions, folder)]
@@ -171,17 +173,21 @@ def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci
 
 def _volumes(replica: NewReplica, additions: Additions, folder: Path) -> Iterator[oci.Mount]:
     resolved = {Path(path): real for path, real in additions.host_paths.items()}
-    for one in mounts_of(replica, folder):
-        source = os.path.realpath(one.source) if one.is_named else resolved.get(one.source)
-        yield oci.pinned(source or one.source, one.at or one.source, read_only=one.read_only)
+    for volume in mounts_of(replica, folder):
+        source = os.path.realpath(volume.source) if volume.is_named else resolved.get(volume.source)
+        yield oci.pinned(
+            source or volume.source, volume.at or volume.source, read_only=volume.read_only
+        )
 
 
 def _seen_at(own_folder: str, mounts: list[oci.Mount]) -> str:
     """Return the path of one of the replica's own folders in its container."""
-    return next((one["destination"] for one in mounts if one["source"] == own_folder), own_folder)
+    return next(
+        (mount["destination"] for mount in mounts if mount["source"] == own_folder), own_folder
+    )
 
 
-def _follow_image(
+def _apply_image_defaults(
     spec: dict[str, Any], image: Mapping[str, Any], *, keeps_entrypoint: bool
 ) -> None:
     if keeps_entrypoint:

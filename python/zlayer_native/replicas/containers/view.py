@@ -18,33 +18,35 @@ from zlayer_native.system.processes import own_package
 #: Empty folders that each run gets on disk: a sandbox's /tmp, and the `TMPDIR` of a task.
 TMP, TASK_TMP = "tmp", "task"
 #: Where daemons keep their settings, and tools their logins for indexes and registries.
-_OF_SYSTEM = (
+_SYSTEM_SECRETS = (
     "/etc/zlayer /etc/systemd/system /etc/containers /etc/apt/auth.conf /etc/apt/auth.conf.d"
     " /etc/pip.conf /etc/uv /etc/npmrc"
 )
-_OF_HOME = ".netrc .git-credentials .npmrc .pip .docker .ssh"
-_OF_CONFIG = "pip uv containers zlayer zlayerd"
-_NAMED_BY = (
+_HOME_SECRETS = ".netrc .git-credentials .npmrc .pip .docker .ssh"
+_CONFIG_SECRETS = "pip uv containers zlayer zlayerd"
+_SECRET_PATH_VARIABLES = (
     "CREDENTIALS_DIRECTORY NETRC PIP_CONFIG_FILE SSL_CLIENT_CERT UV_CONFIG_FILE ZLAYER_TOKEN_FILE"
 )
 
 
 def configuration(
-    root: Root, folder: Path, cwd: str, own: Sequence[oci.Mount], memory_bytes: int = 0
+    root: Root, folder: Path, cwd: str, own_mounts: Sequence[oci.Mount], memory_bytes: int = 0
 ) -> dict[str, Any]:
     """Return the configuration of a container with these mounts; `folder` is that of its runs."""
     if root.layers:
         mounts = oci.read_only(["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"])
     else:
-        mounts = [*_of_sandbox(), *(oci.bind(folder / TMP, at) for at in ("/tmp", "/var/tmp"))]  # noqa: S108
+        mounts = [*_sandbox_mounts(), *(oci.bind(folder / TMP, at) for at in ("/tmp", "/var/tmp"))]  # noqa: S108
     # Of two mounts at the same path, the replica's own wins.
-    mounts = [*{one["destination"]: one for one in (*mounts, *own)}.values()]
+    mounts = [*{mount["destination"]: mount for mount in (*mounts, *own_mounts)}.values()]
     private = [*root.private, *_credentials()]
     if not root.layers and root.user.uid == os.geteuid():
         private += _closed_to_others("/etc")
-    hidden = sorted({*_places(private, mounts)})
+    hidden = sorted({*_container_paths(private, mounts)})
     # crun masks last, which would cover the replica's own folders in the data folder.
-    around = [at for at in hidden if any(one["destination"].startswith(f"{at}/") for one in mounts)]
+    around = [
+        at for at in hidden if any(mount["destination"].startswith(f"{at}/") for mount in mounts)
+    ]
     mounts += [oci.special("tmpfs", at, "mode=755", "size=4k") for at in around]
     config = oci.configuration(root.user, cwd, mounts, memory_bytes)
     config["linux"]["maskedPaths"] += [at for at in hidden if at not in around]
@@ -54,17 +56,17 @@ def configuration(
 
 def container(root: Root, folder: Path, config: dict[str, Any]) -> dict[str, Any]:
     """Return the guard's `container`, with the empty folders that the configuration mounts."""
-    sources = {one["source"] for one in config["mounts"]}
+    sources = {mount["source"] for mount in config["mounts"]}
     scratch = [name for name in (TMP, TASK_TMP) if str(folder / name) in sources]
     return oci.container(folder, config, root.layers) | {"scratch": scratch}
 
 
-def of_environment(venv: str | Path) -> list[oci.Mount]:
+def environment_mounts(venv: str | Path) -> list[oci.Mount]:
     """Return the mounts of a virtual environment, and of the Python that it was made with."""
     python = Path(venv, "bin/python")
     bases = {python.resolve(), python.readlink() if python.is_symlink() else python}
-    prefixes = (one.parent.parent for one in bases if one.is_absolute())
-    sources = {str(one): real for one in prefixes if _is_python(real := os.path.realpath(one))}
+    prefixes = (path.parent.parent for path in bases if path.is_absolute())
+    sources = {str(path): real for path in prefixes if _is_python(real := os.path.realpath(path))}
     # A package's build may have pointed the link at a Python in somebody's closed home.
     foreign = {*sources.values()} - {*map(os.path.realpath, (sys.prefix, sys.base_prefix))}
     real = without_own_links(venv)  # A package's build may have replaced the environment.
@@ -77,30 +79,30 @@ def _is_python(prefix: str) -> bool:
     return any(Path(prefix).glob("lib*/py*/os.py"))
 
 
-def _of_sandbox() -> list[oci.Mount]:
+def _sandbox_mounts() -> list[oci.Mount]:
     """Return a sandbox's system mounts, including the worker's Python wherever it is installed."""
     package, resolver = own_package.FOLDER, os.path.realpath("/etc/resolv.conf")
     system = oci.system_folders()
-    seen = tuple(f"{one['destination']}/" for one in system)
-    more = of_environment(os.path.realpath(sys.prefix))
+    seen = tuple(f"{mount['destination']}/" for mount in system)
+    more = environment_mounts(os.path.realpath(sys.prefix))
     more += oci.read_only([sys.prefix, sys.base_prefix, str(package), resolver])
-    return system + [one for one in more if not f"{one['destination']}/".startswith(seen)]
+    return system + [mount for mount in more if not f"{mount['destination']}/".startswith(seen)]
 
 
 def _credentials() -> Iterator[str]:
     home, get = os.environ.get("HOME") or "/", os.environ.get
     configs = [get("XDG_CONFIG_HOME") or f"{home}/.config"]
     configs += (get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
-    yield from (*_OF_SYSTEM.split(), f"{sys.prefix}/pip.conf")
-    yield from (f"{home}/{name}" for name in _OF_HOME.split())
-    yield from (f"{config}/{name}" for config in configs for name in _OF_CONFIG.split())
-    yield from filter(None, map(get, _NAMED_BY.split()))
+    yield from (*_SYSTEM_SECRETS.split(), f"{sys.prefix}/pip.conf")
+    yield from (f"{home}/{name}" for name in _HOME_SECRETS.split())
+    yield from (f"{config}/{name}" for config in configs for name in _CONFIG_SECRETS.split())
+    yield from filter(None, map(get, _SECRET_PATH_VARIABLES.split()))
 
 
 def _closed_to_others(folder: str) -> Iterator[str]:
     """Yield the paths that only the worker's account may read, such as /etc/shadow for root."""
     with contextlib.suppress(OSError), os.scandir(folder) as entries:
-        for entry in (one for one in entries if not one.is_symlink()):
+        for entry in (child for child in entries if not child.is_symlink()):
             with contextlib.suppress(OSError):
                 if not entry.stat().st_mode & stat.S_IROTH:
                     if os.access(entry, os.R_OK):
@@ -109,11 +111,11 @@ def _closed_to_others(folder: str) -> Iterator[str]:
                     yield from _closed_to_others(entry.path)
 
 
-def _places(private: Iterable[str], mounts: Sequence[oci.Mount]) -> Iterator[str]:
+def _container_paths(private: Iterable[str], mounts: Sequence[oci.Mount]) -> Iterator[str]:
     """Yield each path at which the container would see one of the `private` paths."""
-    found = [f"{os.path.realpath(one)}/" for one in private if os.access(one, os.F_OK)]
+    real_paths = [f"{os.path.realpath(path)}/" for path in private if os.access(path, os.F_OK)]
     for mount in mounts:
         source = mount["source"] if "pinned" in mount else os.path.realpath(mount["source"])
         source = source.rstrip("/")
-        below = (one[len(source) :] for one in found if one.startswith(f"{source}/"))
+        below = (path[len(source) :] for path in real_paths if path.startswith(f"{source}/"))
         yield from (os.path.normpath(mount["destination"] + rest) for rest in below)

@@ -38,8 +38,8 @@ async def download(session: Session, folder: Path, fence: int, task: TaskRange) 
     except ArtifactError as error:
         if error.reason != "missing":
             raise
-        why = f"no server has the checkpoint of task {task['first']}"
-        raise CannotStart(why, cause="checkpoint_gone") from None
+        reason = f"no server has the checkpoint of task {task['first']}"
+        raise CannotStart(reason, cause="checkpoint_gone") from None
     return file
 
 

@@ -68,10 +68,12 @@ def guard_spec(
     if address:
         replica = {**replica, "address": address}
     account = additions.account or account_of(spec["user"] or user)
-    words, of_command = _command(spec["run"], additions.environment)
+    words, command_variables = _command(spec["run"], additions.environment)
     # An image has its own variables, and its `workdir` is not the host's.
     is_image = bool(spec.get("image"))
-    base = of_command | ({} if is_image else inherited.worker_variables()) | account.variables
+    base = (
+        command_variables | ({} if is_image else inherited.worker_variables()) | account.variables
+    )
     takes_bytes = version >= 5 and not is_contained(replica)
     base = base if takes_bytes else inherited.only_utf8(base)
     workdir = None if is_image else spec["workdir"]
@@ -133,8 +135,10 @@ def _split_by_encoding(env: dict[str, str]) -> dict[str, Any]:
     """Return the guard's `env`, and `env_bytes` for the values that JSON can't carry as text."""
     text = {name: value for name, value in env.items() if name == printable(name)}
     # The guard replaces the marks of a task, which have NUL bytes, only in text.
-    odd = [name for name, value in text.items() if value != printable(value) and "\0" not in value]
-    raw = [[name, [*text.pop(name).encode(errors="surrogateescape")]] for name in odd]
+    non_utf8 = [
+        name for name, value in text.items() if value != printable(value) and "\0" not in value
+    ]
+    raw = [[name, [*text.pop(name).encode(errors="surrogateescape")]] for name in non_utf8]
     return {"env": text, "env_bytes": raw} if raw else {"env": text}
 
 

@@ -26,10 +26,10 @@ def probe(address: str, port: int, path: str, request: str = "") -> str:
         with (
             socket.create_connection((address, port)) as plain,
             context.wrap_socket(plain, server_hostname=server) as link,
-            link.makefile("rb") as answer,
+            link.makefile("rb") as response,
         ):
             link.sendall((request or f"GET {path} HTTP/1.0\r\n{headers}\r\n").encode())
-            line = answer.readline(80).decode("latin-1").strip()
+            line = response.readline(80).decode("latin-1").strip()
     except OSError as error:
         return f"{target}: {error}"
     return "" if re.match(r"HTTP/1\.[01] [23][0-9][0-9]", line) else f"it answered {line!a}"

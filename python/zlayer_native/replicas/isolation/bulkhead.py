@@ -136,12 +136,12 @@ def activity(fence: int, doing: str) -> Iterator[None]:
 
 def slow_activities() -> dict[int, str]:
     """Return each replica's innermost slow activity, by fence."""
-    own = asyncio.get_running_loop()
+    this_loop = asyncio.get_running_loop()
     before = time.monotonic() - _SHOWN_AFTER_SECS
     return {
         fence: f"still {doing}"
         for loop, fence, doing, began in _activities.copy().values()
-        if loop is own and began < before
+        if loop is this_loop and began < before
     }
 
 

@@ -56,7 +56,7 @@ class Faults:
         try:
             result = step(*arguments)
         except Exception as error:
-            self._note(fence, doing, error)
+            self._record(fence, doing, error)
             return None
         if self._texts:
             self._texts.pop((fence, doing), None)
@@ -67,7 +67,7 @@ class Faults:
         try:
             result = await step()
         except Exception as error:
-            self._note(fence, doing, error)
+            self._record(fence, doing, error)
             return None
         self._texts.pop((fence, doing), None)
         return result
@@ -81,7 +81,7 @@ class Faults:
         for key in [key for key in self._texts if key[0] != NODE and key[0] not in fences]:
             del self._texts[key]
 
-    def _note(self, fence: int, doing: str, error: Exception) -> None:
+    def _record(self, fence: int, doing: str, error: Exception) -> None:
         if self._texts.get((fence, doing)) != (text := text_of(error)):
             self._texts[fence, doing] = text
             fields = {"step": doing} | ({"fence": str(fence)} if fence != NODE else {})

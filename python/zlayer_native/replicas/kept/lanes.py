@@ -38,7 +38,7 @@ _GIVE_UP_SECS = 60.0
 _COUNT_SHARE = 50
 #: Seconds for which a change is still reported after its lane has gone, and the maximum number of
 #: such lanes.
-_NEWS_SECS, _NEWS_MAX = 60.0, 200
+_CHANGE_REPORT_SECS, _CHANGE_REPORTS_MAX = 60.0, 200
 
 
 @dataclass
@@ -60,7 +60,7 @@ class _Lane:
 
     @property
     def shared(self) -> list[Record]:
-        return [one for one in self.records if one.kind != "fresh"]
+        return [record for record in self.records if record.kind != "fresh"]
 
 
 class KeptFiles:
@@ -81,10 +81,10 @@ class KeptFiles:
         wake: Callable[[], None],
     ) -> None:
         self._folder, self._is_jobs_own, self._wake = folder, is_jobs_own, wake
-        self.store = Store(folder, bytes_max, self._may_delete, self._note_change)
+        self.store = Store(folder, bytes_max, self._may_delete, self._record_change)
         self._lanes: dict[int, _Lane] = {}
         #: The lanes whose figures have changed, with the time of the change; the latest comes last.
-        self._news: dict[str, tuple[KeptLane, float]] = {}
+        self._changes: dict[str, tuple[KeptLane, float]] = {}
         self._is_adopted = False
 
     async def adopt(self, live: Callable[[], Mapping[int, str]]) -> None:
@@ -96,7 +96,7 @@ class KeptFiles:
         self._is_adopted = True
         running = live()
         for fence, lane in self._lanes.items():
-            self._note_change(self.store.lanes[lane.name])
+            self._record_change(self.store.lanes[lane.name])
             if fence not in running:
                 self.lose(fence)
         self.store.make_room()
@@ -155,8 +155,8 @@ class KeptFiles:
         if is_foreign or (job.get("temporary") and last.version != replica["version"]):
             await self.store.move_slot(path)
         if is_foreign and last.own_account and self.store.newest_of_slot(path):
-            why = f"its folder has files of the account {last.own_account}: give it another name"
-            raise Unsupported(why)
+            reason = f"its folder has files of the account {last.own_account}: give it another name"
+            raise Unsupported(reason)
 
     async def begin_task(self, name: str, **fields: Any) -> None:
         """Register a folder that was made for one task of the lane `name`."""
@@ -220,19 +220,24 @@ class KeptFiles:
         """Record that a lane was lost with its guard. It may start again, in new folders."""
         self.end(fence)
         if lane := self._lanes.get(fence):
-            lane.records = [one for one in lane.records if one.kind == "fresh"]
+            lane.records = [record for record in lane.records if record.kind == "fresh"]
 
     def drop(self, name: str) -> None:
         """Delete what a lane has left, because no run lists it any more."""
         lane = self.store.lanes.get(name)
         for record in [*lane.records.values()] if lane else ():
             self.store.forget(record)
-        self._news.pop(name, None)
+        self._changes.pop(name, None)
         self._tasks_file(name).unlink(missing_ok=True)
 
     def _may_delete(self, slot: str) -> bool:
-        used = (one for lane in self._lanes.values() for one in lane.records if one.state == "used")
-        is_used = any(one.lane.rpartition(".")[0] == slot for one in used)
+        used = (
+            record
+            for lane in self._lanes.values()
+            for record in lane.records
+            if record.state == "used"
+        )
+        is_used = any(record.lane.rpartition(".")[0] == slot for record in used)
         return not is_used and self._is_jobs_own(slot)
 
     def released(
@@ -241,7 +246,7 @@ class KeptFiles:
         """Return the outcomes that may be reported; count the files of the others."""
         for outcome in outcomes:
             if lane := self._lanes.get(outcome["fence"]):
-                self._note_outcome(lane, outcome)
+                self._record_outcome(lane, outcome)
         fences = {outcome["fence"] for outcome in outcomes} & self._lanes.keys() & states.keys()
         for fence in fences:
             if states[fence]["phase"] in ("idle", "ended"):
@@ -254,7 +259,7 @@ class KeptFiles:
         counting = self._lanes[fence].counting if fence in self._lanes else None
         return counting is not None and not counting.done()
 
-    def _note_outcome(self, lane: _Lane, outcome: TaskOutcome) -> None:
+    def _record_outcome(self, lane: _Lane, outcome: TaskOutcome) -> None:
         end = outcome["seq"] + outcome["count"]
         if end > lane.seen and outcome["end"] != "returned" and lane.is_array and lane.shared:
             with contextlib.suppress(OSError), self._tasks_file(lane.name).open("ab", 0) as file:
@@ -272,7 +277,9 @@ class KeptFiles:
         if is_busy or lane.counted == lane.seen:
             return
         lane.counted = lane.seen
-        records = [one for one in lane.shared if one.figures.files or not _is_empty(one)]
+        records = [
+            record for record in lane.shared if record.figures.files or not _is_empty(record)
+        ]
 
         async def count() -> None:
             for record in records:
@@ -284,21 +291,23 @@ class KeptFiles:
             lane.counting = spawn(count(), "zlayer-kept-files")
             lane.counting.add_done_callback(lambda work: work.cancelled() or self._wake())
 
-    def _note_change(self, lane: KeptLane) -> None:
-        self._news.pop(lane.name, None)
-        self._news[lane.name] = (lane, time.monotonic())
+    def _record_change(self, lane: KeptLane) -> None:
+        self._changes.pop(lane.name, None)
+        self._changes[lane.name] = (lane, time.monotonic())
         self._wake()
 
     def reports(self) -> list[LeftFiles]:
         """Return the reports for the cluster: on current lanes, and on recently changed ones."""
         now = time.monotonic()
-        found = []
-        for at, (name, (lane, changed)) in enumerate([*reversed(self._news.items())]):
-            if _fence_of(name) in self._lanes or (at < _NEWS_MAX and now - changed < _NEWS_SECS):
-                found.append(_report(lane))
+        reports = []
+        for index, (name, (lane, changed)) in enumerate([*reversed(self._changes.items())]):
+            if _fence_of(name) in self._lanes or (
+                index < _CHANGE_REPORTS_MAX and now - changed < _CHANGE_REPORT_SECS
+            ):
+                reports.append(_report(lane))
             else:
-                del self._news[name]
-        return found
+                del self._changes[name]
+        return reports
 
     def _tasks_file(self, lane: str) -> Path:
         return self.store.records / f"{lane}.tasks"
@@ -306,11 +315,13 @@ class KeptFiles:
     def of_task(self, lane: str, task: int) -> Iterator[Record]:
         """Yield the records of the folders that a task may have written to, the newest first."""
         known = self.store.lanes.get(lane)
-        records = sorted(known.records.values() if known else (), key=lambda one: -one.number)
-        own = [one for one in records if one.kind == "fresh" and one.task == task]
-        shared = [one for one in records if one.kind != "fresh"]
-        has_run = own or any(one.task == task for one in shared) or self._has_run(lane, task)
-        return itertools.chain(own, shared if has_run else ())
+        records = sorted(known.records.values() if known else (), key=lambda record: -record.number)
+        fresh = [record for record in records if record.kind == "fresh" and record.task == task]
+        shared = [record for record in records if record.kind != "fresh"]
+        has_run = (
+            fresh or any(record.task == task for record in shared) or self._has_run(lane, task)
+        )
+        return itertools.chain(fresh, shared if has_run else ())
 
     def _has_run(self, lane: str, task: int) -> bool:
         with contextlib.suppress(OSError, ValueError), self._tasks_file(lane).open("rb") as file:

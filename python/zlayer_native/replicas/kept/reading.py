@@ -37,17 +37,17 @@ async def find(
     for lane in sorted(lanes, key=lambda name: -int(name.rpartition(".")[2])):
         for record in [*kept.of_task(lane, task)]:
             await kept.store.settled(record)
-        records = [one for one in kept.of_task(lane, task) if one.state != "deleted"]
+        records = [record for record in kept.of_task(lane, task) if record.state != "deleted"]
         has_lost |= lane in kept.store.lanes and kept.store.lanes[lane].has_lost
-        if records := [one for one in records if _name_in(one, path) is not None]:
+        if records := [record for record in records if _name_in(record, path) is not None]:
             return _open(records, path, label)
     if has_lost:
-        why = "its node has deleted its files to make room: see services.kept_files_size"
+        reason = "its node has deleted its files to make room: see services.kept_files_size"
     elif path.startswith("/"):
-        why = f"{path} is in no folder that its node has kept of it"
+        reason = f"{path} is in no folder that its node has kept of it"
     else:
-        why = "its node has kept no files of it"
-    raise Refused(why, code="no_files")
+        reason = "its node has kept no files of it"
+    raise Refused(reason, code="no_files")
 
 
 def _name_in(record: Record, path: str) -> str | None:
@@ -60,7 +60,7 @@ def _name_in(record: Record, path: str) -> str | None:
 
 
 def _open(records: list[Record], path: str, label: str) -> tuple[Folder, str, Any]:
-    why = "no such file or folder among the new and changed files that the task has left"
+    reason = "no such file or folder among the new and changed files that the task has left"
     for record in records:
         try:
             with record.open() as folder, folder.folder(record.top) as top:
@@ -69,9 +69,9 @@ def _open(records: list[Record], path: str, label: str) -> tuple[Folder, str, An
                 top.status(name := top.resolve(_name_in(record, path) or ""))
                 return top.folder(""), name, record.ids
         except LinkRefused:
-            why = "it leads outside the folder of the task, which has ended"
+            reason = "it leads outside the folder of the task, which has ended"
         except (FileNotFoundError, NotADirectoryError):
             continue
         except OSError as error:
-            why = os.strerror(error.errno or 0)
-    raise Refused(f"{label}: {path}: {why}", code="failed")
+            reason = os.strerror(error.errno or 0)
+    raise Refused(f"{label}: {path}: {reason}", code="failed")

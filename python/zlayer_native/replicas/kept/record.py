@@ -80,13 +80,17 @@ class Record:
             if not (fields and re.fullmatch(r".+\.[0-9]+\.[0-9]{1,19}", fields["lane"])):
                 return None
             fields.setdefault("outcome", "unknown")  # Releases before 0.4.0 did not record it.
-            known = {one.name: fields[one.name] for one in dataclasses.fields(cls)}
+            known = {
+                attribute.name: fields[attribute.name] for attribute in dataclasses.fields(cls)
+            }
             return cls(**known | {"figures": Figures(*known["figures"])})
         return None
 
     def save(self, records: Path) -> None:
         """Write the record into the folder `records`."""
-        fields = {one.name: getattr(self, one.name) for one in dataclasses.fields(self)}
+        fields = {
+            attribute.name: getattr(self, attribute.name) for attribute in dataclasses.fields(self)
+        }
         (new := records / f"{self.name}.new").write_text(json.dumps(fields))
         new.replace(records / f"{self.name}.json")
 
@@ -135,13 +139,13 @@ class Record:
         except OSError:  # A container has changed nothing there.
             return Figures()
         with start:
-            skipped = {real for one in stored for real in matches(start, one, {}).values()}
+            skipped = {real for pattern in stored for real in matches(start, pattern, {}).values()}
             if "" in skipped:
                 return Figures()
-            found = scans.count(start, self.is_new(records), skipped, secs)
+            figures = scans.count(start, self.is_new(records), skipped, secs)
         if self.start is not None:
-            return found
-        return found._replace(names=[f"{self.seen_as}/{name}" for name in found.names])
+            return figures
+        return figures._replace(names=[f"{self.seen_as}/{name}" for name in figures.names])
 
 
 def _has_content(entry: Entry) -> bool:

@@ -73,10 +73,12 @@ def _rules(place: str) -> list[tuple[str, str]]:
 
 
 def _deletions(link: str, place: str, rules: Iterable[tuple[str, str]]) -> list[str]:
-    own = re.compile(
+    our_rule = re.compile(
         rf'[io]ifname "{link}" (ip daddr 127\S+ )?counter packets \d+ bytes \d+ accept'
     )
-    return [f"delete rule {place} handle {handle}\n" for text, handle in rules if own.match(text)]
+    return [
+        f"delete rule {place} handle {handle}\n" for text, handle in rules if our_rule.match(text)
+    ]
 
 
 def _legacy_rules() -> list[str]:

@@ -96,14 +96,16 @@ class Keeper:
             if fence in outcome.refusals:
                 raise CannotStart(outcome.refusals[fence], cause="unsupported")
             if fence in outcome.attached and tried and (node := tried["map"]["node"]):
-                names = {name: from_inside(at, node["host"]) for name, at in needed.items()}
+                names = {
+                    name: from_inside(address, node["host"]) for name, address in needed.items()
+                }
                 if tried["needed"].get(str(fence), {}) == names:
                     return outcome.attached[fence], node["host"]
                 self._needed[str(fence)] = names
                 self._is_due.set()
             elif fence in outcome.faults:
-                why = f"{NODE_FAULT}its network: {outcome.faults[fence]}"
-                raise CannotStart(why, is_early=True, cause="node")
+                reason = f"{NODE_FAULT}its network: {outcome.faults[fence]}"
+                raise CannotStart(reason, is_early=True, cause="node")
             await self._round_ended.wait()
 
     async def close(self, *, removes: bool = False) -> None:
@@ -173,16 +175,16 @@ class Keeper:
         self._stale_faults = self._faults_if_stale(network_map)
         self._round_ended.set()
         self._round_ended.clear()
-        for why in {*self.faults.values()} - {*before.values()}:
-            _log.warning("a private network has a fault", why=why)
+        for reason in {*self.faults.values()} - {*before.values()}:
+            _log.warning("a private network has a fault", why=reason)
         if self.faults != before or not (is_check or fences):
             self._driver.changed.set()
 
     def _faults_if_stale(self, network_map: NetworkMap) -> dict[int, str]:
         if time.monotonic() - self._confirmed_at < _STALE_SECS:
             return {}
-        why = self._poll_error or "its server does not answer"
-        return _fault_for_all(network_map, f"the node's network rules may be out of date: {why}")
+        reason = self._poll_error or "its server does not answer"
+        return _fault_for_all(network_map, f"the node's network rules may be out of date: {reason}")
 
     def _alive(self) -> dict[int, int | None]:
         pids = self._driver.main_pids()
@@ -193,6 +195,6 @@ class Keeper:
         return await bulkhead.call("changing the private networks", work, secs=secs)
 
 
-def _fault_for_all(network_map: NetworkMap, why: str) -> dict[int, str]:
+def _fault_for_all(network_map: NetworkMap, reason: str) -> dict[int, str]:
     fences = [replica["fence"] for replica in network_map["replicas"]]
-    return dict.fromkeys([*fences, *network_map["ingresses"]], why)
+    return dict.fromkeys([*fences, *network_map["ingresses"]], reason)

@@ -26,13 +26,13 @@ _CTA_MARK_MASK = 21
 @contextlib.contextmanager
 def inside(namespace: Path) -> Iterator[None]:
     """Move this thread into a namespace. Sockets and processes that it creates stay there."""
-    with _OWN_NAMESPACE.open("rb") as own, namespace.open("rb") as other:
-        syscalls.setns(own.fileno())  # Check that we can come back before we leave.
-        syscalls.setns(other.fileno())
+    with _OWN_NAMESPACE.open("rb") as original, namespace.open("rb") as target:
+        syscalls.setns(original.fileno())  # Check that we can come back before we leave.
+        syscalls.setns(target.fileno())
         try:
             yield
         finally:
-            syscalls.setns(own.fileno())
+            syscalls.setns(original.fileno())
 
 
 def is_namespace(path: Path) -> bool:

@@ -26,16 +26,16 @@ def hosts_text(network_map: NetworkMap, address: str, host: str, needed: Mapping
     """
     names: dict[str, str] = {}
     for line in _read("/etc/hosts").splitlines():
-        at, *listed = line.partition("#")[0].split() or [""]
-        if ":" not in at and not at.startswith("127."):
-            names = dict.fromkeys(map(str.lower, listed), at) | names
+        ip, *listed = line.partition("#")[0].split() or [""]
+        if ":" not in ip and not ip.startswith("127."):
+            names = dict.fromkeys(map(str.lower, listed), ip) | names
     # Programs look up the machine's name to find an address that they can listen on.
     sources = [{NODE_NAME: host, os.uname().nodename: address}, needed]
     networks = network_map["networks"].values()
     sources += [network["names"] for network in networks if address in network["members"]]
-    names |= {name.lower(): at for source in sources for name, at in source.items()}
+    names |= {name.lower(): ip for source in sources for name, ip in source.items()}
     names.pop("localhost", None)
-    lines = (f"{at} {name}\n" for name, at in names.items() if _NAME.fullmatch(name))
+    lines = (f"{ip} {name}\n" for name, ip in names.items() if _NAME.fullmatch(name))
     return "".join(["127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n", *lines])
 
 

@@ -26,15 +26,15 @@ class Networks:
         self._private_key = private_key
         self._places = Places(driver.folder)
         self._keeper: Keeper | None = None
-        self._has_looked = False
+        self._has_checked = False
 
     async def follow(self, *, is_needed: bool) -> None:
         """Start or stop the background work. Called in each step."""
-        if is_needed or ((self._keeper or not self._has_looked) and self._places.are_in_use()):
+        if is_needed or ((self._keeper or not self._has_checked) and self._places.are_in_use()):
             self._open()
         elif self._keeper:
             await self.close(removes=True)
-        self._has_looked = True
+        self._has_checked = True
 
     async def attach(self, replica: NewReplica, additions: Additions) -> Additions:
         """Wait for a replica's namespace, and add its address.
@@ -46,18 +46,18 @@ class Networks:
         needed: dict[str, str] = json.loads(variables.pop(HOSTS, "{}"))
         with activity(replica["fence"], "waiting for its network"):
             address, host = await self._open().attach(replica["fence"], needed)
-        for name, at in needed.items():
+        for name, needed_address in needed.items():
             variable = f"{name}_HOST".upper().replace("-", "_").replace(".", "_")
-            if variables.get(variable) == at:
-                variables[variable] = from_inside(at, host)
+            if variables.get(variable) == needed_address:
+                variables[variable] = from_inside(needed_address, host)
         return additions._replace(variables=variables, private_address=address)
 
     def check_ports(self, replica: NewReplica) -> None:
         """Raise `CannotStart` while a fixed port is still published: the map may lag behind."""
         fixed = {port["port"] for port in replica["spec"]["place"]["ports"]}
         if self._keeper and (held := fixed & self._keeper.held_ports):
-            why = f"waiting until port {min(held)} is no longer published"
-            raise CannotStart(why, is_early=True)
+            reason = f"waiting until port {min(held)} is no longer published"
+            raise CannotStart(reason, is_early=True)
 
     def add_faults(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
         """Return the statuses, with what does not work for each replica."""

@@ -22,12 +22,12 @@ class Places:
     """The resources of the daemon whose guard has this folder. None survives a reboot."""
 
     def __init__(self, guard_folder: Path) -> None:
-        own = f"{binascii.crc32(os.fsencode(guard_folder.absolute())) >> 4:07x}"
+        suffix = f"{binascii.crc32(os.fsencode(guard_folder.absolute())) >> 4:07x}"
         #: The name of the hub's namespace, and of the link and the table on the host.
-        self.name = PREFIX + own
-        self.tunnel = f"zlwg-{own}"
+        self.name = PREFIX + suffix
+        self.tunnel = f"zlwg-{suffix}"
         self.hub = _NAMESPACES / self.name
-        self.folder = Path("/run/zlayer-network", own)
+        self.folder = Path("/run/zlayer-network", suffix)
         #: A sandbox sees this folder on top of the host's /etc.
         self.etc = self.folder / "etc"
         self.resolver_file = self.etc / "resolv.conf"

@@ -46,7 +46,7 @@ def range_of(node: NodeAddresses) -> str:
 def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     """Return the script that replaces all rules of the hub."""
     private, host = range_of(node), node["host"]
-    own = [replica["address"] for replica in network_map["replicas"]]
+    local = [replica["address"] for replica in network_map["replicas"]]
     known = _set([node["hub"], *sorted(_members(network_map))])
     refuse = [
         # An ingress may know of a replica before the map does.
@@ -74,7 +74,7 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
         *_with_set("ct mark set ip daddr map {}", numbers),
         f"meta l4proto udp ct mark set ct mark or {_UDP}",
     ]
-    to_itself = [f"{address} . {address}" for address in own]
+    to_itself = [f"{address} . {address}" for address in local]
     leave = [
         f"{_TO_HOST} snat to {node['hub']}",
         *_with_set(f"ip saddr . ip daddr {{}} snat to {node['hub']}", to_itself),
@@ -95,8 +95,8 @@ def _allowed(network_map: NetworkMap, host: str) -> Iterator[str]:
     """Yield the accept rules. They check every packet, so a reused address inherits no flows."""
     for network in network_map["networks"].values():
         yield from _with_set("ip saddr {} ip daddr {} accept", network["members"])
-    own = [replica["address"] for replica in network_map["replicas"]]
-    yield from _with_set(f"ip saddr {{}} {_TO_HOST} accept", own)
+    local = [replica["address"] for replica in network_map["replicas"]]
+    yield from _with_set(f"ip saddr {{}} {_TO_HOST} accept", local)
     yield f"{_FROM_HOST} ct direction reply accept"
     yield f"{_FROM_HOST} ct status dnat accept"
     nodes = _set([host, *(peer["node"]["host"] for peer in network_map["peers"])])
@@ -145,8 +145,8 @@ def host_rules(
     host, hub = node["host"], node["hub"]
 
     def to_hub(port: PublishedPort) -> str:
-        at = f"ip daddr {address} " if (address := port.get("address")) else ""
-        return f"{_match(port)} {at}fib daddr type local dnat to {hub}"
+        destination = f"ip daddr {address} " if (address := port.get("address")) else ""
+        return f"{_match(port)} {destination}fib daddr type local dnat to {hub}"
 
     arrive = [
         f'iifname "{link}" ip daddr {host} meta l4proto {{ tcp, udp }} th dport {port}'
@@ -173,7 +173,10 @@ def host_rules(
     chains = {
         "arrive": ("nat hook prerouting priority -101", arrive),
         "begin": ("nat hook output priority -101", [*map(to_hub, published)]),
-        "own": ("filter hook input priority -1", [f"ct direction original {r}" for r in early]),
+        "own": (
+            "filter hook input priority -1",
+            [f"ct direction original {rule}" for rule in early],
+        ),
         "pass": ("filter hook forward priority -1", forward),
         "leave": ("nat hook postrouting priority 99", leave),
     }

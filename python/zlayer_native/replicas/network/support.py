@@ -51,7 +51,7 @@ def run(name: str, *arguments: str, text: str = "") -> str:
     if (program := find_program(name)) is None:
         raise OSError(f"{name} is not installed: see `zlayerd doctor`")
     try:
-        done = subprocess.run(  # noqa: S603 - no shell
+        result = subprocess.run(  # noqa: S603 - no shell
             [program, *arguments],
             input=text.encode(),
             capture_output=True,
@@ -61,10 +61,10 @@ def run(name: str, *arguments: str, text: str = "") -> str:
         )
     except subprocess.TimeoutExpired:
         raise OSError(f"{name} has not ended within {_PROGRAM_SECS} s") from None
-    if done.returncode:
-        said = done.stderr.decode(errors="replace").strip().partition("\n")[0]
-        raise OSError(f"{name}: {said or f'exit code {done.returncode}'}")
-    return done.stdout.decode(errors="replace")
+    if result.returncode:
+        first_line = result.stderr.decode(errors="replace").strip().partition("\n")[0]
+        raise OSError(f"{name}: {first_line or f'exit code {result.returncode}'}")
+    return result.stdout.decode(errors="replace")
 
 
 def routes() -> Iterator[tuple[str, ipaddress.IPv4Network]]:
@@ -77,17 +77,21 @@ def routes() -> Iterator[tuple[str, ipaddress.IPv4Network]]:
 
 def overlapping_route(addresses: str) -> str:
     """Describe a route of this machine that overlaps a range; empty if there is none."""
-    own = ipaddress.IPv4Network(addresses)
+    network = ipaddress.IPv4Network(addresses)
     for link, route in routes():
-        if route.prefixlen >= _PREFIX_MIN and route.overlaps(own) and not link.startswith(PREFIX):
+        if (
+            route.prefixlen >= _PREFIX_MIN
+            and route.overlaps(network)
+            and not link.startswith(PREFIX)
+        ):
             return f"{route} on {link}"
     return ""
 
 
 def support_of(settings: NetworkSettings) -> NetworkSupport:
     """Return whether this process can run replicas in networks, or what it lacks."""
-    held = Path("/proc/self/status").read_bytes().partition(b"CapEff:")[2].split()[0]
-    if os.geteuid() != 0 or int(held, 16) & _CAPABILITIES != _CAPABILITIES:
+    effective = Path("/proc/self/status").read_bytes().partition(b"CapEff:")[2].split()[0]
+    if os.geteuid() != 0 or int(effective, 16) & _CAPABILITIES != _CAPABILITIES:
         return "not_root"
     if not (find_program("ip") and find_program("nft")):
         return "no_tools"
@@ -130,8 +134,8 @@ def _keys(file: Path, node_id: int) -> tuple[str, str]:
     """
     owner = f"{Path('/proc/sys/kernel/random/boot_id').read_text().strip()}/{node_id}"
     with contextlib.suppress(OSError, ValueError):
-        private, public, known = file.read_text().split()
-        if known == owner:
+        private, public, stored_owner = file.read_text().split()
+        if stored_owner == owner:
             return private, public
     private = run("wg", "genkey").strip()
     public = run("wg", "pubkey", text=private).strip()

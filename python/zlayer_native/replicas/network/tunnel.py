@@ -106,8 +106,8 @@ class Tunnel:
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")
         control = Path(f"/run/wireguard/{self._link}.sock")
-        end = time.monotonic() + _END_SECS
-        while control.exists() and time.monotonic() < end:
+        deadline = time.monotonic() + _END_SECS
+        while control.exists() and time.monotonic() < deadline:
             time.sleep(0.02)
         control.unlink(missing_ok=True)  # This also makes it exit.
 
@@ -117,8 +117,8 @@ class Tunnel:
             try:
                 trial.bind(("", self._settings.port))
             except OSError as error:
-                why = f"UDP port {self._settings.port}: {error.strerror}"
-                raise OSError(f"{why}: set another services.network.port on this node") from None
+                reason = f"UDP port {self._settings.port}: {error.strerror}"
+                raise OSError(f"{reason}: set another services.network.port on this node") from None
         try:
             kernel.ip(f"link add {self._link} type wireguard")
         except OSError:

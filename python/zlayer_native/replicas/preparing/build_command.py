@@ -106,10 +106,10 @@ def _start_contained(
     root = Root(**order["root"])._replace(user=Ids(**order["root"]["user"]))
     folder = Path(order["scratch"], "container")
     mounts = [oci.bind(order["target"])]
-    mounts += view.of_environment(order["environment"]) if order["environment"] else []
-    made = view.container(root, folder, view.configuration(root, folder, str(cwd), mounts))
+    mounts += view.environment_mounts(order["environment"]) if order["environment"] else []
+    container = view.container(root, folder, view.configuration(root, folder, str(cwd), mounts))
     env |= dict.fromkeys(("HOME", "TMPDIR"), "/tmp")  # noqa: S108 - the container's own
-    with oci.launcher(made, argv, env) as (command, descriptor):
+    with oci.launcher(container, argv, env) as (command, descriptor):
         return _start({**order, "ids": None}, command, {}, Path("/"), descriptor)
 
 
@@ -136,13 +136,13 @@ def _start(
     except OSError as error:
         if error.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC, errno.ENOTDIR):
             raise
-        told = f"the build can't run {program_name(order['command'][0])}: {error.strerror}"
-        raise Failure(told, "version") from None
+        message = f"the build can't run {program_name(order['command'][0])}: {error.strerror}"
+        raise Failure(message, "version") from None
 
 
 def _follow(child: subprocess.Popen[str], secrets: list[str], output: Callable[[str], None]) -> int:
     """Relay a process's output with secrets masked, and return its exit code."""
-    hidden = sorted({part for one in secrets for part in one.split()}, key=len, reverse=True)
+    hidden = sorted({part for value in secrets for part in value.split()}, key=len, reverse=True)
     writing, is_over = threading.Lock(), threading.Event()
 
     def read() -> None:

@@ -23,7 +23,7 @@ from zlayer_native.system.time_limits import time_limit
 #: Seconds that a build may take, the same as an installation.
 _BUILD_SECS = 3600
 #: Variables of the worker that tell package managers how to reach their registries.
-_OF_NETWORK = re.compile(
+_NETWORK_VARIABLES = re.compile(
     r"(?i:(HTTPS?|ALL|NO)_PROXY|NPM_CONFIG_(REGISTRY|CAFILE))|SSL_CERT_(FILE|DIR)"
     r"|NODE_EXTRA_CA_CERTS|GOPROXY"
 )
@@ -72,13 +72,15 @@ class Build:
         self, cache: Cache, secret: Callable[[str], Awaitable[str]], progress: Progress
     ) -> Path:
         """Build, and return the new entry."""
-        secrets = {name: await secret(one) for name, one in self._secrets.items()}
-        base = {name: one for name, one in os.environ.items() if _OF_NETWORK.fullmatch(name)}
+        secrets = {name: await secret(value) for name, value in self._secrets.items()}
+        base = {
+            name: value for name, value in os.environ.items() if _NETWORK_VARIABLES.fullmatch(name)
+        }
         # An image lacks the worker's files, so drop paths.
         if self._account.root and self._account.root.layers:
-            base = {name: one for name, one in base.items() if not one.startswith("/")}
+            base = {name: value for name, value in base.items() if not value.startswith("/")}
         base |= only_utf8(worker_variables()) | self._account.variables | secrets
-        variables = base | {name: fill(one, base) for name, one in self._declared.items()}
+        variables = base | {name: fill(value, base) for name, value in self._declared.items()}
         await progress.note("running the build")
         with (
             cache.new_folder("scratch", 0o700) as scratch,
@@ -90,7 +92,7 @@ class Build:
                 async with time_limit(_BUILD_SECS):
                     size = await run_step("build", {"order": order}, progress.output)
             except TimeoutError:
-                told = f"the build did not finish within {_BUILD_SECS} s"
-                raise Failure(told, "version") from None
+                message = f"the build did not finish within {_BUILD_SECS} s"
+                raise Failure(message, "version") from None
             cache.publish(self.key, target, size)
         return target

@@ -30,7 +30,7 @@ class Collector:
         #: None until the runner has reported which replicas exist.
         self._fences: frozenset[int] | None = None
         self._due = asyncio.Event()
-        self._is_over = False
+        self._is_over_limit = False
         self._working = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
 
@@ -66,7 +66,7 @@ class Collector:
     async def _run(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_OVER_SECS if self._is_over else _INTERVAL_SECS):
+                async with time_limit(_OVER_SECS if self._is_over_limit else _INTERVAL_SECS):
                     await self._due.wait()
             await asyncio.sleep(_DELAY_SECS)
             self._due.clear()
@@ -85,13 +85,13 @@ class Collector:
                     sizes = await run_step("measure", {"folders": folders})
                     cache.uv_bytes.update(zip(folders, sizes, strict=True))
                     await self._collect(is_disk_full=is_disk_full)
-                    self._is_over |= bool(cache.unmeasured())
+                    self._is_over_limit |= bool(cache.unmeasured())
             except (Failure, OSError, ZLayerError) as error:
                 _log.warning("the cache of artifacts can't be cleaned", why=str(error))
 
     async def _collect(self, *, is_disk_full: bool) -> None:
         cache = self._cache
-        self._is_over = cache.collect(self._fences or frozenset(), is_disk_full=is_disk_full)
+        self._is_over_limit = cache.collect(self._fences or frozenset(), is_disk_full=is_disk_full)
         unsynced = {} if is_disk_full else cache.unsynced()
         if unsynced or any(cache.trash.iterdir()):
             await run_step("sweep", {"trash": cache.trash, "must_sync": bool(unsynced)})

@@ -21,10 +21,10 @@ _NOT_SELF_CONTAINED = re.compile(
     rb"\b(?:path|directory|workspace)\s*=|\beditable\s*=\s*\"(?!\.\")|file:|\bfind-links\b"
     rb"|\bdynamic\s*=\s*\[[^\]]*[\"']dependencies|\[tool\.uv\.workspace"
 )
-_OF_PIP = {"index-url": "UV_DEFAULT_INDEX", "extra-index-url": "UV_INDEX"}
-_OF_PIP |= {"trusted-host": "UV_INSECURE_HOST", "find-links": "UV_FIND_LINKS"}
-_CHOOSE_INDEX = {"UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL"}
-_CHOOSE_INDEX |= {"UV_FIND_LINKS", "UV_OFFLINE", "UV_NO_CONFIG"}
+_PIP_TO_UV = {"index-url": "UV_DEFAULT_INDEX", "extra-index-url": "UV_INDEX"}
+_PIP_TO_UV |= {"trusted-host": "UV_INSECURE_HOST", "find-links": "UV_FIND_LINKS"}
+_INDEX_VARIABLES = {"UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL"}
+_INDEX_VARIABLES |= {"UV_FIND_LINKS", "UV_OFFLINE", "UV_NO_CONFIG"}
 _NOTE = (
     "note: this version was applied before all nodes were upgraded, so its lock file is not checked"
     " and the project itself is not installed\n"
@@ -37,36 +37,41 @@ def key_of(spec: Mapping[str, Any], recipe: Recipe, context: object) -> str:
     hashes = {name: hashlib.sha256(data).hexdigest() for name, data in files.items()}
     if recipe.file and recipe.project is not None:
         hashes[recipe.file] = hashlib.sha256(recipe.read(recipe.file)).hexdigest()
-    whole = (spec.get("artifact") or {}).get("sha256") if _builds(recipe) else None
-    return hash_of(context, recipe.file, recipe.listed, recipe.hashes | hashes, whole)
+    artifact_hash = (spec.get("artifact") or {}).get("sha256") if _builds(recipe) else None
+    return hash_of(context, recipe.file, recipe.listed, recipe.hashes | hashes, artifact_hash)
 
 
 def install(order: Order, recipe: Recipe, output: Callable[[str], None]) -> None:
     """Create the environment. A copy of the artifact stays beside it, for editable packages."""
-    at = Installation(
+    installation = Installation(
         order, recipe, Path(order["target" if _builds(recipe) else "scratch"]), output
     )
-    variables = at.settings.variables
-    has_config = ".config/uv/uv.toml" in at.settings.files or Path("/etc/uv/uv.toml").exists()
-    if not has_config and _CHOOSE_INDEX.isdisjoint(variables):
-        pip = {**at.settings.pip, "find-links": ",".join(find_links(at.settings.pip))}
-        variables = {name: pip[key] for key, name in _OF_PIP.items() if pip.get(key)} | variables
-    at.use(variables)
-    python = f"--python={at.make_venv(order['python'])}/bin/python"
+    variables = installation.settings.variables
+    has_config = (
+        ".config/uv/uv.toml" in installation.settings.files or Path("/etc/uv/uv.toml").exists()
+    )
+    if not has_config and _INDEX_VARIABLES.isdisjoint(variables):
+        pip = {
+            **installation.settings.pip,
+            "find-links": ",".join(find_links(installation.settings.pip)),
+        }
+        variables = {name: pip[key] for key, name in _PIP_TO_UV.items() if pip.get(key)} | variables
+    installation.use(variables)
+    python = f"--python={installation.make_venv(order['python'])}/bin/python"
     file = recipe.file
     if recipe.project is not None:
         output(_NOTE)
-    if lock := _lock_of(recipe):
-        file = str(at.scratch / "requirements.txt")
-        at.uv.workdir = (at.source / lock).parent
+    if lock := _lock_file(recipe):
+        file = str(installation.scratch / "requirements.txt")
+        installation.uv.workdir = (installation.source / lock).parent
         export = ("export", "--quiet", "--frozen", "--no-dev", "--no-emit-project", python)
-        at.uv.run(*export, f"--output-file={file}")
+        installation.uv.run(*export, f"--output-file={file}")
     if file or recipe.listed:
         files = [f"--requirements={file}"] if file else []
-        at.uv.run("pip", "install", python, *files, "--", *recipe.listed)
+        installation.uv.run("pip", "install", python, *files, "--", *recipe.listed)
 
 
-def _lock_of(recipe: Recipe) -> str | None:
+def _lock_file(recipe: Recipe) -> str | None:
     file = Path(recipe.file or "-")
     lock = str(file.with_name("uv.lock"))
     return lock if file.name == "pyproject.toml" and recipe.has(lock) else None
@@ -74,7 +79,7 @@ def _lock_of(recipe: Recipe) -> str | None:
 
 def _project_files(recipe: Recipe) -> dict[str, bytes]:
     names = [recipe.file] if Path(recipe.file or "").name == "pyproject.toml" else []
-    files = {name: recipe.read(name) for name in (*names, _lock_of(recipe)) if name}
+    files = {name: recipe.read(name) for name in (*names, _lock_file(recipe)) if name}
     for name in filter(recipe.has, ("uv.toml", "pyproject.toml")):
         if name == "uv.toml" or b"[tool.uv" in recipe.read(name):
             files[name] = recipe.read(name)

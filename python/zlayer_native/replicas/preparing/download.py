@@ -19,7 +19,7 @@ from zlayer_native.system.network.proxies import find_proxy
 
 _CHUNK_BYTES = 1 << 20
 #: HTTP statuses that may not recur on a later attempt or another node.
-_PASSING = (407, 408, 416, 421, 425, 429)
+_TRANSIENT_STATUSES = (407, 408, 416, 421, 425, 429)
 
 
 def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
@@ -29,27 +29,27 @@ def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
     with part.open("r+b") as file:
         if _hash(file) != sha256:
             try:
-                with _open(url, part, file.tell()) as answer:
-                    blame = _blame_for_content(answer)
-                    if answer.status != HTTPStatus.PARTIAL_CONTENT:
+                with _open(url, part, file.tell()) as response:
+                    blame = _blame_for_content(response)
+                    if response.status != HTTPStatus.PARTIAL_CONTENT:
                         file.truncate(file.seek(0))
-                    chunks = iter(lambda: answer.read1(_CHUNK_BYTES, decode_content=False), b"")
-                    is_large = file.tell() + (answer.length_remaining or 0) > max_bytes
+                    chunks = iter(lambda: response.read1(_CHUNK_BYTES, decode_content=False), b"")
+                    is_large = file.tell() + (response.length_remaining or 0) > max_bytes
                     is_large = is_large or not _write(chunks, file, max_bytes)
             except urllib3.exceptions.HTTPError as error:
-                told = f"the download of {shown(url)} was interrupted: {cause(error)}"
-                raise Failure(told, "node") from None
+                message = f"the download of {shown(url)} was interrupted: {cause(error)}"
+                raise Failure(message, "node") from None
             if is_large:
                 part.unlink()
                 limit = f"{max_bytes} bytes (services.max_unpacked_size)"
                 raise Failure(f"{shown(url)} is larger than {limit}", "version")
-            if (found := _hash(file)) != sha256:
+            if (actual := _hash(file)) != sha256:
                 part.unlink()
                 # The hash may be that of the file before a server or a proxy compressed it.
-                if "Content-Encoding" not in answer.headers or not _decode(
+                if "Content-Encoding" not in response.headers or not _decode(
                     file, part, sha256, max_bytes
                 ):
-                    raise Failure(f"{shown(url)} has the SHA-256 {found}, not {sha256}", blame)
+                    raise Failure(f"{shown(url)} has the SHA-256 {actual}, not {sha256}", blame)
     part.rename(path)
 
 
@@ -78,39 +78,41 @@ def _decode(file: IO[bytes], target: Path, sha256: str, max_bytes: int) -> bool:
     return False
 
 
-def _blame_for_content(answer: urllib3.BaseHTTPResponse) -> Blame:
+def _blame_for_content(response: urllib3.BaseHTTPResponse) -> Blame:
     """Return what to blame if a response turns out to have the wrong hash."""
     is_resumed = (
-        answer.status == HTTPStatus.PARTIAL_CONTENT
+        response.status == HTTPStatus.PARTIAL_CONTENT
     )  # The first part may be from another file.
-    may_be_cut = answer.length_remaining is None and not answer.chunked
-    is_page = answer.headers.get("Content-Type", "").startswith("text/html")
+    may_be_truncated = response.length_remaining is None and not response.chunked
+    is_page = response.headers.get("Content-Type", "").startswith("text/html")
     return (
-        "node" if is_resumed or may_be_cut or (is_page and _may_be_of_proxy(answer)) else "version"
+        "node"
+        if is_resumed or may_be_truncated or (is_page and _may_come_from_proxy(response))
+        else "version"
     )
 
 
-def _may_be_of_proxy(answer: urllib3.BaseHTTPResponse) -> bool:
-    url = answer.url or ""
+def _may_come_from_proxy(response: urllib3.BaseHTTPResponse) -> bool:
+    url = response.url or ""
     return url.startswith("http:") and find_proxy(url) is not None
 
 
 def _open(url: str, part: Path, offset: int) -> urllib3.BaseHTTPResponse:
     """Follow the redirects, and return the response that has the file."""
-    answer = get(url, {"Range": f"bytes={offset}-"} if offset else {})
-    if (status := answer.status) < HTTPStatus.MULTIPLE_CHOICES:
-        return answer
-    answer.close()
+    response = get(url, {"Range": f"bytes={offset}-"} if offset else {})
+    if (status := response.status) < HTTPStatus.MULTIPLE_CHOICES:
+        return response
+    response.close()
     if status == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
         part.unlink()
-    told = f"{shown(url)} answers {status} {http.client.responses.get(status, '')}"
-    may_pass = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _PASSING
+    message = f"{shown(url)} answers {status} {http.client.responses.get(status, '')}"
+    is_transient = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _TRANSIENT_STATUSES
     if status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
-        given = urlsplit(url)
-        if status == HTTPStatus.FORBIDDEN and _may_be_of_proxy(answer):
-            told += ", or the node's proxy does"
-            may_pass = True
-        elif given.username is None and not given.query:
-            told += "; put a login into the URL or the worker's .netrc"
-            may_pass = True
-    raise Failure(told, "node" if may_pass else "version")
+        parts = urlsplit(url)
+        if status == HTTPStatus.FORBIDDEN and _may_come_from_proxy(response):
+            message += ", or the node's proxy does"
+            is_transient = True
+        elif parts.username is None and not parts.query:
+            message += "; put a login into the URL or the worker's .netrc"
+            is_transient = True
+    raise Failure(message, "node" if is_transient else "version")

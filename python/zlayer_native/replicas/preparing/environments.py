@@ -32,10 +32,10 @@ if TYPE_CHECKING:
 _INSTALL_SECS = 3600
 _REMIND_FIRST_SECS = 30
 #: A service's variables that its installation gets, besides those that its requirements name.
-_OF_INDEXES = re.compile(
+_INDEX_VARIABLES = re.compile(
     r"UV_(INDEX\w*|DEFAULT_INDEX|EXTRA_INDEX_URL)|PIP_(EXTRA_)?INDEX_URL|POETRY_HTTP_BASIC_\w+"
 )
-_OF_BUILDS = re.compile(r"SETUPTOOLS_SCM_PRETEND_VERSION\w*")
+_BUILD_VARIABLES = re.compile(r"SETUPTOOLS_SCM_PRETEND_VERSION\w*")
 
 
 class Packages(NamedTuple):
@@ -79,33 +79,43 @@ class Wanted:
             self.family = self.key = compat.key_of(spec, recipe, context)
             return
         named = recipe.variables()
-        shown = {} if is_kept_apart(spec, ids) else os.environ
-        of_worker = {name: shown[name] for name in named & shown.keys()}
+        visible = {} if is_kept_apart(spec, ids) else os.environ
+        worker_variables = {name: visible[name] for name in named & visible.keys()}
         self.variables = {
-            name: one for name, one in of_worker.items() if not name.startswith("ZLAYER_")
+            name: value
+            for name, value in worker_variables.items()
+            if not name.startswith("ZLAYER_")
         }
         for name, value in spec["env"].items():
-            if name in named or _OF_INDEXES.fullmatch(name) or _OF_BUILDS.fullmatch(name):
+            if (
+                name in named
+                or _INDEX_VARIABLES.fullmatch(name)
+                or _BUILD_VARIABLES.fullmatch(name)
+            ):
                 self.variables[name] = fill(value, self.variables)
         for name, secret in spec.get("env_from_secret", {}).items():
-            if name in named or _OF_INDEXES.fullmatch(name):
+            if name in named or _INDEX_VARIABLES.fullmatch(name):
                 self.secrets[name] = secret
                 self.variables.pop(name, None)
         deciding = [fill(line, self.variables) for line in recipe.lines if "${" in line]
         deciding += [
             f"{name}={value}"
             for name, value in sorted(self.variables.items())
-            if _OF_INDEXES.fullmatch(name) and not name.endswith("_PASSWORD")
+            if _INDEX_VARIABLES.fullmatch(name) and not name.endswith("_PASSWORD")
         ]
         settings = [IndexSettings(os.environ).described(), without_credentials(" ".join(deciding))]
         artifact = (spec.get("artifact") or {}).get("sha256")
-        whole = artifact if recipe.is_opaque() else None
-        self.family = self.key = hash_of(context, settings, self.secrets, recipe.described(), whole)
-        if (recipe.project is not None or recipe.has_code) and not whole:
-            of_builds = {
-                name: one for name, one in spec["env"].items() if _OF_BUILDS.fullmatch(name)
+        opaque_hash = artifact if recipe.is_opaque() else None
+        self.family = self.key = hash_of(
+            context, settings, self.secrets, recipe.described(), opaque_hash
+        )
+        if (recipe.project is not None or recipe.has_code) and not opaque_hash:
+            build_variables = {
+                name: value
+                for name, value in spec["env"].items()
+                if _BUILD_VARIABLES.fullmatch(name)
             }
-            self.key = hash_of(self.family, artifact, of_builds)
+            self.key = hash_of(self.family, artifact, build_variables)
 
 
 def is_wanted(spec: Mapping[str, Any]) -> bool:
@@ -160,7 +170,9 @@ async def install(
             "variables": wanted.variables,
             "secrets": secrets,
         }
-        environments = [{**cache.notes(one), "folder": folder} for one, folder in known.items()]
+        environments = [
+            {**cache.notes(known_key), "folder": folder} for known_key, folder in known.items()
+        ]
         reminder = start(_remind(progress), "zlayer-install")
         try:
             async with time_limit(_INSTALL_SECS):
@@ -173,7 +185,7 @@ async def install(
         if code is None:
             cache.publish(key, target, done["bytes"])
             return
-        keys = {str(folder): one for one, folder in known.items()}
+        keys = {str(folder): known_key for known_key, folder in known.items()}
         if (used := keys.get(done["environment"]["folder"])) is None:
             cache.publish(key, target, done["bytes"], done["environment"])
         notes = {"warnings": done["warnings"], "has_packages": done["has_packages"]}
@@ -194,6 +206,6 @@ def _find_uv() -> str:
         import uv
 
         return str(uv.find_uv_bin())
-    if found := shutil.which("uv"):
-        return found
+    if path := shutil.which("uv"):
+        return path
     raise Failure("uv is not installed on this node: run `pip install uv`", "unsupported")

@@ -22,7 +22,7 @@ class Failure(Exception):
         self.blame = blame
 
 
-def of_os_error(error: OSError, doing: str) -> Failure:
+def from_os_error(error: OSError, doing: str) -> Failure:
     """Convert a system error into a failure that blames the node or its disk."""
     is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
     return Failure(f"{doing}: {error.strerror or error}", "disk" if is_full else "node")

@@ -33,18 +33,18 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
         Failure: this Python lacks the module.
     """
     file.seek(0)
-    start = file.read(6)
+    header = file.read(6)
     file.seek(0)
-    name = next((name for magic, name in _MODULES.items() if start.startswith(magic)), None)
+    name = next((name for magic, name in _MODULES.items() if header.startswith(magic)), None)
     try:
         return file if name is None else importlib.import_module(name).open(file)
     except ImportError:
-        told = f"this node's Python lacks the module {name}, which the artifact needs"
-        raise Failure(told, "unsupported") from None
+        message = f"this node's Python lacks the module {name}, which the artifact needs"
+        raise Failure(message, "unsupported") from None
 
 
 def is_bad_data(error: Exception) -> bool:
     """Whether a reader has failed because of the data rather than the machine."""
     # The libraries share no exception class. Only system errors have an errno.
-    is_of_system = isinstance(error, OSError) and error.errno not in (None, errno.EINVAL)
-    return not is_of_system and not isinstance(error, Failure)
+    is_system_error = isinstance(error, OSError) and error.errno not in (None, errno.EINVAL)
+    return not is_system_error and not isinstance(error, Failure)

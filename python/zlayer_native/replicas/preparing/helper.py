@@ -50,7 +50,7 @@ async def run_step(
         limit=_LINE_BYTES_MAX,
     )
     assert child.stdin is not None and child.stdout is not None  # noqa: S101, PT018 - pipes
-    last_words = ""
+    last_line = ""
     try:
         lines = (json.dumps(own_package.search_path()), json.dumps([step, arguments], default=str))
         child.stdin.write("".join(f"{line}\n" for line in lines).encode())
@@ -63,7 +63,7 @@ async def run_step(
                 case {"output": text} if output is not None:
                     await output(text)
                 case _:
-                    last_words = line.decode(errors="replace").strip()
+                    last_line = line.decode(errors="replace").strip()
     finally:
         # The helper waits to be killed, so its pid can't have been reused unless it has died.
         if child.returncode is None:
@@ -76,5 +76,5 @@ async def run_step(
         except TimeoutError:
             await end_process(child)
     raise Failure(
-        f"the helper process for '{step}' exited ({child.returncode}) {last_words}", "node"
+        f"the helper process for '{step}' exited ({child.returncode}) {last_line}", "node"
     )

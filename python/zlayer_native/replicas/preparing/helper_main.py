@@ -12,7 +12,7 @@ import sys
 import threading
 from pathlib import Path
 
-from zlayer_native.replicas.preparing.failure import Failure, of_os_error
+from zlayer_native.replicas.preparing.failure import Failure, from_os_error
 
 #: Memory limit for an archive's headers, which the libraries read whole. Ample for a million.
 _UNPACK_MEMORY_BYTES = 1 << 30
@@ -45,20 +45,20 @@ def main() -> None:
     watcher.start()
     os.umask(0o022)
     _raise_oom_score()
-    module, doing = _STEPS[step]
+    module, activity = _STEPS[step]
     function = getattr(importlib.import_module(f"{__package__}.{module}"), step)
     if step in ("install", "build", "pull"):
-        arguments["output"] = lambda text: _say(output=text)
+        arguments["output"] = lambda text: _send(output=text)
     elif step == "unpack":
         with contextlib.suppress(ValueError):  # A lower limit is set already.
             resource.setrlimit(resource.RLIMIT_DATA, (_UNPACK_MEMORY_BYTES,) * 2)
     try:
-        _say(done=function(**arguments))
+        _send(done=function(**arguments))
     except Failure as failure:
-        _say(failed=str(failure), blame=failure.blame)
+        _send(failed=str(failure), blame=failure.blame)
     except OSError as error:
-        fault = of_os_error(error, doing)
-        _say(failed=str(fault), blame=fault.blame)
+        fault = from_os_error(error, activity)
+        _send(failed=str(fault), blame=fault.blame)
     watcher.join()
 
 
@@ -69,7 +69,7 @@ def _raise_oom_score() -> None:
         file.write_text(str(min(max(int(file.read_text()) + _OOM_MARGIN, 0), 1000)))
 
 
-def _say(**fields: object) -> None:
+def _send(**fields: object) -> None:
     try:
         sys.stdout.write(json.dumps(fields) + "\n")
         sys.stdout.flush()

@@ -36,9 +36,9 @@ from zlayer_native.system.supervision import restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds after its last use at which an image is removed, and between checks for that.
-_UNUSED_SECS, _LOOK_SECS = 30 * 86400, 86400
+_UNUSED_SECS, _CHECK_SECS = 30 * 86400, 86400
 #: Seconds between progress lines in a replica's log.
-_NOTE_SECS = 5.0
+_PROGRESS_SECS = 5.0
 
 _log = get_logger(__name__)
 
@@ -90,17 +90,17 @@ class Images:
         (self._uses / f"{fence}.{key}").touch()
         self._users.add((fence, key))
         async with self._locks.setdefault(key, asyncio.Lock()):
-            if (found := self._read(key)) is None:
+            if (record := self._read(key)) is None:
                 text = await secret(image["secret"]) if login else None
-                found = self._located(await self._pull(key, pinned, text, progress))
+                record = self._with_absolute_layers(await self._pull(key, pinned, text, progress))
         # Not taken from the record, because those written by 0.3.0 lack it.
-        if check := health_check_of(self._folder, found["id"]):
-            found["config"]["Healthcheck"] = check
-        return found
+        if check := health_check_of(self._folder, record["id"]):
+            record["config"]["Healthcheck"] = check
+        return record
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release the images of all other replicas."""
-        for fence, key in [one for one in self._users if one[0] not in fences]:
+        for fence, key in [use for use in self._users if use[0] not in fences]:
             self._users.remove((fence, key))
             self._changed.set()
             with contextlib.suppress(OSError):
@@ -120,38 +120,38 @@ class Images:
     def _drop_foreign_store(self) -> None:
         """Forget the images that were pulled without root if this is root, and vice versa."""
         marker, store = self._folder / "puller", self._folder / "store"
-        own = "root" if os.geteuid() == 0 else "user"
+        current = "root" if os.geteuid() == 0 else "user"
         puller = marker.read_text(errors="replace") if marker.exists() else ""
-        if puller == own:
+        if puller == current:
             return
         if puller not in ("root", "user"):  # 0.2.0 wrote no marker.
             puller = "user" if store.exists() and store.stat().st_uid != 0 else "root"
-        if puller != own and store.exists():
+        if puller != current and store.exists():
             for record in self._records.iterdir():
                 record.unlink()
             (self._folder / "former").mkdir(0o700, exist_ok=True)
             store.rename(self._folder / "former" / os.urandom(8).hex())
         new = marker.with_suffix(".new")
-        new.write_text(own)
+        new.write_text(current)
         new.replace(marker)
 
-    def _located(self, record: dict[str, Any]) -> dict[str, Any]:
-        return record | {"layers": [f"{self._folder}/store/{one}" for one in record["layers"]]}
+    def _with_absolute_layers(self, record: dict[str, Any]) -> dict[str, Any]:
+        return record | {"layers": [f"{self._folder}/store/{layer}" for layer in record["layers"]]}
 
     def _read(self, key: str) -> dict[str, Any] | None:
         if not (record := read_state(self._records / key, _Record)) or not record["layers"]:
             return None
-        found = self._located(record)
-        return found if Path(found["layers"][0]).is_dir() else None
+        located = self._with_absolute_layers(record)
+        return located if Path(located["layers"][0]).is_dir() else None
 
     async def _pull(self, key: str, image: str, login: str | None, progress: Progress) -> Any:
-        noted = began = time.monotonic()
+        logged_at = began = time.monotonic()
 
         async def show(amount: str) -> None:
-            nonlocal noted
+            nonlocal logged_at
             progress.enter("fetching", lambda: f"pulling the image: {amount}")
-            if time.monotonic() - noted >= _NOTE_SECS:
-                noted = time.monotonic()
+            if time.monotonic() - logged_at >= _PROGRESS_SECS:
+                logged_at = time.monotonic()
                 await progress.note(f"pulling: {amount} so far")
 
         progress.enter("fetching", lambda: "pulling the image")
@@ -164,8 +164,8 @@ class Images:
             self._pulls += 1
         order = {"folder": self._folder, "image": image, "login": login}
         try:
-            found = await run_step("pull", order | {"max_bytes": self._max_bytes}, show)
-            (self._records / key).write_text(json.dumps(found))
+            record = await run_step("pull", order | {"max_bytes": self._max_bytes}, show)
+            (self._records / key).write_text(json.dumps(record))
         except Failure as failure:
             self._is_full |= failure.blame == "disk"
             if failure.blame == "version" or failure.blame == "unsupported":
@@ -175,8 +175,10 @@ class Images:
             self._pulls -= 1
             self._changed.set()
             self._has_rubbish |= not (self._records / key).exists()
-        await progress.note(f"pulled {found['size'] >> 20} MiB in {time.monotonic() - began:.1f} s")
-        return found
+        await progress.note(
+            f"pulled {record['size'] >> 20} MiB in {time.monotonic() - began:.1f} s"
+        )
+        return record
 
     @restarted("removing unused images")
     async def _collect(self) -> None:
@@ -184,7 +186,7 @@ class Images:
             self._changed.clear()
             await self._evict_between_pulls()
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_LOOK_SECS):
+                async with time_limit(_CHECK_SECS):
                     await self._changed.wait()
 
     async def _evict_between_pulls(self) -> None:
@@ -204,13 +206,13 @@ class Images:
         sizes: dict[str, int] = {}
         room = 0 if self._is_full else self._max_bytes
         self._is_full = False
-        times = {one.name: one.stat().st_mtime for one in self._records.glob("*")}
+        times = {file.name: file.stat().st_mtime for file in self._records.glob("*")}
         for key in sorted(times, key=lambda key: (key not in used, -times[key])):
-            if found := self._read(key):
-                more = sizes | {found["id"]: found["size"]}
+            if record := self._read(key):
+                with_image = sizes | {record["id"]: record["size"]}
                 is_recent = time.time() - times[key] < _UNUSED_SECS
-                if key in used or (is_recent and sum(more.values()) <= room):
-                    sizes = more
+                if key in used or (is_recent and sum(with_image.values()) <= room):
+                    sizes = with_image
                     continue
             (self._records / key).unlink()
             self._has_rubbish = True

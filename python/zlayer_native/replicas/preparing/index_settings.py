@@ -57,46 +57,55 @@ class IndexSettings:
         }
         home = Path(environ.get("HOME") or "/")
         config = Path(environ.get("XDG_CONFIG_HOME") or home / ".config")
-        shared = [Path(one) for one in (environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")]
-        own_uv = Path(environ.get("UV_CONFIG_FILE") or config / "uv/uv.toml")
-        places = {".config/uv/uv.toml": own_uv, ".netrc": environ.get("NETRC") or home / ".netrc"}
+        shared = [
+            Path(folder) for folder in (environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
+        ]
+        user_uv = Path(environ.get("UV_CONFIG_FILE") or config / "uv/uv.toml")
+        places = {".config/uv/uv.toml": user_uv, ".netrc": environ.get("NETRC") or home / ".netrc"}
         self.files = {name: data for name, path in places.items() if (data := _read(path))}
-        of_git = (".gitconfig", ".git-credentials", ".config/git/config")
-        self.git_files = {name: data for name in of_git if (data := _read(home / name))}
+        git_names = (".gitconfig", ".git-credentials", ".config/git/config")
+        self.git_files = {name: data for name in git_names if (data := _read(home / name))}
         self.uv: list[dict[str, Any]] = []
-        for path in (own_uv, *(one / "uv/uv.toml" for one in (*shared, Path("/etc")))):
+        for path in (user_uv, *(folder / "uv/uv.toml" for folder in (*shared, Path("/etc")))):
             with contextlib.suppress(ValueError):  # uv reports it.
                 self.uv.append(tomllib.loads(_read(path).decode()))
         self.pip: dict[str, str] = {}
         self.problem = ""
         named = environ.get("PIP_CONFIG_FILE", "")
-        own = [] if Path(named).is_file() else [home / ".pip/pip.conf", config / "pip/pip.conf"]
+        user_files = (
+            [] if Path(named).is_file() else [home / ".pip/pip.conf", config / "pip/pip.conf"]
+        )
         if named != os.devnull:
-            system = [*(one / "pip/pip.conf" for one in shared), Path("/etc/pip.conf")]
-            self._read_pip([*system, *own, Path(sys.prefix, "pip.conf"), Path(named)])
+            system = [*(folder / "pip/pip.conf" for folder in shared), Path("/etc/pip.conf")]
+            self._read_pip([*system, *user_files, Path(sys.prefix, "pip.conf"), Path(named)])
         self.pip |= pip_variables(environ)
 
     def trusted(self) -> bytes:
         """Return the certificates that pip trusts: the system's, and those given or certifi's."""
         system = self._environ.get("SSL_CERT_FILE")
-        found = _read(system) if system else next(filter(None, map(_read, _SYSTEM_CAS)), b"")
+        system_cas = _read(system) if system else next(filter(None, map(_read, _SYSTEM_CAS)), b"")
         given = [self._environ.get(name) for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")]
-        files = [Path(one).expanduser() for one in (self.pip.get("cert"), *given) if one]
+        files = [Path(path).expanduser() for path in (self.pip.get("cert"), *given) if path]
         if not (system or files) and (certifi := importlib.util.find_spec("certifi")):
             files.append(Path(str(certifi.origin)).with_name("cacert.pem"))
-        files += [inner for one in files if one.is_dir() for inner in one.iterdir()]
-        return b"\n".join(dict.fromkeys(filter(None, (found, *map(_read, files)))))
+        files += [inner for path in files if path.is_dir() for inner in path.iterdir()]
+        return b"\n".join(dict.fromkeys(filter(None, (system_cas, *map(_read, files)))))
 
     def described(self) -> str:
         """Return the settings that decide which packages are installed, without passwords."""
-        of_uv = {
+        uv_variables = {
             name: value
             for name, value in self.variables.items()
             if name.startswith("UV_") and not name.endswith(("_PASSWORD", "_USERNAME", "_TOKEN"))
         }
-        named = f"{self.pip.get('constraint', '')} {of_uv.get('UV_CONSTRAINT', '')}".split()
-        found = [sorted(of_uv.items()), sorted(self.pip.items()), self.uv, [*map(_read, named)]]
-        return without_credentials(str(found))
+        named = f"{self.pip.get('constraint', '')} {uv_variables.get('UV_CONSTRAINT', '')}".split()
+        settings = [
+            sorted(uv_variables.items()),
+            sorted(self.pip.items()),
+            self.uv,
+            [*map(_read, named)],
+        ]
+        return without_credentials(str(settings))
 
     def _read_pip(self, files: list[Path]) -> None:
         parser = configparser.RawConfigParser(strict=False)
@@ -113,22 +122,24 @@ class IndexSettings:
 
 def pip_variables(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the pip options that `PIP_*` variables set."""
-    found = {name: value for name, value in environ.items() if name.startswith("PIP_") and value}
-    return {_option_name(name[4:]): value for name, value in found.items()}
+    variables = {
+        name: value for name, value in environ.items() if name.startswith("PIP_") and value
+    }
+    return {_option_name(name[4:]): value for name, value in variables.items()}
 
 
 def indexes_of(tables: Iterable[Mapping[str, Any]], *, default: bool) -> list[str]:
     """Return the URLs of the default indexes in uv's settings, or of the non-default ones."""
-    found: list[object] = []
+    urls: list[object] = []
     for table in tables:
-        for one in (table, table_of(table, "pip")):
-            plain = one.get("index-url" if default else "extra-index-url") or []
-            found += plain if isinstance(plain, list) else [plain]
+        for section in (table, table_of(table, "pip")):
+            plain = section.get("index-url" if default else "extra-index-url") or []
+            urls += plain if isinstance(plain, list) else [plain]
         listed = table.get("index")
         for index in map(table_of, listed if isinstance(listed, list) else ()):
             if bool(index.get("default")) == default:
-                found.append(index.get("url"))
-    return [*map(str, found)]
+                urls.append(index.get("url"))
+    return [*map(str, urls)]
 
 
 def _option_name(written: str) -> str:

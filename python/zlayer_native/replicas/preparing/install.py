@@ -68,107 +68,125 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     if not order["spec"].get("exact_requirements"):
         compat.install(order, recipe, output)
         return {"bytes": trees.size_of(target), "warnings": []}
-    around = target if recipe.is_opaque() else Path(order.get("code") or order["scratch"])
-    at = Installation(order, recipe, around, output)
+    parent = target if recipe.is_opaque() else Path(order.get("code") or order["scratch"])
+    installation = Installation(order, recipe, parent, output)
     try:
-        return _install(at, known)
+        return _install(installation, known)
     except Failure as failure:  # `run` shows only this output, and a status only its start.
         if failure.blame in ("node", "disk"):
             output(f"warning: {failure}; trying again\n")
-        elif failure is not at.uv.shown:
+        elif failure is not installation.uv.shown:
             output(f"error: {failure}\n")
         raise
 
 
-def _install(at: Installation, known: list[Environment]) -> Installed:
-    order, recipe, output, target = at.order, at.recipe, at.output, Path(at.order["target"])
-    at.uv.texts = texts = {name: at.for_uv(one) for name, one in recipe.texts.items()}
-    at.write({at.source / name: text.encode() for name, text in texts.items()})
-    listed = [*map(at.for_uv, recipe.listed)]
-    at.follow_pip(recipe.lines)
-    for name in at.translated.ignored:
+def _install(installation: Installation, known: list[Environment]) -> Installed:
+    order, recipe, output, target = (
+        installation.order,
+        installation.recipe,
+        installation.output,
+        Path(installation.order["target"]),
+    )
+    installation.uv.texts = texts = {
+        name: installation.for_uv(item) for name, item in recipe.texts.items()
+    }
+    installation.write({installation.source / name: text.encode() for name, text in texts.items()})
+    listed = [*map(installation.for_uv, recipe.listed)]
+    installation.follow_pip(recipe.lines)
+    for name in installation.translated.ignored:
         output(f"warning: uv has no equivalent of the worker's pip setting {name}; it is ignored\n")
-    for name in sorted(recipe.variables() - at.uv.variables.keys() - {"PROJECT_ROOT"}):
+    for name in sorted(recipe.variables() - installation.uv.variables.keys() - {"PROJECT_ROOT"}):
         output(f"warning: the requirements use ${{{name}}}, which is not set\n")
-    plain = Unlocked(at, [recipe.file] if recipe.file else [], listed)
+    plain = Unlocked(installation, [recipe.file] if recipe.file else [], listed)
     if "code" not in order:
-        plain.install(at.make_venv(order["python"]), None)
-        return {"bytes": trees.size_of(target), "warnings": at.warnings}
-    environment, has_packages = _install_layers(at, plain, known)
-    at.write({at.source / name: recipe.read(name) for name in texts})
+        plain.install(installation.make_venv(order["python"]), None)
+        return {"bytes": trees.size_of(target), "warnings": installation.warnings}
+    environment, has_packages = _install_layers(installation, plain, known)
+    installation.write({installation.source / name: recipe.read(name) for name in texts})
     if not has_packages:
         with trees.as_user(order["ids"]):
-            at.source.rename(at.scratch / "unused")
+            installation.source.rename(installation.scratch / "unused")
     return {
         "bytes": trees.size_of(target),
-        "warnings": at.warnings,
-        "code_bytes": trees.size_of(at.source.parent),
+        "warnings": installation.warnings,
+        "code_bytes": trees.size_of(installation.source.parent),
         "has_packages": has_packages,
         "environment": environment,
     }
 
 
 def _install_layers(
-    at: Installation, plain: Unlocked, known: list[Environment]
+    installation: Installation, plain: Unlocked, known: list[Environment]
 ) -> tuple[Environment, bool]:
     """Return the environment, and whether the artifact has packages of its own."""
-    project = at.recipe.project
-    found, python, itself = (
-        (plain, at.order["python"], None) if project is None else open_project(at, project)
+    project = installation.recipe.project
+    resolver, python, project_line = (
+        (plain, installation.order["python"], None)
+        if project is None
+        else open_project(installation, project)
     )
-    walked = os.walk(tree) if (tree := at.order["tree"]) else ()
-    files = [Path(folder, one) for folder, _, names in walked for one in names]
-    archives = sorted(one for one in files if one.name.endswith(PACKAGES) and one.is_file())
+    walked = os.walk(tree) if (tree := installation.order["tree"]) else ()
+    files = [Path(folder, item) for folder, _, names in walked for item in names]
+    archives = sorted(item for item in files if item.name.endswith(PACKAGES) and item.is_file())
 
     def digest(pins: list[str]) -> str:
-        text = re.sub(at.source_pattern, "", without_credentials("\n".join(pins)))
-        used = [one for one in archives if one.name in text or f"{_name_of(one)}==" in text]
+        text = re.sub(installation.source_pattern, "", without_credentials("\n".join(pins)))
+        used = [item for item in archives if item.name in text or f"{_name_of(item)}==" in text]
         return hash_of(python, text, [*map(file_hash, used)])
 
-    by_digest = {one["digest"]: one for one in reversed(known)}
+    by_digest = {item["digest"]: item for item in reversed(known)}
     former = known[0]["pins"] if known else []
-    pins = found.resolve(python, former, lambda pins: digest(pins) in by_digest)
+    pins = resolver.resolve(python, former, lambda pins: digest(pins) in by_digest)
     if (environment := by_digest.get(digest(pins))) is None:
-        venv = at.make_venv(python)
+        venv = installation.make_venv(python)
         environment = {
-            "folder": at.order["target"],
+            "folder": installation.order["target"],
             "digest": digest(pins),
-            "pins": [one.split()[0] for one in pins if re.match(r"[\w.-]+==", one)],
-            "folders": found.install(venv, pins),
+            "pins": [item.split()[0] for item in pins if re.match(r"[\w.-]+==", item)],
+            "folders": resolver.install(venv, pins),
         }
         site = next(venv.glob("lib/*/site-packages"))
-        at.write({site / "_replica.pth": _PTH.format(str(site.relative_to(venv))).encode()})
+        installation.write(
+            {site / "_replica.pth": _PTH.format(str(site.relative_to(venv))).encode()}
+        )
     folders = environment["folders"]
-    if isinstance(found, Unlocked):
-        folders = [re.sub(r"(-e |@ )\.", rf"\1{at.source.as_uri()}", one) for one in folders]
-    elif itself not in folders:
-        itself = None
-    return environment, _install_code(at, environment, folders, itself)
+    if isinstance(resolver, Unlocked):
+        folders = [
+            re.sub(r"(-e |@ )\.", rf"\1{installation.source.as_uri()}", item) for item in folders
+        ]
+    elif project_line not in folders:
+        project_line = None
+    return environment, _install_code(installation, environment, folders, project_line)
 
 
 def _install_code(
-    at: Installation, environment: Environment, folders: list[str], itself: str | None
+    installation: Installation,
+    environment: Environment,
+    folders: list[str],
+    project_line: str | None,
 ) -> bool:
     """Install folders of the artifact; return whether any was installed.
 
     A build failure of the project itself is only a warning.
     """
-    prefix = at.source.with_name("packages")
-    with trees.as_user(at.order["ids"]):
+    prefix = installation.source.with_name("packages")
+    with trees.as_user(installation.order["ids"]):
         (prefix / "lib").mkdir(parents=True)
         (prefix / "lib64").symlink_to("lib")
     command = ["pip", "install", f"--python={environment['folder']}/venv/bin/python", "--no-deps"]
-    command += (f"--prefix={prefix}", *at.translated.index_arguments, "--requirements=-")
-    if others := [one for one in folders if one != itself]:
-        at.uv.run_cached(*command, given=others)
-    if itself is not None:
+    command += (f"--prefix={prefix}", *installation.translated.index_arguments, "--requirements=-")
+    if others := [line for line in folders if line != project_line]:
+        installation.uv.run_cached(*command, given=others)
+    if project_line is not None:
         try:
-            at.uv.run_cached(*command, given=[itself])
+            installation.uv.run_cached(*command, given=[project_line])
         except Failure as failure:
             if failure.blame != "version" and not isinstance(failure, MissingTool):
                 raise
-            why = re.sub(at.source_pattern, ".", str(failure))
-            at.warnings.append(f"the project fails to build, so it runs uninstalled. {why}")
+            reason = re.sub(installation.source_pattern, ".", str(failure))
+            installation.warnings.append(
+                f"the project fails to build, so it runs uninstalled. {reason}"
+            )
         else:
             return True
     return bool(others)

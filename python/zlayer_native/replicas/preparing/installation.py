@@ -68,7 +68,7 @@ class Installation:
         #: Matches the path or URL of `source` in uv's output. It differs for each installation.
         self.source_pattern = rf"\S*/{re.escape(around.name)}/source"
         self.settings = IndexSettings(os.environ)
-        self._own = order["variables"] | order["secrets"]
+        self._service_variables = order["variables"] | order["secrets"]
         #: Warnings for each replica's log.
         self.warnings: list[str] = []
         self._logins: dict[str, str] = {}
@@ -96,7 +96,9 @@ class Installation:
         if trusted := self.settings.trusted():
             files[self.scratch / "trusted.pem"] = trusted
             self.fixed["SSL_CERT_FILE"] = str(self.scratch / "trusted.pem")
-        self.write(files | {one / "pyproject.toml": _BOUNDARY for one in (around, self.scratch)})
+        self.write(
+            files | {folder / "pyproject.toml": _BOUNDARY for folder in (around, self.scratch)}
+        )
         self.translated = translate(self.settings, {}, (), ())
 
     def write(self, files: Mapping[Path, bytes]) -> None:
@@ -118,8 +120,10 @@ class Installation:
         """Configure uv to choose packages as pip would, for requirements with these lines."""
         if self.settings.problem:
             raise Failure(f"pip's settings can't be read: {self.settings.problem}", "node")
-        filled = [fill(line, self._own) for line in lines]
-        self.translated = translate(self.settings, self._own, filled, self.recipe.uv_settings())
+        filled = [fill(line, self._service_variables) for line in lines]
+        self.translated = translate(
+            self.settings, self._service_variables, filled, self.recipe.uv_settings()
+        )
         variables = self.translated.variables
         for number, (url, header) in enumerate(
             self._logins.items(), int(variables.get("GIT_CONFIG_COUNT", 0))
@@ -136,11 +140,13 @@ class Installation:
         the login of a git URL in git's arguments, so that is moved to git's variables.
         """
 
-        def moved(found: re.Match[str]) -> str:
-            scheme, login, host = found.groups()
-            user, _, password = unquote(fill(login, self._own)).partition(":")
+        def moved(match: re.Match[str]) -> str:
+            scheme, login, host = match.groups()
+            user, _, password = unquote(fill(login, self._service_variables)).partition(":")
             encoded = base64.b64encode(f"{user}:{password}".encode()).decode()
-            self._logins[f"{scheme}{fill(host, self._own)}"] = f"Authorization: Basic {encoded}"
+            self._logins[f"{scheme}{fill(host, self._service_variables)}"] = (
+                f"Authorization: Basic {encoded}"
+            )
             return f"git+{scheme}{host}"
 
         text = _WITHOUT_URL.sub(lambda line: fill(line[0], self.order["variables"]), text)

@@ -55,8 +55,8 @@ def collect(
         archive = opened.enter_context(Path(file).open("wb"))
         shipped = None
         if artifact is not None:
-            with contextlib.suppress(OSError), Folder.own(Path(artifact).parent) as around:
-                shipped = opened.enter_context(around.folder(Path(artifact).name))
+            with contextlib.suppress(OSError), Folder.own(Path(artifact).parent) as parent:
+                shipped = opened.enter_context(parent.folder(Path(artifact).name))
         try:
             top = opened.enter_context(
                 _open(folder, anchor or folder, ids, is_contained=is_contained)
@@ -66,7 +66,11 @@ def collect(
         except (LinkRefused, PermissionError, FileNotFoundError, NotADirectoryError) as error:
             raise Failure(f"they can't be read: {error}", "version") from None
         if root is None:
-            names = [one for one in patterns if has_succeeded and not listing.has_wildcard(one)]
+            names = [
+                pattern
+                for pattern in patterns
+                if has_succeeded and not listing.has_wildcard(pattern)
+            ]
             _raise_first([f"the task did not write {name}" for name in names])
             return None
         try:
@@ -144,7 +148,9 @@ class _Packer:
             if not listing.has_wildcard(pattern):
                 if not (matched or outside):
                     self._missing.append(pattern)
-                self._required += (a for a, b in matched.items() if not self._is_link(b))
+                self._required += (
+                    name for name, real in matched.items() if not self._is_link(real)
+                )
         self.found = entries(root, names, self.left_out)
         self._check_size(sum(item.size for item in self.found.values()))
 
@@ -160,13 +166,13 @@ class _Packer:
 
     def has_files(self) -> bool:
         """Whether a regular file has been packed. A link alone has no data."""
-        packed = (one for name, one in self.found.items() if name not in self.left_out)
-        return any(stat.S_ISREG(one.mode) for one in packed)
+        packed = (item for name, item in self.found.items() if name not in self.left_out)
+        return any(stat.S_ISREG(item.mode) for item in packed)
 
     def unread(self) -> list[str]:
         """Describe the files and folders that were left out, ignoring links that lead outside."""
-        left_out = (one for one in self.left_out.items() if not self._is_link(one[0]))
-        return [f"{name} can't be read: {why}" for name, why in left_out]
+        left_out = (entry for entry in self.left_out.items() if not self._is_link(entry[0]))
+        return [f"{name} can't be read: {reason}" for name, reason in left_out]
 
     def problems(self) -> list[str]:
         """Describe the non-wildcard outputs that the task has not delivered."""
@@ -191,7 +197,7 @@ class _Packer:
             # complete one.
             if not (torn := [name for name in self.found if self.left_out.get(name) == SHRANK]):
                 break
-            self.found = {name: one for name, one in self.found.items() if name not in torn}
+            self.found = {name: item for name, item in self.found.items() if name not in torn}
             archive.truncate(archive.seek(0))
         # tar ignores data after the end. Servers use it to tell when the archive can go
         # (`outputs.rs`).

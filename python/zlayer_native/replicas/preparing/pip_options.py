@@ -14,7 +14,7 @@ from zlayer_native.replicas.preparing.index_settings import (
 )
 
 #: Options in requirements files that uv ignores, or that the worker's settings would override.
-OF_FILES = re.compile(
+FILE_OPTIONS = re.compile(
     r"(?:^|\s)(?:(-i|--index-url|--trusted-host)[\s=]*(\S+)|(--pre|--require-hashes|--hash)\b(?!-))"
 )
 _VARIABLES = {
@@ -68,19 +68,19 @@ def translate(
     """
     pip = dict(worker.pip)
     variables = dict(worker.variables)
-    own_pip = pip_variables(of_service)
+    service_pip = pip_variables(of_service)
     hosts = [*variables.get("UV_INSECURE_HOST", "").split(), *pip.get("trusted-host", "").split()]
-    if "index-url" in own_pip or any(map(of_service.get, _UV_DEFAULT)):
+    if "index-url" in service_pip or any(map(of_service.get, _UV_DEFAULT)):
         _remove(variables, *_UV_DEFAULT)
     elif any(map(variables.get, _UV_DEFAULT)) or indexes_of(worker.uv, default=True):
         _remove(pip, "index-url", "no-index")
-    pip |= own_pip
+    pip |= service_pip
     variables |= of_service
     if indexes_of(of_project, default=True):
         _remove(variables, *_UV_DEFAULT)
         _remove(pip, "index-url", "extra-index-url")
-    of_uv = [*of_project, *worker.uv]
-    for option, value, flag in (match for line in lines for match in OF_FILES.findall(line)):
+    uv_settings = [*of_project, *worker.uv]
+    for option, value, flag in (match for line in lines for match in FILE_OPTIONS.findall(line)):
         if option == "--trusted-host":
             hosts.append(value)
         elif flag:
@@ -91,10 +91,13 @@ def translate(
             pip["index-url"] = value.strip("\"'")
             if indexes_of(worker.uv, default=False):
                 variables["UV_NO_CONFIG"] = "1"
-                of_uv = []
+                uv_settings = []
     # pip takes the best version across all indexes. Indexes configured for uv keep uv's rule.
-    tables = [*of_uv, *(table["pip"] for table in of_uv if isinstance(table.get("pip"), dict))]
-    has_rule = indexes_of(of_uv, default=False) or any(
+    tables = [
+        *uv_settings,
+        *(table["pip"] for table in uv_settings if isinstance(table.get("pip"), dict)),
+    ]
+    has_rule = indexes_of(uv_settings, default=False) or any(
         "index-strategy" in table for table in tables
     )
     if not (has_rule or any(map(variables.get, _UV_EXTRA))):
@@ -113,24 +116,29 @@ def translate(
         variables |= dict.fromkeys(
             ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"), proxy
         )
-    is_on = {name for name, value in pip.items() if re.fullmatch(r"(?i)y|yes|t|true|on|1", value)}
-    of_index = ["--no-index"] if "no-index" in is_on else []
-    arguments = [*of_index, *(f"--constraints={one}" for one in pip.get("constraint", "").split())]
+    enabled = {name for name, value in pip.items() if re.fullmatch(r"(?i)y|yes|t|true|on|1", value)}
+    index_arguments = ["--no-index"] if "no-index" in enabled else []
+    arguments = [
+        *index_arguments,
+        *(f"--constraints={item}" for item in pip.get("constraint", "").split()),
+    ]
     for option in ("only-binary", "no-binary"):
-        arguments += [f"--{option}={one}" for one in pip.get(option, "").replace(",", " ").split()]
-    if "pre" in is_on:
+        arguments += [
+            f"--{option}={item}" for item in pip.get(option, "").replace(",", " ").split()
+        ]
+    if "pre" in enabled:
         arguments.append("--prerelease=allow")
-    if "no-deps" in is_on:
+    if "no-deps" in enabled:
         arguments.append("--no-deps")
-    has_own = any(map(variables.get, (*_UV_DEFAULT, "UV_FIND_LINKS"))) or any(
+    has_worker_index = any(map(variables.get, (*_UV_DEFAULT, "UV_FIND_LINKS"))) or any(
         indexes_of([table], default=True) or table.get("find-links") for table in worker.uv
     )
     return Translation(
         {name: value for name, value in variables.items() if value},
-        of_index,
+        index_arguments,
         arguments,
-        "require-hashes" in is_on,
-        has_own and not indexes_of(of_project, default=True),
+        "require-hashes" in enabled,
+        has_worker_index and not indexes_of(of_project, default=True),
         sorted(_UNSUPPORTED & pip.keys()),
     )
 
@@ -138,8 +146,8 @@ def translate(
 def find_links(pip: Mapping[str, str]) -> list[str]:
     """Return pip's `find-links` without missing folders, which would make uv fail."""
     places = map(os.path.expanduser, pip.get("find-links", "").split())
-    paths = {one: one.removeprefix("file://") for one in places}
-    return [one for one, path in paths.items() if not path.startswith("/") or os.access(path, 0)]
+    paths = {link: link.removeprefix("file://") for link in places}
+    return [link for link, path in paths.items() if not path.startswith("/") or os.access(path, 0)]
 
 
 def _remove(settings: dict[str, str], *names: str) -> None:

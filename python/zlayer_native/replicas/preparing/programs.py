@@ -25,7 +25,7 @@ from zlayer_native.replicas.preparing.building import Build
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.collector import Collector
 from zlayer_native.replicas.preparing.environments import Packages, Wanted
-from zlayer_native.replicas.preparing.failure import Failure, of_os_error
+from zlayer_native.replicas.preparing.failure import Failure, from_os_error
 from zlayer_native.replicas.preparing.formats import KEPT_TARS
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.recipe import hash_of
@@ -96,26 +96,26 @@ class Programs:
         if tree is None:
             return additions
         code = None if packages is None else packages.code
-        async with self._sorting_failures(), self._local_steps:
-            own = self._cache.new_copy(replica["fence"])
+        async with self._classify_failures(), self._local_steps:
+            copy = self._cache.new_copy(replica["fence"])
             if built is None and code is None:
                 if replica["spec"].get("image") and ids is None:
                     # Its entrypoint may change to another user. The outer folder stays closed.
-                    own /= "source"
-                    own.mkdir()
-                    own.chmod(0o755)
+                    copy /= "source"
+                    copy.mkdir()
+                    copy.chmod(0o755)
                 owner = None if ids is None else [ids.uid, ids.gid]
-                await run_step("copy", {"source": tree, "target": own, "owner": owner})
-                return additions._replace(folder=own)
+                await run_step("copy", {"source": tree, "target": copy, "owner": owner})
+                return additions._replace(folder=copy)
             user = None if ids is None else dataclasses.asdict(ids)
-            await run_step("clone", {"code": built or code, "target": own, "ids": user})
-        return additions._replace(folder=own / "source", packages=code and own / "packages")
+            await run_step("clone", {"code": built or code, "target": copy, "ids": user})
+        return additions._replace(folder=copy / "source", packages=code and copy / "packages")
 
     async def _cached(
         self, replica: NewReplica, account: Account, progress: Progress, *, is_successor: bool
     ) -> tuple[Path | None, Packages | None]:
         """Put a version into the cache; return its entries, which no program may write to."""
-        async with self._sorting_failures():
+        async with self._classify_failures():
             cache, spec, fence = self._cache, replica["spec"], replica["fence"]
             cache.make_folders()
             if account.ids is not None:
@@ -130,13 +130,13 @@ class Programs:
             wanted = await Bulkhead.of(replica).call(
                 "reading its requirements", Wanted, spec, tree, account.ids
             )
-            if (found := environments.find(cache, wanted, fence)) is None:
+            if (packages := environments.find(cache, wanted, fence)) is None:
                 progress.enter("installing")
                 async with self._lock(wanted.family):
-                    while (found := environments.find(cache, wanted, fence)) is None:
+                    while (packages := environments.find(cache, wanted, fence)) is None:
                         secret = functools.partial(self._secret, fence, is_successor)
                         await environments.install(cache, wanted, secret, progress)
-            return tree, found
+            return tree, packages
 
     async def _built(
         self,
@@ -155,7 +155,7 @@ class Programs:
         build = Build(replica["spec"], tree, packages, account)
         secret = functools.partial(self._secret, fence, is_successor)
         progress.enter("installing", lambda: "building")
-        async with self._sorting_failures(), self._lock(build.key):
+        async with self._classify_failures(), self._lock(build.key):
             self._cache.claim(fence, build.key)
             return self._cache.find(build.key) or await build.run(self._cache, secret, progress)
 
@@ -183,19 +183,24 @@ class Programs:
         """
         cache, tasks = self._cache, lane.get("lane")
         key = hash_of(lane["service"], tasks and tasks["run"], step, places, more, ids and ids.uid)
-        async with self._sorting_failures(), self._lock(key):
+        async with self._classify_failures(), self._lock(key):
             cache.make_folders()
             if ids is not None:
                 let_users_through(self._folder, self._data_dir, always=True)
             self._collector.add(lane["fence"])
             cache.claim(lane["fence"], key)
-            if (found := cache.find(key)) is not None:
-                return found / _FILES
+            if (existing := cache.find(key)) is not None:
+                return existing / _FILES
             with cache.new_folder(key, 0o700) as downloads, cache.new_folder(key, 0o700) as entry:
                 target = entry / _FILES
                 target.mkdir()
                 target.chmod(0o755)
-                wanted = iter({one["sha256"]: one["size"] for one in places.values()}.items())
+                wanted = iter(
+                    {
+                        stored_file["sha256"]: stored_file["size"]
+                        for stored_file in places.values()
+                    }.items()
+                )
 
                 async def download() -> None:
                     for sha256, size in wanted:
@@ -205,7 +210,10 @@ class Programs:
                             await self._fetch(sha256, size, downloads / sha256)
 
                 await all_of(download(), download())  # Half of a server's limit per worker.
-                files = {place: downloads / one["sha256"] for place, one in places.items()}
+                files = {
+                    place: downloads / stored_file["sha256"]
+                    for place, stored_file in places.items()
+                }
                 arguments = {"target": target, "files": files, **more}
                 size = await run_step(step, arguments) if files else 0
                 if ids is not None:
@@ -226,9 +234,11 @@ class Programs:
         except ArtifactError as error:
             if error.reason != "missing":
                 raise
-            place = next(name for name, one in places.items() if one["sha256"] == sha256)
-            why = f"no server has the outputs of {place.replace('/', '.')}"
-            raise CannotStart(why, is_early=True, cause="needs_gone") from None
+            place = next(
+                name for name, stored_file in places.items() if stored_file["sha256"] == sha256
+            )
+            reason = f"no server has the outputs of {place.replace('/', '.')}"
+            raise CannotStart(reason, is_early=True, cause="needs_gone") from None
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
         """Release the entries that only other replicas have used."""
@@ -243,7 +253,7 @@ class Programs:
         await self._collector.close()
 
     @contextlib.asynccontextmanager
-    async def _sorting_failures(self) -> AsyncIterator[None]:
+    async def _classify_failures(self) -> AsyncIterator[None]:
         try:
             yield
         except Failure as error:
@@ -251,7 +261,7 @@ class Programs:
         except ArtifactError as error:
             failure = Failure(str(error), "disk" if error.reason == "disk" else "node")
         except OSError as error:
-            failure = of_os_error(error, "writing to the cache")
+            failure = from_os_error(error, "writing to the cache")
         else:
             return
         finally:
@@ -276,15 +286,15 @@ class Programs:
         file = self._cache.downloads / artifact["sha256"]
         # Release a44bb0f0 unpacked these differently, so they get a new key. Not for a URL, which
         # may be gone.
-        is_renewed = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
-        described = f"{project}{file.name}/{name}{'/2' if is_renewed else ''}"
+        needs_new_key = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
+        described = f"{project}{file.name}/{name}{'/2' if needs_new_key else ''}"
         key = hashlib.sha256(described.encode()).hexdigest()[:32]
         part = file.with_suffix(".part")
         self._cache.claim(fence, key)
         progress.enter("fetching", lambda: _fetched(part, artifact["size"]))
         async with self._lock(file.name):
-            if (found := self._cache.find(key)) is not None:
-                return found
+            if (tree := self._cache.find(key)) is not None:
+                return tree
             await progress.note(f"fetching {name} (sha256 {file.name[:12]})")
             with self._cache.holding(file, part):
                 file.unlink(missing_ok=True)  # After a crash of the machine it may be incomplete.
@@ -320,5 +330,5 @@ def _fetched(part: Path, size: int) -> str:
         mebibytes = part.stat().st_size >> 20
     except OSError:
         return ""
-    whole = f" of {size >> 20}" if size else ""
-    return f"{mebibytes}{whole} MiB" if mebibytes else ""
+    total = f" of {size >> 20}" if size else ""
+    return f"{mebibytes}{total} MiB" if mebibytes else ""

@@ -100,10 +100,10 @@ class Recipe:
         folder = self.project or Path()
         return [
             table
-            for one in (folder, *folder.parents)
+            for level in (folder, *folder.parents)
             for table in (
-                self.toml(one / "uv.toml"),
-                table_of(self.toml(one / "pyproject.toml"), "tool", "uv"),
+                self.toml(level / "uv.toml"),
+                table_of(self.toml(level / "pyproject.toml"), "tool", "uv"),
             )
         ]
 
@@ -118,14 +118,14 @@ class Recipe:
 
     def described(self) -> list[object]:
         """Return what the artifact's files say about packages, without the project's code."""
-        found: list[object] = [self.file, self.listed, self.hashes, self.uv_settings()]
+        parts: list[object] = [self.file, self.listed, self.hashes, self.uv_settings()]
         if self.project is not None or self.has_code:
             folder = self.project or Path()
             declared = self.toml(folder / "pyproject.toml")
-            found += [table_of(declared, "project").get(key) for key in _DECLARED]
-            found += [table_of(declared, "tool", "poetry", "dependencies")]
-            found += map(self.read, filter(self.has, (folder / "setup.cfg", folder / "setup.py")))
-        return found
+            parts += [table_of(declared, "project").get(key) for key in _DECLARED]
+            parts += [table_of(declared, "tool", "poetry", "dependencies")]
+            parts += map(self.read, filter(self.has, (folder / "setup.cfg", folder / "setup.py")))
+        return parts
 
     def _add_requirements(self, name: str) -> None:
         if (name := os.path.normpath(name)) not in self.texts:
@@ -139,17 +139,17 @@ class Recipe:
 
     def _add_line(self, line: str, folder: Path) -> None:
         self.lines.append(line)
-        if found := _INCLUDE.match(line):
+        if match := _INCLUDE.match(line):
             # An include that is a URL, or a file on the worker, is left to uv.
-            if self.has(name := str(folder / found[1].strip("\"'"))):
+            if self.has(name := str(folder / match[1].strip("\"'"))):
                 self._add_requirements(name)
         elif "${" in line and ("file:" in line or "://" not in line):
             self.has_code = True
-        elif found := _LOCAL.match(line):
-            named = re.split(r"\s-|[;\[#]", found["option"] or found["path"])[0].strip("\"' ")
+        elif match := _LOCAL.match(line):
+            named = re.split(r"\s-|[;\[#]", match["option"] or match["path"])[0].strip("\"' ")
             name = unquote(named.removeprefix("file:"))
             is_path = name.startswith(".") or "/" in name or name.endswith(PACKAGES)
-            if "://" not in named and (is_path or found["option"]):
+            if "://" not in named and (is_path or match["option"]):
                 for base in dict.fromkeys((Path(), folder)):
                     self._add_path(base / name, is_links=line.startswith(("-f", "--find")))
 
@@ -159,9 +159,9 @@ class Recipe:
         if path.is_file():
             self.hashes[os.path.normpath(name)] = file_hash(path)
         elif is_links:
-            for one in path.iterdir():
-                if one.name.endswith(PACKAGES) and one.is_file():
-                    self._add_path(f"{name}/{one.name}")
+            for entry in path.iterdir():
+                if entry.name.endswith(PACKAGES) and entry.is_file():
+                    self._add_path(f"{name}/{entry.name}")
         else:
             self.has_code = True
 

@@ -35,7 +35,7 @@ class Unlocked:
         listed: Sequence[str],
         arguments: Sequence[str] = (),
     ) -> None:
-        self._at, self._uv, self._listed = installation, installation.uv, listed
+        self._installation, self._uv, self._listed = installation, installation.uv, listed
         self._inputs = [*files, "-"] if listed or not files else [*files]
         self._arguments = [*dict.fromkeys((*installation.translated.arguments, *arguments))]
 
@@ -50,9 +50,9 @@ class Unlocked:
         if former:
             for network in (["--offline"], []):
                 arguments = (*network, *command, self._constraints(former))
-                found = self._uv.attempt(*arguments, given=self._listed)
-                if found is not None and is_known(lines_of(found)):
-                    return lines_of(found)
+                output = self._uv.attempt(*arguments, given=self._listed)
+                if output is not None and is_known(lines_of(output)):
+                    return lines_of(output)
         return lines_of(self._run(*command, silent=True))
 
     def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
@@ -61,16 +61,16 @@ class Unlocked:
         Without `pins`, install all.
         """
         python = f"--python={venv}/bin/python"
-        arguments = [*self._arguments, *(f"--requirements={one}" for one in self._inputs)]
+        arguments = [*self._arguments, *(f"--requirements={item}" for item in self._inputs)]
         if pins is not None:
             arguments.append(self._constraints(pins))
-        elif self._at.translated.needs_hashes and len(self._inputs) == 1:
+        elif self._installation.translated.needs_hashes and len(self._inputs) == 1:
             arguments.append("--require-hashes")
         if self._listed or self._inputs != ["-"]:
             self._run("pip", "install", python, *arguments)
         if pins is None:
             return []
-        inside = re.compile(rf"(-e |\S+ @ ){self._at.source_pattern}")
+        inside = re.compile(rf"(-e |\S+ @ ){self._installation.source_pattern}")
         frozen = self._uv.run("pip", "freeze", python, silent=True).splitlines()
         folders = [line for line in frozen if inside.match(line) and not line.endswith(PACKAGES)]
         if folders:
@@ -78,8 +78,10 @@ class Unlocked:
         return [inside.sub(r"\1.", line) for line in folders]
 
     def _constraints(self, pins: Sequence[str]) -> str:
-        file = self._at.scratch / "versions.txt"
-        self._at.write({file: "\n".join(one[0] for one in map(_PIN.match, pins) if one).encode()})
+        file = self._installation.scratch / "versions.txt"
+        self._installation.write(
+            {file: "\n".join(match[0] for match in map(_PIN.match, pins) if match).encode()}
+        )
         return f"--constraints={file}"
 
     def _run(self, *arguments: str, silent: bool = False) -> str:
@@ -107,7 +109,7 @@ class Locked:
     """
 
     def __init__(self, installation: Installation, root: Path, project: Path) -> None:
-        self._at, self._uv, self._name = installation, installation.uv, root / "uv.lock"
+        self._installation, self._uv, self._name = installation, installation.uv, root / "uv.lock"
         self._uv.workdir = installation.source / root
         self._project = f"--project={installation.source / project}"
         packages = installation.recipe.toml(self._name).get("package")
@@ -125,18 +127,22 @@ class Locked:
         """Install all but the artifact's folders, and return those."""
         python, lines = f"--python={venv}/bin/python", pins or ()
         self._install_from_mirror(python, lines)
-        own = [name for name, source in self._sources() if {"editable", "directory"} & {*source}]
+        local_packages = [
+            name for name, source in self._sources() if {"editable", "directory"} & {*source}
+        ]
         self._uv.run(
             *("sync", "--frozen", "--no-dev", self._project, python),
-            *self._at.translated.index_arguments,
-            *(f"--no-install-package={name}" for name in own),
+            *self._installation.translated.index_arguments,
+            *(f"--no-install-package={name}" for name in local_packages),
             variables={**self._uv.variables, "UV_PROJECT_ENVIRONMENT": str(venv)},
         )
         paths = [line for line in lines if line.startswith(("-e ", ".", "/", "file:"))]
-        return [one for one in paths if not re.split(r" ;| +--hash", one)[0].endswith(PACKAGES)]
+        return [item for item in paths if not re.split(r" ;| +--hash", item)[0].endswith(PACKAGES)]
 
     def _sources(self) -> Iterator[tuple[str, dict[str, object]]]:
-        return ((str(one.get("name")), table_of(one, "source")) for one in self._packages)
+        return (
+            (str(package.get("name")), table_of(package, "source")) for package in self._packages
+        )
 
     def _check(self, python: str) -> None:
         """Refuse a stale lock file.
@@ -144,44 +150,54 @@ class Locked:
         Check it without the worker's indexes, which make it look stale.
         """
         check = ("lock", "--check", self._project, f"--python={python}")
-        empty = self._at.scratch / "no-settings"
-        self._at.write({empty / "uv/uv.toml": b""})
-        bare = {**self._at.fixed, "PATH": os.environ.get("PATH", os.defpath), "UV_OFFLINE": "1"}
+        empty = self._installation.scratch / "no-settings"
+        self._installation.write({empty / "uv/uv.toml": b""})
+        bare = {
+            **self._installation.fixed,
+            "PATH": os.environ.get("PATH", os.defpath),
+            "UV_OFFLINE": "1",
+        }
         bare |= {"XDG_CONFIG_HOME": str(empty), "XDG_CONFIG_DIRS": str(empty)}
         if self._uv.attempt(*check, variables=bare) is not None:
             return
         # Finding the dependencies may need a build; uv caches them for the offline retry below.
         try:
-            self._uv.run(*check, *self._at.translated.index_arguments, silent=True)
+            self._uv.run(*check, *self._installation.translated.index_arguments, silent=True)
         except Failure as failure:
             if self._uv.attempt(*check, variables=bare) is not None:
                 return
             if failure.blame != "version":
                 raise
             if re.match(r"uv: Failed to (build|generate package metadata)", str(failure)):
-                self._at.warnings.append(f"{self._name} is used, but can't be checked: {failure}")
+                self._installation.warnings.append(
+                    f"{self._name} is used, but can't be checked: {failure}"
+                )
                 return
-            told = f"{self._name} is out of date or invalid: run `uv lock`. {failure}"
-            raise Failure(told, "version") from None
+            message = f"{self._name} is out of date or invalid: run `uv lock`. {failure}"
+            raise Failure(message, "version") from None
 
     def _install_from_mirror(self, python: str, lines: Sequence[str]) -> None:
         """Get the files from the worker's index rather than the lock's, if their hashes match."""
-        at = self._at
-        if not at.translated.has_own_index:
+        installation = self._installation
+        if not installation.translated.has_own_index:
             return
-        tables = [*at.recipe.uv_settings(), *at.settings.uv]
+        tables = [*installation.recipe.uv_settings(), *installation.settings.uv]
         named = [*indexes_of(tables, default=True), *indexes_of(tables, default=False)]
         named += [self._uv.variables.get(name, "") for name in ("UV_DEFAULT_INDEX", "UV_INDEX_URL")]
         direct = {without_credentials(url).rstrip("/") for url in named}
         urls = {name: str(source.get("registry")).rstrip("/") for name, source in self._sources()}
         foreign = {name for name, url in urls.items() if "://" in url and url not in direct}
         hashed = (line for line in lines if "--hash=" in line)
-        if wanted := [one for one in hashed if (pin := _PIN.match(one)) and pin[1] in foreign]:
+        if wanted := [line for line in hashed if (pin := _PIN.match(line)) and pin[1] in foreign]:
             with contextlib.suppress(Failure):
-                arguments = ("--no-deps", "--require-hashes", *at.translated.index_arguments)
+                arguments = (
+                    "--no-deps",
+                    "--require-hashes",
+                    *installation.translated.index_arguments,
+                )
                 install = ("pip", "install", python, *arguments, "--requirements=-")
-                self._uv.run(*install, given=wanted, workdir=at.scratch)
+                self._uv.run(*install, given=wanted, workdir=installation.scratch)
                 return
-            at.output(
+            installation.output(
                 f"The worker's index can't supply these files; trying those of {self._name}\n"
             )

@@ -28,9 +28,9 @@ def lay_out(target: str, files: Mapping[str, str]) -> int:
                 archives.unpack(archive, folder)
         except Refused as error:
             raise Failure(f"needs: the outputs of {place}: {error}", "version") from None
-    for above, _, names in os.walk(target):
-        Path(above).chmod(0o755)
-        for path in (Path(above, name) for name in names):
+    for parent, _, names in os.walk(target):
+        Path(parent).chmod(0o755)
+        for path in (Path(parent, name) for name in names):
             if not path.is_symlink():
                 path.chmod(0o555 if path.stat().st_mode & 0o100 else 0o444)
     return size_of(Path(target))

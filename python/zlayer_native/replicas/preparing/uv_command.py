@@ -21,7 +21,9 @@ _LINE_CHARACTERS_MAX = 8192
 _LINES_KEPT = 200
 _USER_AND_PASSWORD = re.compile(r"(?<=://)[^/\s]+(?=@)")
 #: uv's misleading warning about requirements-file options that we pass to it in another way.
-_UNTRUE = re.compile(r"Ignoring unsupported option.*`--(pre|trusted-host|require-hashes)\b(?!-)")
+_MISLEADING_WARNING = re.compile(
+    r"Ignoring unsupported option.*`--(pre|trusted-host|require-hashes)\b(?!-)"
+)
 _POSITION = re.compile(r"`([^`]+)` at position (\d+)")
 
 
@@ -53,8 +55,10 @@ class Uv:
         if ids is not None:
             self._as_user = {"user": ids["uid"], "group": ids["gid"], "extra_groups": ids["groups"]}
         hidden = {part for value in secrets for part in value.split()}
-        hidden |= {one.split(":")[-1] for one in _USER_AND_PASSWORD.findall(" ".join(hidden))}
-        hidden |= {quote(one, safe=safe) for one in hidden for safe in ("", "/@:!$&'()*+,;=%")}
+        hidden |= {secret.split(":")[-1] for secret in _USER_AND_PASSWORD.findall(" ".join(hidden))}
+        hidden |= {
+            quote(secret, safe=safe) for secret in hidden for safe in ("", "/@:!$&'()*+,;=%")
+        }
         self._hidden = sorted(filter(None, hidden), key=len, reverse=True)
         self.variables: dict[str, str] = {}
         self.workdir = Path("/")
@@ -100,12 +104,12 @@ class Uv:
                         **self._as_user,
                     )
             except PermissionError:
-                told = f"the replica's user can't run {self._program}"
-                raise Failure(told, "unsupported") from None
+                message = f"the replica's user can't run {self._program}"
+                raise Failure(message, "unsupported") from None
             with child:
                 while child.stderr and (line := child.stderr.readline(_LINE_CHARACTERS_MAX)):
-                    if not _UNTRUE.search(line):
-                        lines.append(self._shown(line))
+                    if not _MISLEADING_WARNING.search(line):
+                        lines.append(self._redact(line))
                         if not silent:
                             self._output(lines[-1])
             if child.returncode < 0:
@@ -125,20 +129,20 @@ class Uv:
 
     def run_cached(self, *arguments: str, **options: Any) -> str:
         """Like `run`, but try offline first, in case uv's cache has everything."""
-        found = self.attempt("--offline", *arguments, **options)
-        return self.run(*arguments, **options) if found is None else found
+        output = self.attempt("--offline", *arguments, **options)
+        return self.run(*arguments, **options) if output is None else output
 
-    def _shown(self, line: str) -> str:
-        line = _USER_AND_PASSWORD.sub("****", _POSITION.sub(self._with_line, line))
+    def _redact(self, line: str) -> str:
+        line = _USER_AND_PASSWORD.sub("****", _POSITION.sub(self._position_to_line, line))
         for secret in self._hidden:
             line = line.replace(secret, "****")
         return line
 
-    def _with_line(self, found: re.Match[str]) -> str:
-        if (text := self.texts.get(os.path.normpath(found[1]))) is None:
-            return found[0]
-        number = text.encode()[: int(found[2])].count(b"\n") + 1
-        return f"{found[1]}, line {number}"
+    def _position_to_line(self, match: re.Match[str]) -> str:
+        if (text := self.texts.get(os.path.normpath(match[1]))) is None:
+            return match[0]
+        number = text.encode()[: int(match[2])].count(b"\n") + 1
+        return f"{match[1]}, line {number}"
 
 
 def _in_memory() -> TextIO:

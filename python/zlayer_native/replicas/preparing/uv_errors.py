@@ -54,18 +54,18 @@ class MissingTool(Failure):
 
 def failure_of(lines: list[str], blame: Blame) -> Failure:
     """Return a failure with uv's message. `blame` applies unless that indicates another cause."""
-    begin = next((at for at, line in enumerate(lines) if _ERROR.match(line)), 0)
+    begin = next((index for index, line in enumerate(lines) if _ERROR.match(line)), 0)
     plain = [" ".join(_DRAWING.sub("", line).split()) for line in lines[begin:]]
-    words = " ".join(filter(None, plain))
+    message = " ".join(filter(None, plain))
     kind = Failure
-    for other, pattern in _BLAMES:
-        if pattern.search(words):
-            blame = other
+    for matched_blame, pattern in _BLAMES:
+        if pattern.search(message):
+            blame = matched_blame
             kind = MissingTool if pattern is _MISSING_TOOL else Failure
             # A replica's status is short, so move the cause to the front.
-            if len(words) > 200 and (cause := next(filter(pattern.search, plain[1:]), None)):
-                words = f"{plain[0]} {cause}"
+            if len(message) > 200 and (cause := next(filter(pattern.search, plain[1:]), None)):
+                message = f"{plain[0]} {cause}"
             break
-    if len(words) > _HEAD + _TAIL:
-        words = f"{words[:_HEAD]} ... {words[-_TAIL:]}"
-    return kind(f"uv: {words}", blame)
+    if len(message) > _HEAD + _TAIL:
+        message = f"{message[:_HEAD]} ... {message[-_TAIL:]}"
+    return kind(f"uv: {message}", blame)

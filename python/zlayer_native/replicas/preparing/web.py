@@ -41,18 +41,18 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
             url = parts._replace(netloc=parts.netloc.rpartition("@")[2], fragment="").geturl()
             urllib3.util.parse_url(url)
         except (KeyError, ValueError):
-            told = f"{shown(first)} is not a valid HTTP URL, or redirects to one that is not"
-            raise Failure(told, "version") from None
+            message = f"{shown(first)} is not a valid HTTP URL, or redirects to one that is not"
+            raise Failure(message, "version") from None
         if parts.username is not None:
             logins[origin] = _basic(parts.username, parts.password)
         # A login is only sent to the scheme, host and port that it was given for.
         login = logins.get(origin) or _netrc_login(parts.hostname or "")
-        sent = {"User-Agent": "zlayerd", "Accept": "*/*", **headers}
+        request_headers = {"User-Agent": "zlayerd", "Accept": "*/*", **headers}
         try:
-            answer = _pool(url).urlopen(
+            response = _pool(url).urlopen(
                 "GET",
                 url,
-                headers=sent | ({"Authorization": login} if login else {}),
+                headers=request_headers | ({"Authorization": login} if login else {}),
                 timeout=_SILENCE_SECS,
                 redirect=False,
                 retries=False,
@@ -60,12 +60,12 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
                 decode_content=False,
             )
         except (urllib3.exceptions.HTTPError, ValueError) as error:
-            way = " through the node's proxy" if find_proxy(url) else ""
-            raise Failure(f"{shown(url)} can't be reached{way}: {cause(error)}", "node") from None
-        answer.url = url
-        if not (location := answer.get_redirect_location() or ""):
-            return answer
-        answer.close()
+            route = " through the node's proxy" if find_proxy(url) else ""
+            raise Failure(f"{shown(url)} can't be reached{route}: {cause(error)}", "node") from None
+        response.url = url
+        if not (location := response.get_redirect_location() or ""):
+            return response
+        response.close()
         location = quote(location.encode("latin-1"), safe="%/:=&?~#+!$,;'@()*[]")
     raise Failure(f"{shown(first)} redirects more than {_REDIRECTS_MAX} times", "version")
 
@@ -78,7 +78,7 @@ def _pool(url: str) -> urllib3.PoolManager:
     parts = urlsplit(proxy)
     plain = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
     if parts.scheme.startswith("socks"):
-        user, password = (one and unquote(one) for one in (parts.username, parts.password))
+        user, password = (part and unquote(part) for part in (parts.username, parts.password))
         return SOCKSProxyManager(plain, user, password, ssl_context=tls)
     login = (
         {"Proxy-Authorization": _basic(parts.username, parts.password)} if parts.username else {}
@@ -91,8 +91,8 @@ def _tls() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.load_default_certs()
-    named = os.environ.get("CURL_CA_BUNDLE") or os.environ.get("SSL_CERT_FILE")
-    for file in [named] if named else _CA_FILES:
+    bundle = os.environ.get("CURL_CA_BUNDLE") or os.environ.get("SSL_CERT_FILE")
+    for file in [bundle] if bundle else _CA_FILES:
         with contextlib.suppress(OSError):
             context.load_verify_locations(file)
     return context

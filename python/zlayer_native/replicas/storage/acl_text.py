@@ -23,9 +23,9 @@ def to_text(acl: bytes) -> str:
     """Return the text of a stored ACL, with numeric ids."""
     lines = []
     for tag, rights, number in _ENTRY.iter_unpack(acl[len(_HEADER) :]):
-        who = number if tag in _NAMED_TAGS.values() else ""
+        qualifier = number if tag in _NAMED_TAGS.values() else ""
         letters = "".join(letter if rights & bit else "-" for letter, bit in _RIGHTS.items())
-        lines.append(f"{_KINDS[tag]}:{who}:{letters}\n")
+        lines.append(f"{_KINDS[tag]}:{qualifier}:{letters}\n")
     return "".join(lines)
 
 
@@ -39,13 +39,15 @@ def from_text(text: str) -> bytes:
     for line in filter(None, map(str.strip, re.split(r"#.*|[,\n]", text))):
         if not (parts := _LINE.fullmatch(line)) or (parts[2] and parts[1] not in _NAMED_TAGS):
             raise ValueError(f"{line[:100]!r} is no entry of a POSIX ACL")
-        kind, who, letters, number = parts.groups()
+        kind, qualifier, letters, number = parts.groups()
         rights = sum(bit for letter, bit in _RIGHTS.items() if letter in letters)
-        if who:
-            entries.append((_NAMED_TAGS[kind], _id_of(kind, number or who), rights))
+        if qualifier:
+            entries.append((_NAMED_TAGS[kind], _resolve_id(kind, number or qualifier), rights))
         else:
             entries.append((_TAGS[kind], _NO_ID, rights))
-    return _HEADER + b"".join(_ENTRY.pack(tag, rights, who) for tag, who, rights in sorted(entries))
+    return _HEADER + b"".join(
+        _ENTRY.pack(tag, rights, qualifier) for tag, qualifier, rights in sorted(entries)
+    )
 
 
 def is_only_mode(acl: bytes) -> bool:
@@ -54,10 +56,10 @@ def is_only_mode(acl: bytes) -> bool:
     return {*tags} <= {_TAGS["user"], _TAGS["group"], _TAGS["other"]}
 
 
-def _id_of(kind: str, who: str) -> int:
-    if re.fullmatch(r"[0-9]{1,10}", who) and int(who) < _NO_ID:
-        return int(who)
-    name = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), who)
+def _resolve_id(kind: str, qualifier: str) -> int:
+    if re.fullmatch(r"[0-9]{1,10}", qualifier) and int(qualifier) < _NO_ID:
+        return int(qualifier)
+    name = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), qualifier)
     try:
         return pwd.getpwnam(name).pw_uid if kind == "user" else grp.getgrnam(name).gr_gid
     except KeyError:

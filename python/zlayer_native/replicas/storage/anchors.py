@@ -21,8 +21,8 @@ from zlayer_native.replicas.cause import Unsupported
 
 def anchor_of(path: str, allowed: Iterable[str]) -> str:
     """Return the innermost allowed path that contains a path; `/` if none does."""
-    around = (str(Path(folder)) for folder in allowed if Path(path).is_relative_to(folder))
-    return max(around, key=len, default="/")
+    containing = (str(Path(folder)) for folder in allowed if Path(path).is_relative_to(folder))
+    return max(containing, key=len, default="/")
 
 
 def outermost(allowed: Iterable[str]) -> list[str]:
@@ -37,9 +37,17 @@ def places_in_volumes(spec: Mapping[str, Any]) -> Iterator[str]:
     hosts = {volume.get("at") or volume.get("host"): volume.get("host") for volume in volumes}
     for place in filter(None, (spec["workdir"], *hosts, *spec.get("files_at", {}).values())):
         path = Path(os.path.normpath(place))
-        around = max((at for at in hosts if at and Path(at) in path.parents), key=len, default=None)
-        if around and hosts[around]:
-            yield str(hosts[around] / path.relative_to(around))
+        enclosing = max(
+            (
+                mount_point
+                for mount_point in hosts
+                if mount_point and Path(mount_point) in path.parents
+            ),
+            key=len,
+            default=None,
+        )
+        if enclosing and hosts[enclosing]:
+            yield str(hosts[enclosing] / path.relative_to(enclosing))
 
 
 def closed_folders(path: str, ids: Ids) -> list[Path]:
@@ -47,11 +55,11 @@ def closed_folders(path: str, ids: Ids) -> list[Path]:
     closed = []
     with contextlib.suppress(OSError):
         for folder in reversed(Path(path).parents):
-            found = folder.stat()
-            needed = stat.S_IXGRP if found.st_gid in (ids.gid, *ids.groups) else stat.S_IXOTH
-            if found.st_uid == ids.uid:
+            status = folder.stat()
+            needed = stat.S_IXGRP if status.st_gid in (ids.gid, *ids.groups) else stat.S_IXOTH
+            if status.st_uid == ids.uid:
                 needed = stat.S_IXUSR
-            if stat.S_ISDIR(found.st_mode) and not found.st_mode & needed:
+            if stat.S_ISDIR(status.st_mode) and not status.st_mode & needed:
                 closed.append(folder)
     return closed
 
@@ -68,8 +76,8 @@ def check_reachable(path: str, anchor: str, ids: Ids) -> None:
 
 def _is_denied(anchor: str, folder: Path, ids: Ids) -> bool:
     """Ask the kernel, since an ACL may allow more than the mode does."""
-    words = ["/bin/sh", "-c", 'test -x "$0"', f"./{folder.relative_to(anchor)}"]
+    command = ["/bin/sh", "-c", 'test -x "$0"', f"./{folder.relative_to(anchor)}"]
     account: dict[str, Any] = {"user": ids.uid, "group": ids.gid, "extra_groups": ids.groups}
     with contextlib.suppress(PermissionError):  # On NFS, root may have fewer rights.
-        return subprocess.call(words, cwd=anchor, env={}, **account) == 1  # noqa: S603
+        return subprocess.call(command, cwd=anchor, env={}, **account) == 1  # noqa: S603
     return False

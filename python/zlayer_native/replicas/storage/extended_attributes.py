@@ -19,7 +19,7 @@ _ACCESS = "system.posix_acl_access"
 _ACLS = {_ACCESS: "SCHILY.acl.access", "system.posix_acl_default": "SCHILY.acl.default"}
 
 
-def _is_owners(name: str) -> bool:
+def _is_settable_by_owner(name: str) -> bool:
     # The keyword of a PAX header has to be UTF-8.
     return (name.startswith("user.") and name.isprintable()) or name in _ACLS
 
@@ -33,7 +33,7 @@ def as_headers(file: int | Path) -> dict[str, str]:
         if error.errno != errno.ENOTSUP:
             raise
         names = []
-    for name in filter(_is_owners, names):
+    for name in filter(_is_settable_by_owner, names):
         try:
             value = syscalls.getxattr(file, name)
         except OSError as error:
@@ -47,7 +47,7 @@ def as_headers(file: int | Path) -> dict[str, str]:
     return headers
 
 
-def of_headers(headers: Mapping[str, str]) -> tuple[tuple[str, bytes], ...]:
+def from_headers(headers: Mapping[str, str]) -> tuple[tuple[str, bytes], ...]:
     """Return the names and values in an entry's PAX headers.
 
     ACLs come last, because one may take away the right to set the others.
@@ -55,7 +55,7 @@ def of_headers(headers: Mapping[str, str]) -> tuple[tuple[str, bytes], ...]:
     Raises:
         ValueError: an ACL can't be read. Without it, the group would get the rights of its mask.
     """
-    found = {
+    attributes = {
         key.removeprefix(_PREFIX).replace("%3D", "=").replace("%25", "%"): value.encode(
             errors="surrogateescape"
         )
@@ -66,9 +66,9 @@ def of_headers(headers: Mapping[str, str]) -> tuple[tuple[str, bytes], ...]:
         raise ValueError("it is an NFSv4 ACL")
     for name, key in _ACLS.items():
         # Prefer the attribute: it has numeric ids, while the text has names.
-        if name not in found and headers.get(key):
+        if name not in attributes and headers.get(key):
             acl = acl_text.from_text(headers[key])
             if name != _ACCESS or not acl_text.is_only_mode(acl):
-                found[name] = acl
-    names = sorted(filter(_is_owners, found), key=_ACLS.__contains__)
-    return tuple((name, found[name]) for name in names)
+                attributes[name] = acl
+    names = sorted(filter(_is_settable_by_owner, attributes), key=_ACLS.__contains__)
+    return tuple((name, attributes[name]) for name in names)

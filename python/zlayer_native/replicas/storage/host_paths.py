@@ -42,11 +42,11 @@ def host_paths_of(replica: NewReplica) -> dict[str, bool]:
         return {}
     volumes = spec.get("volumes", {}).values()
     paths: dict[str, bool] = {}
-    for one in volumes:
-        if host := one.get("host"):
-            paths[host] = paths.get(host, False) or not one.get("read_only")
+    for volume in volumes:
+        if host := volume.get("host"):
+            paths[host] = paths.get(host, False) or not volume.get("read_only")
     if (workdir := spec["workdir"]) and not spec.get("image"):
-        places = filter(None, (one.get("at") or one.get("host") for one in volumes))
+        places = filter(None, (volume.get("at") or volume.get("host") for volume in volumes))
         if not any(map(Path(workdir).is_relative_to, places)):
             paths[workdir] = True
         elif spec.get("project") or (spec.get("job") or {}).get("outputs"):
@@ -87,14 +87,16 @@ class HostPaths:
         named = [*paths, *anchors.places_in_volumes(spec)]
 
         def is_open() -> bool:
-            return not (_has_link(paths) or any(anchors.closed_folders(at, ids) for at in named))
+            return not (
+                _has_link(paths) or any(anchors.closed_folders(path, ids) for path in named)
+            )
 
         bulkhead = Bulkhead("", replica["fence"])
         subject = " or ".join(paths)
         if await bulkhead.look_up(subject, is_open):
             return dict.fromkeys(paths, "/")
-        of_all, own = await self._allowed_paths(replica["fence"])
-        allowed = anchors.outermost(of_all or ()) if own is None else own
+        all_projects, own_project = await self._allowed_paths(replica["fence"])
+        allowed = anchors.outermost(all_projects or ()) if own_project is None else own_project
 
         def check() -> dict[str, str]:
             for path in named:
@@ -118,7 +120,7 @@ class HostPaths:
         paths = dict.fromkeys(anchors, False) | paths
         has_all_rights = ids is None or ids.uid == os.geteuid()
         written = [path for path in paths if paths[path] and is_contained(replica)]
-        found = {path: path for path in paths}
+        resolved = {path: path for path in paths}
         bulkhead = Bulkhead("", replica["fence"], ["mounted.json"])
         if await bulkhead.look_up(subject, _has_link, paths):
             allowed, _ = await self._allowed_paths(replica["fence"])
@@ -127,7 +129,7 @@ class HostPaths:
             subject += ", or another folder that replicas may use"
             arguments = (paths, folders, ids, is_complete)
             try:  # All replicas share this subject, so that only a few threads can hang.
-                found = await bulkhead.look_up(
+                resolved = await bulkhead.look_up(
                     "the folders that replicas may use",
                     self._follow,
                     *arguments,
@@ -135,15 +137,15 @@ class HostPaths:
                     secs=_OTHERS_SECS,
                 )
             except Overdue:
-                found = await bulkhead.look_up(subject, self._follow, *arguments, True)
+                resolved = await bulkhead.look_up(subject, self._follow, *arguments, True)
         if written:
             await bulkhead.call(
                 "recording its paths",
                 self._remember,
-                [found[one] for one in written],
+                [resolved[path] for path in written],
                 has_all_rights,
             )
-        return found
+        return resolved
 
     def _follow(
         self,
@@ -155,9 +157,11 @@ class HostPaths:
     ) -> dict[str, str]:
         from zlayer_native.replicas.reach import Reach  # Imported late: few workers need it.
 
-        own = [(str(one(self._folder)), True) for one in (work_folder, volumes_folder)]
+        worker_folders = [
+            (str(locate(self._folder)), True) for locate in (work_folder, volumes_folder)
+        ]
         reach = Reach(
-            [*folders, *own, *self._mounted().items()],
+            [*folders, *worker_folders, *self._mounted().items()],
             ids,
             is_complete=is_complete,
             has_hanging=has_hanging,
@@ -186,8 +190,8 @@ class HostPaths:
         except InvalidRequest:
             return None, None
         except ZLayerError as error:
-            why = f"can't check its paths yet: {error}"
-            raise CannotStart(why, is_early=True) from None
+            reason = f"can't check its paths yet: {error}"
+            raise CannotStart(reason, is_early=True) from None
 
     def _mounted(self) -> dict[str, bool]:
         return dict(read_state(self._file, list[tuple[str, bool]]) or ())

@@ -47,11 +47,11 @@ def fill(
 
 def give(volume: StoredVolume, declared: Mapping[str, Any], root: Root, ids: Ids) -> None:
     """Give a volume to its user, unless it is as the image has it and lets that user write."""
-    own = volume.path.stat()
+    status = volume.path.stat()
     source = _in_image(declared, root)
-    shift = 3 if own.st_gid in (ids.gid, *ids.groups) else 0
-    may_write = (own.st_mode >> shift) & 0o7 == 0o7
-    if not (may_write and source and _rights(source.status) == _rights(own)):
+    shift = 3 if status.st_gid in (ids.gid, *ids.groups) else 0
+    may_write = (status.st_mode >> shift) & 0o7 == 0o7
+    if not (may_write and source and _rights(source.status) == _rights(status)):
         give_tree(volume.path, ids)
 
 
@@ -60,8 +60,8 @@ def _rights(status: os.stat_result) -> tuple[int, int, int]:
 
 
 def _in_image(declared: Mapping[str, Any], root: Root) -> layers.Entry | None:
-    found = layers.find(root.layers, declared["at"]) if declared.get("at") else None
-    return found if found and found.is_folder else None
+    entry = layers.find(root.layers, declared["at"]) if declared.get("at") else None
+    return entry if entry and entry.is_folder else None
 
 
 def _copy_children(

@@ -33,7 +33,7 @@ class Entry(NamedTuple):
 
     def child(self, name: str) -> Entry | None:
         """Return the entry with this name in a folder."""
-        found: list[tuple[os.stat_result, Path]] = []
+        matches: list[tuple[os.stat_result, Path]] = []
         for path in (folder / name for folder in self.paths if self.is_folder):
             try:
                 status = path.lstat()
@@ -41,39 +41,39 @@ class Entry(NamedTuple):
                 continue
             is_folder = stat.S_ISDIR(status.st_mode)
             is_deleted = stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
-            if is_deleted or (found and not is_folder):
+            if is_deleted or (matches and not is_folder):
                 break
-            found.append((status, path))
+            matches.append((status, path))
             if not is_folder or _is_opaque(path):
                 break
-        return Entry(found[0][0], [path for _, path in found]) if found else None
+        return Entry(matches[0][0], [path for _, path in matches]) if matches else None
 
     def children(self) -> Iterator[tuple[str, Entry]]:
         """Yield the entries of a folder, with their names."""
-        for name in sorted({one.name for folder in self.paths for one in folder.iterdir()}):
+        for name in sorted({path.name for folder in self.paths for path in folder.iterdir()}):
             if (entry := self.child(name)) is not None:
                 yield name, entry
 
 
 def find(layers: Sequence[str], path: str) -> Entry | None:
     """Return what an absolute path leads to in an image; its links stay within the image."""
-    way = [Entry(Path(layers[0]).stat(), [*map(Path, layers)])]
-    left = path.split("/")[::-1]
+    stack = [Entry(Path(layers[0]).stat(), [*map(Path, layers)])]
+    remaining = path.split("/")[::-1]
     links = 0
-    while left:
-        if (name := left.pop()) in ("", ".", ".."):
-            if name == ".." and len(way) > 1:
-                way = way[:-1]
-        elif (entry := way[-1].child(name)) is None or links > LINKS_MAX:
+    while remaining:
+        if (name := remaining.pop()) in ("", ".", ".."):
+            if name == ".." and len(stack) > 1:
+                stack = stack[:-1]
+        elif (entry := stack[-1].child(name)) is None or links > LINKS_MAX:
             return None
         elif stat.S_ISLNK(entry.status.st_mode):
             target = str(entry.paths[0].readlink())
             links += 1
-            way = way[:1] if target.startswith("/") else way
-            left += target.split("/")[::-1]
+            stack = stack[:1] if target.startswith("/") else stack
+            remaining += target.split("/")[::-1]
         else:
-            way.append(entry)
-    return way[-1]
+            stack.append(entry)
+    return stack[-1]
 
 
 def _is_opaque(folder: Path) -> bool:

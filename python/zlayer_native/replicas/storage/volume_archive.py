@@ -92,12 +92,12 @@ def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> 
         is_sparse = status.st_blocks * 512 + CHUNK_BYTES <= status.st_size
         headers = extended_attributes.as_headers(file.fileno())
         member.pax_headers = headers | ({"comment": _SPARSE} if is_sparse else {})
-        member.size = left = status.st_size
+        member.size = remaining = status.st_size
         yield _header(member)
-        while left:
-            size = min(left, CHUNK_BYTES)
+        while remaining:
+            size = min(remaining, CHUNK_BYTES)
             yield file.read(size).ljust(size, b"\0")
-            left -= size
+            remaining -= size
         yield bytes(-member.size % tarfile.BLOCKSIZE)
 
 
@@ -122,8 +122,8 @@ def _header(member: tarfile.TarInfo) -> bytes:
     return member.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
 
 
-def _bad(why: str) -> Refused:
-    return Refused(f"{why}; nothing was changed", code="invalid")
+def _invalid_archive(reason: str) -> Refused:
+    return Refused(f"{reason}; nothing was changed", code="invalid")
 
 
 class _Source:
@@ -136,11 +136,11 @@ class _Source:
         #: The result of the last `read`.
         self.last = b""
 
-    def piece(self, most: int) -> memoryview:
+    def piece(self, max_bytes: int) -> memoryview:
         """Return the next bytes without copying them; empty at the end."""
         if not self._rest:
             self._rest = memoryview(self._pull())
-        piece, self._rest = self._rest[:most], self._rest[most:]
+        piece, self._rest = self._rest[:max_bytes], self._rest[max_bytes:]
         self._position += len(piece)
         return piece
 
@@ -148,7 +148,7 @@ class _Source:
         """Yield exactly `size` bytes."""
         while size > 0:
             if not (piece := self.piece(size)):
-                raise _bad(
+                raise _invalid_archive(
                     f"the archive is cut, or is no tar archive: it ends at byte {self.tell()}"
                 )
             size -= len(piece)
@@ -156,7 +156,9 @@ class _Source:
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= _HEADER_BYTES_MAX:
-            raise _bad(f"the archive has a header of more than {_HEADER_BYTES_MAX} bytes")
+            raise _invalid_archive(
+                f"the archive has a header of more than {_HEADER_BYTES_MAX} bytes"
+            )
         self.last = b"".join(self.pieces(size))
         return self.last
 
@@ -165,7 +167,7 @@ class _Source:
 
     def seek(self, position: int) -> None:
         if position < self._position:
-            raise _bad(f"the archive is damaged before byte {self._position}")
+            raise _invalid_archive(f"the archive is damaged before byte {self._position}")
         for _ in self.pieces(position - self._position):
             pass
 
@@ -197,15 +199,19 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
                         count += 1
         except (tarfile.TarError, RecursionError, ValueError, OverflowError):
             if source.tell() > tarfile.BLOCKSIZE:
-                raise _bad(f"the archive is damaged before byte {source.tell()}") from None
-            raise _bad("this is no tar archive; decompress it first if it is compressed") from None
+                raise _invalid_archive(
+                    f"the archive is damaged before byte {source.tell()}"
+                ) from None
+            raise _invalid_archive(
+                "this is no tar archive; decompress it first if it is compressed"
+            ) from None
         is_end = source.last == bytes(tarfile.BLOCKSIZE)
         while is_end and (piece := source.piece(CHUNK_BYTES)):
             is_end = piece.tobytes() == bytes(len(piece))
         if not is_end:
-            raise _bad(f"the archive is damaged before byte {source.tell()}")
+            raise _invalid_archive(f"the archive is damaged before byte {source.tell()}")
         if not count:
-            raise _bad("the archive has no entries")
+            raise _invalid_archive("the archive has no entries")
         writer.finish()
 
 
@@ -228,13 +234,13 @@ def _read_incremental(member: tarfile.TarInfo, source: _Source) -> None:
     seen = b"\0"
     for piece in listing:
         if b"\0N" in (seen := seen[-1:] + piece):  # "N" marks a name that is not in the archive.
-            raise _bad(
+            raise _invalid_archive(
                 f"the archive is incremental, and lacks files of {member.name[:200]!r}: extract"
                 " all its levels with tar, and import an archive of the result"
             )
 
 
-class _Facts(NamedTuple):
+class _Metadata(NamedTuple):
     """The owner, mode and attributes that are applied to an entry after its content is written."""
 
     uid: int
@@ -244,12 +250,12 @@ class _Facts(NamedTuple):
     attributes: tuple[tuple[str, bytes], ...] = ()
 
     @classmethod
-    def of(cls, member: tarfile.TarInfo) -> _Facts:
+    def of(cls, member: tarfile.TarInfo) -> _Metadata:
         mode = member.mode & (0o3777 if member.isdir() else 0o1777)
         try:
-            attributes = extended_attributes.of_headers(member.pax_headers)
+            attributes = extended_attributes.from_headers(member.pax_headers)
         except ValueError as error:
-            raise _bad(
+            raise _invalid_archive(
                 f"the ACL of the archive's entry {member.name[:200]!r} can't be used ({error}):"
                 " make the archive with GNU `tar --xattrs`, which stores ACLs with numeric ids"
             ) from None
@@ -262,28 +268,32 @@ class _Writer:
     def __init__(self, folder: Folder, source: _Source, owner: tuple[int, int] | None) -> None:
         self._folder, self._source, self._owner = folder, source, owner
         #: Applied last: a folder may be read-only, or have an ACL that its files would inherit.
-        self._folders = {"": _Facts(os.geteuid(), os.getegid(), 0o700)}
-        self._unchecked = 0
+        self._folders = {"": _Metadata(os.geteuid(), os.getegid(), 0o700)}
+        self._unchecked_bytes = 0
 
     def add(self, member: tarfile.TarInfo) -> None:
         name = self._name(member.name)
         try:
             self._make_parents(name, member)
             if member.isdir():
-                self._make_folder(name, _Facts.of(member))
+                self._make_folder(name, _Metadata.of(member))
             elif name in self._folders:
-                raise _bad(f"the archive has {member.name!r} as a folder and as a file")
+                raise _invalid_archive(f"the archive has {member.name!r} as a folder and as a file")
             else:
                 self._make(name, member)
         except OSError as error:
             if error.errno in (errno.EEXIST, errno.ELOOP, errno.ENOENT, errno.ENAMETOOLONG):
-                why = f"the archive's entry {member.name[:200]!r} can't be made: {error.strerror}"
-                raise _bad(why) from None
+                reason = (
+                    f"the archive's entry {member.name[:200]!r} can't be made: {error.strerror}"
+                )
+                raise _invalid_archive(reason) from None
             raise
 
     def _name(self, written: str) -> str:
         if (parts := safe_parts(written)) is None:
-            raise _bad(f"the archive names {written[:200]!r}, which is outside the volume")
+            raise _invalid_archive(
+                f"the archive names {written[:200]!r}, which is outside the volume"
+            )
         return "/".join(parts)
 
     def _make_parents(self, name: str, member: tarfile.TarInfo) -> None:
@@ -291,16 +301,16 @@ class _Writer:
         while (name := name.rpartition("/")[0]) not in self._folders:
             missing.append(name)
         for parent in reversed(missing):
-            self._make_folder(parent, _Facts(member.uid, member.gid, 0o755))
+            self._make_folder(parent, _Metadata(member.uid, member.gid, 0o755))
 
-    def _make_folder(self, name: str, facts: _Facts) -> None:
+    def _make_folder(self, name: str, metadata: _Metadata) -> None:
         if name not in self._folders:
             with self._folder.at(name) as (parent, base):
                 os.mkdir(base, 0o700, dir_fd=parent)
-        self._folders[name] = facts
+        self._folders[name] = metadata
 
     def _make(self, name: str, member: tarfile.TarInfo) -> None:
-        facts = _Facts.of(member)
+        metadata = _Metadata.of(member)
         with self._folder.at(name) as (parent, base):
             with contextlib.suppress(FileNotFoundError):
                 # If two entries have the same name, the later one wins.
@@ -308,7 +318,7 @@ class _Writer:
             if member.isreg():
                 with self._folder.create(name) as file:
                     self._fill(file, member)
-                    self._set(file.fileno(), name, facts)
+                    self._apply_metadata(file.fileno(), name, metadata)
             elif member.islnk():
                 with self._folder.at(self._name(member.linkname)) as (other, first):
                     os.link(first, base, src_dir_fd=other, dst_dir_fd=parent, follow_symlinks=False)
@@ -320,9 +330,9 @@ class _Writer:
                 os.utime(base, (member.mtime,) * 2, dir_fd=parent, follow_symlinks=False)
             elif member.isfifo():
                 os.mkfifo(base, 0o600, dir_fd=parent)
-                self._set_by_name(name, facts)
+                self._apply_metadata_by_name(name, metadata)
             else:
-                raise _bad(
+                raise _invalid_archive(
                     f"the archive's entry {member.name[:200]!r} is a device, or of no known kind"
                 )
 
@@ -338,38 +348,38 @@ class _Writer:
                     file.seek(len(piece), os.SEEK_CUR)
                 else:
                     file.write(piece)
-                    self._check_room(len(piece))
+                    self._check_free_space(len(piece))
         file.truncate(member.size)
         file.flush()
 
-    def _check_room(self, written: int) -> None:
-        self._unchecked += written
-        if self._unchecked >= _RESERVE_BYTES // 2:
-            self._unchecked = 0
+    def _check_free_space(self, written: int) -> None:
+        self._unchecked_bytes += written
+        if self._unchecked_bytes >= _RESERVE_BYTES // 2:
+            self._unchecked_bytes = 0
             room = os.fstatvfs(self._folder.fd)
             if room.f_bavail * room.f_frsize < _RESERVE_BYTES:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-    def _set(self, descriptor: int, name: str, facts: _Facts) -> None:
+    def _apply_metadata(self, descriptor: int, name: str, metadata: _Metadata) -> None:
         if os.geteuid() == 0:
-            os.fchown(descriptor, *(self._owner or (facts.uid, facts.gid)))
-        for key, value in facts.attributes:
+            os.fchown(descriptor, *(self._owner or (metadata.uid, metadata.gid)))
+        for key, value in metadata.attributes:
             try:
                 syscalls.setxattr(descriptor, key, value)
             except (OSError, ValueError) as error:
-                why = getattr(error, "strerror", error)
-                raise _bad(
+                reason = getattr(error, "strerror", error)
+                raise _invalid_archive(
                     f"this node can't store the extended attribute {key[:200]!r} of"
-                    f" {name[:200] or '.'!r} ({why}): use another node, or an archive without it"
+                    f" {name[:200] or '.'!r} ({reason}): use another node, or an archive without it"
                 ) from None
-        os.fchmod(descriptor, facts.mode)
-        if facts.mtime is not None:
-            os.utime(descriptor, (facts.mtime, facts.mtime))
+        os.fchmod(descriptor, metadata.mode)
+        if metadata.mtime is not None:
+            os.utime(descriptor, (metadata.mtime, metadata.mtime))
 
-    def _set_by_name(self, name: str, facts: _Facts) -> None:
+    def _apply_metadata_by_name(self, name: str, metadata: _Metadata) -> None:
         descriptor = self._folder.open(name, os.O_RDONLY | os.O_NONBLOCK)
         try:
-            self._set(descriptor, name, facts)
+            self._apply_metadata(descriptor, name, metadata)
         finally:
             os.close(descriptor)
 
@@ -377,11 +387,13 @@ class _Writer:
         """Give the folders their owners and modes, the outermost last, and sync the file system."""
         top = self._folder.open("", os.O_RDONLY)
         try:
-            for name, facts in reversed(self._folders.items()):
-                self._set_by_name(name, facts)
+            for name, metadata in reversed(self._folders.items()):
+                self._apply_metadata_by_name(name, metadata)
             if ctypes.CDLL(None, use_errno=True).syncfs(top):
                 raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
         except OverflowError:
-            raise _bad("a folder of the archive has an owner or a time that can't be") from None
+            raise _invalid_archive(
+                "a folder of the archive has an owner or a time that can't be"
+            ) from None
         finally:
             os.close(top)

@@ -38,7 +38,7 @@ class VolumeDisk:
         self.receiving: set[Path] = set()
         self.is_known = False
         #: The copies in each slot's folder, and the folders that a thread is reading.
-        self._found: dict[Path, list[DiskVolume]] = {}
+        self._slot_copies: dict[Path, list[DiskVolume]] = {}
         self._reading: set[Path] = set()
         self._fresh_until = 0.0
         self._sweeper: asyncio.Task[None] | None = None
@@ -67,12 +67,14 @@ class VolumeDisk:
         if not self.is_known and self._reading:
             # Reading a slot may have begun just before the deadline.
             await asyncio.sleep(_SLOT_SECS)
-        for slot in {*self._found} - {*slots}:
-            del self._found[slot]
-        copies = [copy for slot in slots for copy in self._found.get(slot, ())]
+        for slot in {*self._slot_copies} - {*slots}:
+            del self._slot_copies[slot]
+        copies = [copy for slot in slots for copy in self._slot_copies.get(slot, ())]
         self.is_known = True
         # List the starting slots first: they wait for the report, which may be truncated.
-        self.copies = sorted(copies, key=lambda one: (one["service"], one["slot"]) not in starting)
+        self.copies = sorted(
+            copies, key=lambda copy: (copy["service"], copy["slot"]) not in starting
+        )
         if rubbish and (self._sweeper is None or self._sweeper.done()):
             self._sweeper = spawn(self._sweep(rubbish), "zlayer-volume-sweep")
 
@@ -81,7 +83,7 @@ class VolumeDisk:
             while True:
                 self._reading.add(slot := unread.popleft())
                 try:
-                    self._found[slot] = volume_store.scan(self._folder, [slot])
+                    self._slot_copies[slot] = volume_store.scan(self._folder, [slot])
                     rubbish += volume_store.rubbish(self._folder, self.receiving, [slot])
                 finally:
                     self._reading.discard(slot)

@@ -38,12 +38,12 @@ def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
     return [
         Mount(
             volume_variable(name),
-            Path(one.get("host") or _stored(replica, folder, name).path),
-            one.get("at"),
-            one.get("read_only", False),
-            not one.get("host"),
+            Path(volume.get("host") or _stored(replica, folder, name).path),
+            volume.get("at"),
+            volume.get("read_only", False),
+            not volume.get("host"),
         )
-        for name, one in replica["spec"].get("volumes", {}).items()
+        for name, volume in replica["spec"].get("volumes", {}).items()
     ]
 
 
@@ -75,7 +75,7 @@ def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
     if replica.get("lane") is not None:
         return ""
     declared = replica["spec"].get("volumes", {}).values()
-    return uncovered_warning(image.get("Volumes") or (), (one.get("at") for one in declared))
+    return uncovered_warning(image.get("Volumes") or (), (volume.get("at") for volume in declared))
 
 
 def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolume]]:
@@ -112,7 +112,9 @@ def _from_image(
     """Return the copy that becomes a new volume; None if the volume's folder exists already."""
     if os.path.lexists(volume.path):
         if replica["spec"]["volumes"][name].get("seed"):
-            raise _waits(volume, "has seed, which fills no folder that exists: remove the key, or")
+            raise _volume_error(
+                volume, "has seed, which fills no folder that exists: remove the key, or"
+            )
         return None
     if copy is None or not copy.is_dir():
         copy = volume.new_copy()
@@ -181,10 +183,10 @@ def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None
     """
     spec = replica["spec"]
     if volume.is_in_image() and not spec["user"] and volume.path.stat().st_uid != ids.uid:
-        other = "give the project an account" if spec.get("project") else "`user`"
+        alternative = "give the project an account" if spec.get("project") else "`user`"
         raise CannotStart(
             f"an image has used volume {volume.path.name}, and the node's `services.user` would"
-            f" take it from that image: set `image`, or {other}"
+            f" take it from that image: set `image`, or {alternative}"
         )
 
 
@@ -194,11 +196,11 @@ def _check_no_former_slot(replica: NewReplica, folder: Path, volume: StoredVolum
     A machine that enrols again gets a new slot, possibly before it has reported its disk.
     """
     slots = [slot for slot in slot_folders(folder) if slot.stem == replica["service"]]
-    for one in scan(folder, slots):
-        is_same = (one["service"], one["name"]) == (replica["service"], volume.path.name)
-        if is_same and one["slot"] != replica["slot"] and volume.identity() is None:
-            why = f"has data from when this machine was node {one['slot']}, so it does not make"
-            raise _waits(volume, why)
+    for copy in scan(folder, slots):
+        is_same = (copy["service"], copy["name"]) == (replica["service"], volume.path.name)
+        if is_same and copy["slot"] != replica["slot"] and volume.identity() is None:
+            reason = f"has data from when this machine was node {copy['slot']}, so it does not make"
+            raise _volume_error(volume, reason)
 
 
 def _claim(
@@ -217,12 +219,14 @@ def _claim(
         # Servers before 0.3.0 don't know whether it was created, but this machine may.
         was_made = assigned["made"] if assigned else volume.loss()
         if was_made:
-            raise _waits(volume, f"has lost its {volume.loss() or 'folder'}: mount or restore")
+            raise _volume_error(
+                volume, f"has lost its {volume.loss() or 'folder'}: mount or restore"
+            )
         volume.make(number or None, fill() if fill else None)
     elif number not in (0, identity.id):
-        raise _waits(volume, "is not the data that is in")
+        raise _volume_error(volume, "is not the data that is in")
     elif identity.is_stale(failed_moves):
-        raise _waits(volume, "was moved to another node, which has superseded")
+        raise _volume_error(volume, "was moved to another node, which has superseded")
     else:
         if identity.superseded_at is not None:
             volume.mark(Identity(identity.id))
@@ -230,7 +234,7 @@ def _claim(
         volume.note_use()
 
 
-def _waits(volume: StoredVolume, why: str) -> CannotStart:
+def _volume_error(volume: StoredVolume, reason: str) -> CannotStart:
     return CannotStart(
-        f"volume {volume.path.name} {why} {volume.path}", is_early=True, cause="node"
+        f"volume {volume.path.name} {reason} {volume.path}", is_early=True, cause="node"
     )

@@ -93,8 +93,8 @@ async def run(
             status = await _answer(guard, call)
             if "error" in status:
                 await stream.send({"fd": 2}, f"{status['error']}\n".encode())
-            if (left := status.get("stopped")) and call.kind == "exec":
-                notes.append(_stopped_note(call, left))
+            if (leftovers := status.get("stopped")) and call.kind == "exec":
+                notes.append(_stopped_note(call, leftovers))
             return int(status.get("Code", _SIGNALLED + status.get("Signal", 0)))
 
         async def answer() -> None:
@@ -124,11 +124,11 @@ async def _ask_guard(folder: Path, request: Head, descriptors: list[int]) -> Soc
     """Send a request with descriptors to the guard, on a new connection."""
     hello = frames.pack({"id": 1, "do": "hello", "min_version": VERSION, "max_version": VERSION})
     frame = frames.pack({"id": 2, **request})
-    with socket.socket(socket.AF_UNIX) as own, socket_path(folder) as path:
-        own.setblocking(False)
-        own.connect(path)
-        socket.send_fds(own, [hello], descriptors)
-        guard = await SocketStream.of(own.detach())
+    with socket.socket(socket.AF_UNIX) as connection, socket_path(folder) as path:
+        connection.setblocking(False)
+        connection.connect(path)
+        socket.send_fds(connection, [hello], descriptors)
+        guard = await SocketStream.of(connection.detach())
     guard.put(frame)
     return guard
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 #: Maximum concurrent requests on a stream: a wait and a read for each replica that is followed.
 _REQUESTS_MAX = 256
 #: Initial and maximum seconds between checks for a log that doesn't exist yet.
-_LOOK_SECS_MIN, _LOOK_SECS_MAX = 0.005, 0.25
+_POLL_SECS_MIN, _POLL_SECS_MAX = 0.005, 0.25
 
 
 async def serve(stream: Stream, call: Call) -> None:
@@ -29,33 +29,35 @@ async def serve(stream: Stream, call: Call) -> None:
     driver = call.driver
     held: dict[int, Any] = {}
     tasks: set[asyncio.Task[None]] = set()
-    room = asyncio.Semaphore(_REQUESTS_MAX)
+    slots = asyncio.Semaphore(_REQUESTS_MAX)
 
-    async def read(asked: Any) -> tuple[Any, bytes]:
-        return await driver.read_logs(asked, max_bytes=CHUNK_BYTES, hold=bool(asked.get("hold")))
+    async def read(request: Any) -> tuple[Any, bytes]:
+        return await driver.read_logs(
+            request, max_bytes=CHUNK_BYTES, hold=bool(request.get("hold"))
+        )
 
     ahead = ReadAhead(read, 1)
 
-    async def answer(asked: Any) -> None:
+    async def answer(request: Any) -> None:
         with contextlib.suppress(Unreachable):
-            if asked.get("wait_ms"):
-                await stream.send({"id": asked["id"], "news": await _wait(driver, asked)})
+            if request.get("wait_ms"):
+                await stream.send({"id": request["id"], "news": await _wait(driver, request)})
                 return
-            if (lines := asked.get("tail")) is not None:
-                asked["cursor"] = await _start_of_tail(driver, asked, lines)
-            found = await ahead.read({**asked, "id": 0}) if asked.get("ahead") else None
-            head, data = found or await read(asked)
-            await stream.send({**head, "id": asked["id"]}, data)
+            if (lines := request.get("tail")) is not None:
+                request["cursor"] = await _start_of_tail(driver, request, lines)
+            prefetched = await ahead.read({**request, "id": 0}) if request.get("ahead") else None
+            head, data = prefetched or await read(request)
+            await stream.send({**head, "id": request["id"]}, data)
 
     async def take_requests() -> None:
-        while await room.acquire():
-            asked, _ = await stream.receive()
-            if asked.get("hold"):
-                held[asked["fence"]] = asked
-            task = spawn(answer(asked), "zlayer-logs")
+        while await slots.acquire():
+            request, _ = await stream.receive()
+            if request.get("hold"):
+                held[request["fence"]] = request
+            task = spawn(answer(request), "zlayer-logs")
             tasks.add(task)
             task.add_done_callback(tasks.discard)
-            task.add_done_callback(lambda _: room.release())
+            task.add_done_callback(lambda _: slots.release())
 
     async def keep_holding() -> None:
         """Renew the holds on the logs: a reader that has stalled is still connected."""
@@ -63,8 +65,8 @@ async def serve(stream: Stream, call: Call) -> None:
             await asyncio.sleep(ALIVE_SECS)
             for fence in held.keys() - driver.live_names().keys():
                 del held[fence]
-            for asked in [*held.values()]:
-                await driver.read_logs(asked, max_bytes=1, hold=True)
+            for request in [*held.values()]:
+                await driver.read_logs(request, max_bytes=1, hold=True)
 
     try:
         await first_of(take_requests(), keep_holding())
@@ -74,39 +76,39 @@ async def serve(stream: Stream, call: Call) -> None:
             task.cancel()
 
 
-async def _wait(driver: Driver, asked: Any) -> bool:
+async def _wait(driver: Driver, request: Any) -> bool:
     """Return whether the log has more, or has ended, within `wait_ms`."""
-    pause = _LOOK_SECS_MIN
-    hold = bool(asked.get("hold"))
+    pause = _POLL_SECS_MIN
+    hold = bool(request.get("hold"))
     with contextlib.suppress(TimeoutError):
-        async with time_limit(asked["wait_ms"] / 1000):
+        async with time_limit(request["wait_ms"] / 1000):
             while True:
-                found, _ = await driver.read_logs(
-                    asked, max_bytes=1, wait_ms=asked["wait_ms"], hold=hold
+                answer, _ = await driver.read_logs(
+                    request, max_bytes=1, wait_ms=request["wait_ms"], hold=hold
                 )
-                if found["error"]:
-                    pause = min(2 * pause, _LOOK_SECS_MAX)
+                if answer["error"]:
+                    pause = min(2 * pause, _POLL_SECS_MAX)
                     await asyncio.sleep(pause)
-                elif found["records"] or found["skipped"] or found["ended"]:
+                elif answer["records"] or answer["skipped"] or answer["ended"]:
                     return True
                 else:
-                    asked = {**asked, "cursor": found["next"]}
+                    request = {**request, "cursor": answer["next"]}
     return False
 
 
-async def _start_of_tail(driver: Driver, asked: Any, lines: int) -> int:
+async def _start_of_tail(driver: Driver, request: Any, lines: int) -> int:
     """Return a position after which the log has more than `lines` lines, or else its start."""
     chunks: deque[tuple[int, int]] = deque()
     cursor, count = 0, 0
-    asked = {**asked, "cursor": (1 << 63) - 1}
-    end = (await driver.read_logs(asked))[0]["next"]
+    request = {**request, "cursor": (1 << 63) - 1}
+    end = (await driver.read_logs(request))[0]["next"]
     while cursor < end:
-        asked["cursor"] = cursor
-        found, data = await driver.read_logs(asked, max_bytes=CHUNK_BYTES)
+        request["cursor"] = cursor
+        answer, data = await driver.read_logs(request, max_bytes=CHUNK_BYTES)
         if not data:
             break
         chunks.append((cursor, data.count(b"\n")))
-        cursor = found["next"]
+        cursor = answer["next"]
         count += chunks[-1][1]
         while count - chunks[0][1] > lines:
             count -= chunks.popleft()[1]

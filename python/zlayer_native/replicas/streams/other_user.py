@@ -34,9 +34,9 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
     if name == spec["user"]:
         return Account({}, None)
     if project := spec.get("project"):
-        own = spec["user"] or "the worker's account"
-        why = f"in project {project} it runs as {own} alone: leave the user out"
-        raise Refused(f"{label}: {why}", code="not_granted")
+        project_user = spec["user"] or "the worker's account"
+        reason = f"in project {project} it runs as {project_user} alone: leave the user out"
+        raise Refused(f"{label}: {reason}", code="not_granted")
     try:
         account = _in_image(name, container) if spec.get("image") else account_of(name)
     except Unsupported as error:
@@ -47,7 +47,7 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
     if spec.get("sandbox"):
         kept.add("HOME")
     return Account(
-        {key: one for key, one in account.variables.items() if key not in kept}, account.ids
+        {key: value for key, value in account.variables.items() if key not in kept}, account.ids
     )
 
 
@@ -58,19 +58,19 @@ def _in_image(name: str, container: Path) -> Account:
     """
     bundle = Path("/proc", (container / "started").readlink(), "cwd")
     process = json.loads((bundle / "config.json").read_bytes())["process"]
-    numbers = sorted(int(one.name) for one in bundle.iterdir() if one.name.isdecimal())
+    numbers = sorted(int(entry.name) for entry in bundle.iterdir() if entry.name.isdecimal())
     layers = [str((bundle / str(number)).readlink()) for number in numbers]
     try:
-        found = accounts.look_up(name, layers) or accounts.of_machine(name)
+        account = accounts.look_up(name, layers) or accounts.machine_account(name)
     except Unsupported:
         raise Unsupported(f"neither its image nor its node has the user {name}") from None
     uid = process["user"]["uid"]
     if os.geteuid() != 0:
-        if found.ids is not None and found.ids.uid != uid:
+        if account.ids is not None and account.ids.uid != uid:
             raise Unsupported(f"its worker is not root, so its container has only the user {uid}")
         return Account({}, None)
-    variables = {"USER": "", "LOGNAME": "", **found.variables}
-    usual = accounts.look_up(str(uid), layers)
-    if usual and f"HOME={usual.variables['HOME']}" not in process["env"]:
+    variables = {"USER": "", "LOGNAME": "", **account.variables}
+    default = accounts.look_up(str(uid), layers)
+    if default and f"HOME={default.variables['HOME']}" not in process["env"]:
         del variables["HOME"]  # The image sets it for all users.
-    return Account(variables, found.ids)
+    return Account(variables, account.ids)

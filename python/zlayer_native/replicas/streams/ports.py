@@ -29,20 +29,22 @@ async def serve(stream: Stream, call: Call) -> None:
     if (replica := call.assignment(call.fence)) is None:
         raise Refused(f"{call.label} is stopping", code="not_running")
     ports, wanted = ports_of(replica), str(request["port"])
-    number = ports.get(wanted) or next((one for one in ports.values() if str(one) == wanted), None)
+    number = ports.get(wanted) or next(
+        (port for port in ports.values() if str(port) == wanted), None
+    )
     is_private = "network" in replica["spec"]
     # In its own network namespace, every port belongs to the replica.
     if is_private and wanted.isdecimal() and 0 < int(wanted[:6]) <= _PORT_MAX:
         number = number or int(wanted[:6])
     if number is None:
-        known = ", ".join(f"{name} ({one})" for name, one in ports.items())
-        way_out = f"choose one of {known}" if known else "declare it under `ports`"
-        raise Refused(f"{call.label} has no port {wanted}: {way_out}", code="invalid")
+        known = ", ".join(f"{name} ({port})" for name, port in ports.items())
+        hint = f"choose one of {known}" if known else "declare it under `ports`"
+        raise Refused(f"{call.label} has no port {wanted}: {hint}", code="invalid")
     if request.get("check"):
         return await stream.send({"port": number})
     namespace = Places(call.processes.folder).namespace(call.fence) if is_private else None
-    own = _address_in(namespace) if namespace else replica.get("address")
-    for host in filter(None, ("127.0.0.1", "::1", own)):
+    address = _address_in(namespace) if namespace else replica.get("address")
+    for host in filter(None, ("127.0.0.1", "::1", address)):
         with contextlib.suppress(OSError):
             async with time_limit(_CONNECT_SECS):
                 reader, writer = await _connect(host, number, namespace)
@@ -57,8 +59,8 @@ async def serve(stream: Stream, call: Call) -> None:
 
 def _address_in(namespace: Path) -> str | None:
     """Return the address of a namespace's `eth0`."""
-    with contextlib.suppress(OSError), inside(namespace), socket.socket() as asking:
-        return socket.inet_ntoa(fcntl.ioctl(asking, _SIOCGIFADDR, b"eth0".ljust(40, b"\0"))[20:24])
+    with contextlib.suppress(OSError), inside(namespace), socket.socket() as probe:
+        return socket.inet_ntoa(fcntl.ioctl(probe, _SIOCGIFADDR, b"eth0".ljust(40, b"\0"))[20:24])
     return None
 
 

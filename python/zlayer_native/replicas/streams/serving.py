@@ -89,7 +89,7 @@ class StreamServer:
             except (KeyError, TypeError, ValueError) as error:
                 await stream.send({"refused": f"malformed request: {error!r}", "code": "invalid"})
             # Let the caller close first: otherwise its next frame could make it lose our last ones.
-            await first_of(stream.discard(), _show_alive(stream, _IDLE_SECS))
+            await first_of(stream.discard(), _send_keepalives(stream, _IDLE_SECS))
 
     async def _answer(self, stream: SocketStream) -> None:
         async with time_limit(_OPEN_SECS):
@@ -110,7 +110,7 @@ class StreamServer:
             raise Refused(f"{call.label} is not running", code="not_running")
         await stream.send({"accepted": True})
         idle_secs = math.inf if kind == "attach" else _IDLE_SECS
-        await first_of(module.serve(stream, call), _show_alive(stream, idle_secs))
+        await first_of(module.serve(stream, call), _send_keepalives(stream, idle_secs))
 
     def _check(self, kind: str) -> None:
         if kind not in _KINDS:
@@ -121,7 +121,7 @@ class StreamServer:
             raise Refused(f"its worker has {STREAMS_MAX} open streams", code="limit_reached")
 
 
-async def _show_alive(stream: SocketStream, idle_secs: float) -> None:
+async def _send_keepalives(stream: SocketStream, idle_secs: float) -> None:
     """Send empty frames, so that a handler that isn't reading notices when its caller is gone."""
     idle = 0.0
     while idle < idle_secs:

@@ -53,10 +53,13 @@ async def serve(stream: Stream, call: Call) -> None:
     now = _last[call.driver] = await Bulkhead("").look_up(
         "the list of processes", sample, pids, before
     )
-    ticks = os.sysconf("SC_CLK_TCK") * (now.at - before.at)
-    page = os.sysconf("SC_PAGE_SIZE")
+    elapsed_ticks = os.sysconf("SC_CLK_TCK") * (now.at - before.at)
+    page_bytes = os.sysconf("SC_PAGE_SIZE")
     usage = {
-        fence: (round(max(used[0] - before.used[pid][0], 0) / ticks, 3), used[1] * page)
+        fence: (
+            round(max(used[0] - before.used[pid][0], 0) / elapsed_ticks, 3),
+            used[1] * page_bytes,
+        )
         for fence, pid in pids.items()
         if (used := now.used[pid])[1]
     }
@@ -72,9 +75,9 @@ def sample(pids: Mapping[int, int], before: _Sample | None = None) -> _Sample:
         for _ in range(64):  # Bounded: pids that were reused during the pass could form a cycle.
             if not ancestor:
                 break
-            if (own := used.get(ancestor.session)) is not None:
-                own[0] += process.ticks
-                own[1] += process.pages
+            if (total := used.get(ancestor.session)) is not None:
+                total[0] += process.ticks
+                total[1] += process.pages
                 break
             ancestor = processes.get(ancestor.parent)
     return _Sample(time.monotonic(), used, processes)
@@ -82,14 +85,14 @@ def sample(pids: Mapping[int, int], before: _Sample | None = None) -> _Sample:
 
 def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
     """Return all processes, rereading only those that have run: a CPU clock is cheap to check."""
-    found = {}
+    processes = {}
     now = time.monotonic()
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):  # noqa: PTH208 - the fastest way
         try:
             # The id that clock_getcpuclockid(3) returns.
             clock = time.clock_gettime_ns(~pid << 3 | 2)
             if (old := known.get(pid)) and old.clock == clock and now < old.until:
-                found[pid] = old
+                processes[pid] = old
                 continue
             descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY)
             try:
@@ -101,7 +104,7 @@ def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
                 fields[_RESIDENT] = b"0"  # Nearly all their pages are shared with the guard.
             family = int(fields[_PARENT]), int(fields[_SESSION])
             ticks, pages = sum(map(int, fields[_TIMES])), int(fields[_RESIDENT])
-            found[pid] = _Process(clock, now + _SPAN_MAX, *family, ticks, pages)
+            processes[pid] = _Process(clock, now + _SPAN_MAX, *family, ticks, pages)
         except (OSError, IndexError):  # It has ended.
             continue
-    return found
+    return processes

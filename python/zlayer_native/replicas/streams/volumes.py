@@ -71,9 +71,9 @@ async def _is_staged(volume: StoredVolume, number: int) -> bool:
 
 async def _measure(stream: Stream, call: Call, request: Head) -> None:
     paths = []
-    for at, name in enumerate(request["measure"]):
+    for index, name in enumerate(request["measure"]):
         volume = StoredVolume(call.processes.folder, name)
-        staged = volume.copy("staged", request["ids"][at] if "ids" in request else 0)
+        staged = volume.copy("staged", request["ids"][index] if "ids" in request else 0)
         path = staged if await _read(volume, staged.is_dir) else volume.path
         paths.append(path)
         await stream.send({"path": str(path) if await _read(volume, path.is_dir) else None})
@@ -93,9 +93,11 @@ def _check_idle(call: Call, path: Path) -> None:
     for fence, name in call.driver.live_names().items():
         if project_of(name) == project_of(slot) if shared else name.rpartition(".")[0] == slot:
             replica = call.assignment(fence)
-            own = replica and replica["spec"].get("volumes", {}).get(path.name)
+            declared = replica and replica["spec"].get("volumes", {}).get(path.name)
             if replica is None or (
-                own is not None and not own.get("host") and own.get("shared", False) == shared
+                declared is not None
+                and not declared.get("host")
+                and declared.get("shared", False) == shared
             ):
                 raise Refused("a replica with this volume is still running", code="volume_in_use")
 
@@ -107,7 +109,7 @@ def _check_unmounted(volume: StoredVolume) -> None:
         )
 
 
-async def _own(volume: StoredVolume, number: int) -> Identity:
+async def _require_identity(volume: StoredVolume, number: int) -> Identity:
     """Return the identity of the data if it is the copy with this id; 0 means any."""
     if (identity := await _read(volume, volume.identity)) is None or number not in (0, identity.id):
         what = "no data" if identity is None else "other data than the volume's own"
@@ -145,7 +147,7 @@ async def _activate(stream: Stream, call: Call, volume: StoredVolume, request: H
     if await _is_staged(volume, number):
         _check_idle(call, volume.path)
         await _change(volume, volume.activate, number)
-    if (await _own(volume, number)).superseded_at is not None and request.get("adopt"):
+    if (await _require_identity(volume, number)).superseded_at is not None and request.get("adopt"):
         await _change(volume, volume.mark, Identity(number))
     await _sweep(call, volume)
     await stream.send({"activated": True})
@@ -154,7 +156,7 @@ async def _activate(stream: Stream, call: Call, volume: StoredVolume, request: H
 async def _find(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Confirm that the copy with the `id` is here; with `as`, give it to another slot."""
     if not await _is_staged(volume, request["id"]):
-        await _own(volume, request["id"])
+        await _require_identity(volume, request["id"])
     if "as" in request:
         other = StoredVolume(call.processes.folder, request["as"])
         _check_idle(call, volume.path)
@@ -168,7 +170,7 @@ async def _find(stream: Stream, call: Call, volume: StoredVolume, request: Head)
 async def _supersede(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Mark the source of a move, so that no older record starts a replica on it."""
     _check_idle(call, volume.path)
-    identity = await _own(volume, request["id"])
+    identity = await _require_identity(volume, request["id"])
     latest = max(request["failed_moves"], identity.superseded_at or 0)  # A request may arrive late.
     await _change(volume, volume.mark, Identity(identity.id, latest))
     await stream.send({"superseded": identity.id})
@@ -179,17 +181,17 @@ async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Hea
     if request["idle"] or await _is_staged(volume, request["id"]):
         _check_idle(call, volume.path)
         await _change(volume, volume.activate, request["id"])
-    if (await _own(volume, request["id"])).is_stale(request["failed_moves"]):
-        why = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
-        raise Refused(why, code="refused")
+    if (await _require_identity(volume, request["id"])).is_stale(request["failed_moves"]):
+        reason = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
+        raise Refused(reason, code="refused")
     chunks = volume_archive.pack(volume.path)
-    doing = "exporting a volume"
+    activity = "exporting a volume"
     bulkhead = Bulkhead(volume.path.parent.name, claims=[f"export {id(chunks)}"])
     try:
-        while (chunk := await bulkhead.call(doing, lambda: next(chunks, None))) is not None:
+        while (chunk := await bulkhead.call(activity, lambda: next(chunks, None))) is not None:
             await stream.send({"fd": 1}, chunk)
     finally:
-        start(bulkhead.call(doing, chunks.close, secs=BULK_SECS))  # Closing a file can hang too.
+        start(bulkhead.call(activity, chunks.close, secs=BULK_SECS))  # Closing a file can hang too.
     await stream.send({"eof": True}, volume_archive.END)
 
 
@@ -254,21 +256,21 @@ def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None
     # An earlier import may have been interrupted after its switch. Finish it now, so that a
     # restored backup can't bring it back later.
     volume.activate(request["replaces"] or 0)
-    there = volume.identity()
-    if there and there.superseded_at is None and request["replaces"] not in (0, there.id):
-        why = f"{volume.path} has other data of that name: adopt or remove it"
-        raise Refused(f"{why}, see `zlayerd volume ls`", code="refused")
-    room = os.statvfs(next(one for one in volume.path.parents if one.exists()))
-    if (free := room.f_bavail * room.f_frsize) < request["bytes"]:
+    existing = volume.identity()
+    if existing and existing.superseded_at is None and request["replaces"] not in (0, existing.id):
+        reason = f"{volume.path} has other data of that name: adopt or remove it"
+        raise Refused(f"{reason}, see `zlayerd volume ls`", code="refused")
+    disk = os.statvfs(next(parent for parent in volume.path.parents if parent.exists()))
+    if (free := disk.f_bavail * disk.f_frsize) < request["bytes"]:
         needed = f"it needs {-(-request['bytes'] // 2**20)} MiB, and {free >> 20} MiB are free"
         raise _no_room(volume, needed)
     ids = account_of(request["user"]).ids if request["user"] else None
     return None if ids is None else (ids.uid, ids.gid)
 
 
-def _no_room(volume: StoredVolume, why: str) -> Refused:
+def _no_room(volume: StoredVolume, reason: str) -> Refused:
     where = volume.path.parents[1]
-    return Refused(f"no room in {where}: {why}; nothing was changed", code="limit_reached")
+    return Refused(f"no room in {where}: {reason}; nothing was changed", code="limit_reached")
 
 
 _VERBS = {

@@ -64,7 +64,7 @@ class IdentityProvider:
         self._due: dict[int, float] = {}
         self._failing: set[int] = set()
         self._task: asyncio.Task[None] | None = None
-        self._has_looked = False
+        self._has_adopted = False
 
     def wants(self, replica: NewReplica) -> bool:  # noqa: D102 - see Provider
         return bool(replica["spec"].get("allow"))
@@ -86,9 +86,9 @@ class IdentityProvider:
         return {VARIABLE: str(path)}
 
     def keep_only(self, fences: Set[int]) -> None:  # noqa: D102 - see Provider
-        if not self._has_looked:
+        if not self._has_adopted:
             self._adopt(fences)
-            self._has_looked = True
+            self._has_adopted = True
         if self._folders is not None:
             self._folders.keep_only(fences)
             self._due = {fence: due for fence, due in self._due.items() if fence in fences}
@@ -137,7 +137,7 @@ class IdentityProvider:
                     with contextlib.suppress(OSError):  # The next renewal reports it.
                         await self._replace(fence, SERVERS_FILE, new_servers)
             renewals, servers = new_renewals, new_servers
-            due = [fence for fence, at in self._due.items() if at <= time.time()]
+            due = [fence for fence, due_at in self._due.items() if due_at <= time.time()]
             await asyncio.gather(*(self._renew(fence, servers) for fence in due))
             await asyncio.sleep(_CHECK_SECS)
 

@@ -126,7 +126,7 @@ class Preparer:
         fence = replica["fence"]
         if fence not in self._jobs:
             is_special = _has_program(replica) or is_contained(replica) or host_paths_of(replica)
-            if not (is_special or any(one.wants(replica) for one in self._providers)):
+            if not (is_special or any(provider.wants(replica) for provider in self._providers)):
                 return NOTHING
 
             async def work(progress: Progress) -> Additions:
@@ -149,7 +149,7 @@ class Preparer:
 
     def prepare_successors(self, successors: Sequence[NewReplica]) -> bool:
         """Prepare these versions beside running replicas, and no others; return whether any is."""
-        wanted = {(one["fence"], one["version"]): one for one in successors}
+        wanted = {(replica["fence"], replica["version"]): replica for replica in successors}
         for key in self._successors.keys() - wanted.keys():
             self._successors.pop(key).task.cancel()
         for key, replica in wanted.items():
@@ -161,25 +161,25 @@ class Preparer:
 
     def add_successors(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
         """Return the statuses, with warnings and the progress of their successors added."""
-        found = {status["fence"]: status for status in statuses}
+        by_fence = {status["fence"]: status for status in statuses}
         for fence, warning in self._warnings.items():
-            if (status := found.get(fence)) and status["state"] == "healthy":
+            if (status := by_fence.get(fence)) and status["state"] == "healthy":
                 detail = "; ".join(filter(None, (status["detail"], warning)))
-                found[fence] = {**status, "detail": detail}
+                by_fence[fence] = {**status, "detail": detail}
         for (fence, version), job in self._successors.items():
-            if (status := found.get(fence)) is None or status["state"] != "healthy":
+            if (status := by_fence.get(fence)) is None or status["state"] != "healthy":
                 continue
             if job.result is not None:
-                found[fence] = {**status, "successor": {"version": version, "state": "ready"}}
+                by_fence[fence] = {**status, "successor": {"version": version, "state": "ready"}}
                 continue
             has_failed = job.error is not None and job.error.cause == "version"
-            doing = ": ".join(filter(None, (job.progress.state, job.progress.detail())))
-            found[fence] = {
+            progress = ": ".join(filter(None, (job.progress.state, job.progress.detail())))
+            by_fence[fence] = {
                 **status,
                 "successor": {"version": version, "state": "failed" if has_failed else "under_way"},
-                "detail": f"version {version}: {job.error or doing}"[:250],
+                "detail": f"version {version}: {job.error or progress}"[:250],
             }
-        return [*found.values()]
+        return [*by_fence.values()]
 
     def keep_only(self, starting: AbstractSet[int], alive: AbstractSet[int]) -> None:
         """Cancel all preparations except `starting`; release what neither they nor `alive` use."""
@@ -188,7 +188,9 @@ class Preparer:
         for fence in self._first_data.keys() - starting:
             self._driver.disk.receiving -= {*self._first_data.pop(fence).values()}
         fences = {*starting, *alive}
-        self._warnings = {fence: one for fence, one in self._warnings.items() if fence in fences}
+        self._warnings = {
+            fence: warning for fence, warning in self._warnings.items() if fence in fences
+        }
         for provider in self._providers:
             provider.keep_only(fences)
         if self._roots is not None:

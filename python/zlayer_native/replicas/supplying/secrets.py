@@ -71,16 +71,16 @@ class SecretsProvider:
             contents[CA_FILE] = self._session.ca_pem.encode()
         await _check(replica, contents)
         bulkhead = Bulkhead.of(replica)
-        doing = "writing its files"
+        activity = "writing its files"
         folders = self._folders = self._folders or self._open_folders()
         try:
             if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
-                path = await bulkhead.call(doing, folders.write_for_image, fence, contents)
+                path = await bulkhead.call(activity, folders.write_for_image, fence, contents)
             else:
-                path = await bulkhead.call(doing, folders.write, fence, contents, ids)
+                path = await bulkhead.call(activity, folders.write, fence, contents, ids)
         except OSError as error:
-            told = f"{NODE_FAULT}its files can't be written: {error}"
-            raise CannotStart(told, is_early=True, cause="node") from None
+            message = f"{NODE_FAULT}its files can't be written: {error}"
+            raise CannotStart(message, is_early=True, cause="node") from None
         if CA_FILE in contents:
             self._ca_files.watch(folders)
         if any("secret" in file for file in files.values()) and folders.is_on_disk(path):
@@ -153,8 +153,8 @@ class SecretsProvider:
                         return await client.replica_material(fence, {"successor_secret": name})
                     return await client.replica_material(fence, {"secret": name})
         except ZLayerError as error:
-            told = f"waits for secret {name}: {str(error).removeprefix('request: ')}"
-            raise CannotStart(told, is_early=True) from None
+            message = f"waits for secret {name}: {str(error).removeprefix('request: ')}"
+            raise CannotStart(message, is_early=True) from None
 
 
 async def _check(replica: NewReplica, contents: Mapping[str, bytes]) -> None:
