@@ -81,7 +81,7 @@ class IndexSettings:
         self.pip |= pip_variables(environ)
 
     def trusted(self) -> bytes:
-        """Return the certificates that pip trusts: the system's, and those given or certifi's."""
+        """Return the certificates that pip trusts: the system's, and its own or certifi's."""
         system = self._environ.get("SSL_CERT_FILE")
         system_cas = _read(system) if system else next(filter(None, map(_read, _SYSTEM_CAS)), b"")
         given = [self._environ.get(name) for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")]

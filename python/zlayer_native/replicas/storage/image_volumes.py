@@ -46,7 +46,7 @@ def fill(
 
 
 def give(volume: StoredVolume, declared: Mapping[str, Any], root: Root, ids: Ids) -> None:
-    """Give a volume to its user, unless it is as the image has it and lets that user write."""
+    """Give a volume to its user, unless it has the image's rights and the user can write."""
     status = volume.path.stat()
     source = _in_image(declared, root)
     shift = 3 if status.st_gid in (ids.gid, *ids.groups) else 0

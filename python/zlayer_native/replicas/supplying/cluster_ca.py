@@ -31,7 +31,7 @@ class ClusterCaFiles:
         self._task: asyncio.Task[None] | None = None
 
     def watch(self, folders: PrivateFolders) -> None:
-        """Look for such files: a replica has got one, or an earlier process may have left some."""
+        """Start watching: a replica has got such a file, or an earlier process left some."""
         self._written = None
         if self._task is None or self._task.done():
             self._task = spawn(self._keep_current(folders), "zlayer-replica-cas")

@@ -148,7 +148,7 @@ class Preparer:
         return status if job.error is None else {**status, "cause": job.error.cause}
 
     def prepare_successors(self, successors: Sequence[NewReplica]) -> bool:
-        """Prepare these versions beside running replicas, and no others; return whether any is."""
+        """Prepare only these versions beside running replicas; return whether any is pending."""
         wanted = {(replica["fence"], replica["version"]): replica for replica in successors}
         for key in self._successors.keys() - wanted.keys():
             self._successors.pop(key).task.cancel()
