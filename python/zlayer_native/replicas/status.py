@@ -90,7 +90,7 @@ def _state(state: Mapping[str, Any]) -> Any:
 
 
 def detail_of(state: Mapping[str, Any]) -> str:
-    """Explain why a replica isn't running, isn't healthy or isn't as declared; else return ""."""
+    """Explain why a replica is down, unhealthy or not as declared; empty if it is fine."""
     phase = state["phase"]
     pids = ", ".join(str(pid) for pid, _ in state["left"])
     if phase == "running" and state["health"] in ("healthy", None):

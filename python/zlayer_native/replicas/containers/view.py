@@ -24,7 +24,7 @@ _SYSTEM_SECRETS = (
 )
 _HOME_SECRETS = ".netrc .git-credentials .npmrc .pip .docker .ssh"
 _CONFIG_SECRETS = "pip uv containers zlayer zlayerd"
-_SECRET_PATH_VARIABLES = (
+_VARIABLES_NAMING_SECRETS = (
     "CREDENTIALS_DIRECTORY NETRC PIP_CONFIG_FILE SSL_CLIENT_CERT UV_CONFIG_FILE ZLAYER_TOKEN_FILE"
 )
 
@@ -96,7 +96,7 @@ def _credentials() -> Iterator[str]:
     yield from (*_SYSTEM_SECRETS.split(), f"{sys.prefix}/pip.conf")
     yield from (f"{home}/{name}" for name in _HOME_SECRETS.split())
     yield from (f"{config}/{name}" for config in configs for name in _CONFIG_SECRETS.split())
-    yield from filter(None, map(get, _SECRET_PATH_VARIABLES.split()))
+    yield from filter(None, map(get, _VARIABLES_NAMING_SECRETS.split()))
 
 
 def _closed_to_others(folder: str) -> Iterator[str]:

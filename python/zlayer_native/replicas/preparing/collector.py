@@ -16,7 +16,7 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself.
 _DELAY_SECS = 5.0
-# Seconds between rounds without a change: while the cache is too large, and otherwise.
+#: Seconds between rounds without a change: while the cache is too large, and otherwise.
 _OVER_SECS, _INTERVAL_SECS = 30.0, 3600.0
 
 _log = get_logger(__name__)
