@@ -373,16 +373,18 @@ class GuardDriver:
             await guard.release(name, fence)
         return self._guard is guard and fence not in self._states
 
-    async def read_logs(self, asked: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
+    async def read_logs(self, request: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
         guard = self._guard
         if guard is None and (self.folder / "logs").is_dir():
             # Of replicas that ended, maybe before this process began.
             try:
                 guard = await self._connect()
             except (ZLayerError, OSError) as error:
-                return {**no_logs(asked, str(error)), "ended": False}, b""
-        had_log = self._leftovers.had_log(f"{asked['service']}.{asked['slot']}", asked["fence"])
-        return await read_logs(guard, asked, had_log=had_log, **options)
+                return {**no_logs(request, str(error)), "ended": False}, b""
+        had_log = self._leftovers.had_log(
+            f"{request['service']}.{request['slot']}", request["fence"]
+        )
+        return await read_logs(guard, request, had_log=had_log, **options)
 
     async def write_log(self, replica: NewReplica, stream: str, text: str) -> None:
         """Append to a replica's log, also before its start. Without a guard the text is lost."""
