@@ -13,7 +13,8 @@ use crate::time::MonoMs;
 
 use super::exits::Exits;
 use super::record::{Rollout, Suspect};
-use super::slot::{Mobility, ReplicaView, SlotView, Stage};
+use super::serving::Stage;
+use super::slot::{Mobility, ReplicaView, SlotView};
 
 /// Time for which a replica has to be healthy, without an exit, to show that its version works, milliseconds.
 const SOUND_MS: u64 = 3_000;

@@ -22,6 +22,7 @@ mod parts;
 mod policy;
 mod record;
 mod round;
+mod serving;
 mod slot;
 mod step;
 mod stops;
@@ -32,7 +33,8 @@ pub use exits::Exits;
 pub use policy::{OnFailure, Order, UpdatePolicy};
 pub use record::{HoldReason, Phase, Rollout};
 pub use round::KILLED_WITHIN_MS;
-pub use slot::{Cause, Eviction, Mobility, Preparation, ReplicaView, Serving, SlotView, Stage};
+pub use serving::{Serving, Stage};
+pub use slot::{Cause, Eviction, Mobility, Preparation, ReplicaView, SlotView};
 pub use stops::{HeldStop, Room, StopPolicy, StopReason, Stops};
 pub use wait::{Override, Wait, WaitFor};
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::policy::Order;
-use super::slot::{ReplicaView, Serving, SlotView};
+use super::serving::Serving;
+use super::slot::{ReplicaView, SlotView};
 
 /// A slot's replicas by their part in a rollout.
 pub(super) struct Parts<'a> {

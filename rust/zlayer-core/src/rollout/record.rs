@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
-use super::slot::{ReplicaView, Stage};
+use super::serving::Stage;
+use super::slot::ReplicaView;
 
 /// A rollout, as it is kept with its service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,8 @@ use super::action::Step;
 use super::parts::Parts;
 use super::policy::{Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
-use super::slot::{ReplicaView, Serving, SlotView, Stage};
+use super::serving::{Serving, Stage};
+use super::slot::{ReplicaView, SlotView};
 use super::stops::{HeldStop, Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
 
@@ -372,7 +373,7 @@ impl<'a> Round<'a> {
     /// Whether a replica of the target has been healthy for long enough. On the way back: at once.
     fn is_settled(&self, target: &ReplicaView) -> bool {
         match target.stage {
-            Stage::Healthy { since } => {
+            Stage::Healthy { since } if !target.is_crash_looping => {
                 self.rollout.goes_back || self.now.since(since) >= self.policy.healthy_for_ms
             }
             _ => false,

@@ -6,6 +6,7 @@ use crate::record::NodeId;
 use crate::time::MonoMs;
 
 use super::exits::Exits;
+use super::serving::{Serving, Stage};
 
 /// Time after an exit in which a replica still counts as down, milliseconds: one report may show both the exit and the restart.
 const JUST_EXITED_MS: u64 = 1_000;
@@ -21,6 +22,7 @@ pub struct SlotView {
 
 /// A replica, as the leader knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct ReplicaView {
     /// Fence that it was started under.
     pub fence: u64,
@@ -30,8 +32,10 @@ pub struct ReplicaView {
     pub node: NodeId,
     /// Whether that node holds a lease.
     pub node_ready: bool,
-    /// Its worker is out of contact, or has not reported on it since it was.
-    pub is_unreported: bool,
+    /// Its worker is out of contact or stalled, or has not reported on it since.
+    pub is_in_doubt: bool,
+    /// It was restarted repeatedly, and recently.
+    pub is_crash_looping: bool,
     /// When it was placed.
     pub placed: MonoMs,
     /// Where it is in its life.
@@ -48,17 +52,6 @@ pub struct ReplicaView {
     pub exits: Option<Exits>,
     /// Whether it could go to another node. Only filled in for one that fails.
     pub mobility: Mobility,
-}
-
-/// Whether a replica serves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Serving {
-    /// It is starting, unhealthy, stopping or has ended.
-    No,
-    /// Its worker has not said.
-    Unknown,
-    /// It is healthy.
-    Yes,
 }
 
 /// How urgently a replica has to leave its node.
@@ -108,39 +101,10 @@ pub enum Cause {
     Passing,
 }
 
-/// Where a replica is in its life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
-    /// It was placed, and was not healthy yet.
-    Starting,
-    /// Its probe succeeds, or it has none and runs.
-    Healthy {
-        /// Since when.
-        since: MonoMs,
-    },
-    /// It was healthy and is not, or it ended and is started again.
-    Unhealthy {
-        /// Since when.
-        since: MonoMs,
-    },
-    /// It ended and is not started again.
-    Failed,
-    /// It was asked to stop.
-    Stopping {
-        /// Since when.
-        since: MonoMs,
-    },
-}
-
 impl ReplicaView {
     /// Whether it serves.
     pub fn serving(&self) -> Serving {
-        match self.stage {
-            Stage::Failed | Stage::Stopping { .. } => Serving::No,
-            _ if self.is_unreported || !self.node_ready => Serving::Unknown,
-            Stage::Healthy { .. } => Serving::Yes,
-            Stage::Starting | Stage::Unhealthy { .. } => Serving::No,
-        }
+        Serving::judge(self.stage, self.is_in_doubt || !self.node_ready, self.is_crash_looping)
     }
 
     /// Whether it is known to serve.

@@ -10,7 +10,8 @@ use super::blame::{Blame, Evidence};
 use super::policy::{OnFailure, Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
 use super::round::{RoomFor, Round};
-use super::slot::{Cause, Preparation, ReplicaView, SlotView, Stage};
+use super::serving::Stage;
+use super::slot::{Cause, Preparation, ReplicaView, SlotView};
 use super::stops::{Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
 

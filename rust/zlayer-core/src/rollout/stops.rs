@@ -12,7 +12,8 @@
 
 use std::collections::BTreeMap;
 
-use super::slot::{Eviction, Preparation, ReplicaView, Serving, SlotView};
+use super::serving::Serving;
+use super::slot::{Eviction, Preparation, ReplicaView, SlotView};
 use super::wait::{Override, WaitFor};
 
 /// Why a stop is asked for.

@@ -16,6 +16,7 @@
 mod after_restore;
 mod causes;
 mod change;
+mod crashes;
 mod departures;
 mod job;
 mod lost;
@@ -33,6 +34,7 @@ mod vacant;
 
 pub(crate) use change::release;
 pub use change::{Change, JobChange, STARTS_MAX};
+pub use crashes::Crashes;
 pub use job::{Surroundings, reconcile_job};
 pub use observed::{Loss, Observed, SharedView, Unconfirmed, View};
 pub(crate) use places::node_of;

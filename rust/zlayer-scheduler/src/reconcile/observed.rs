@@ -7,12 +7,13 @@ use zlayer_core::job::TaskOutcome;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
 use zlayer_core::rollout::{Cause, Exits, Preparation, Stage};
-use zlayer_core::service::{ServiceRecord, Spec, Volumes};
+use zlayer_core::service::{ReplicaRecord, ServiceRecord, Spec, Volumes};
 use zlayer_core::time::MonoMs;
 
 use crate::placement::Avoid;
 use crate::sharing::Quotas;
 
+use super::crashes::Crashes;
 use super::planted_bug::PlantedBug;
 use super::reservations::Reservations;
 
@@ -75,8 +76,10 @@ pub struct View {
     pub preparing: BTreeSet<u64>,
     /// The version that a worker prepares beside a replica, and how far it is, by the replica's fence.
     pub successors: BTreeMap<u64, (u64, Preparation)>,
-    /// Fences of the service's replicas whose workers are out of contact, or have not reported since they were.
-    pub unreported: BTreeSet<u64>,
+    /// Fences of the service's replicas whose workers are out of contact or stalled, or have not reported since.
+    pub in_doubt: BTreeSet<u64>,
+    /// Which replicas keep crashing.
+    pub crashes: Crashes,
     /// Nodes whose replicas can't be counted on.
     pub not_ready: BTreeSet<NodeId>,
     /// Nodes without a lease, since it ended. The brake on expiries holds these back as well.
@@ -121,6 +124,18 @@ pub struct View {
 }
 
 impl View {
+    /// Return a replica's stage, from its record and its worker's reports.
+    pub(crate) fn stage_of(&self, replica: &ReplicaRecord, now: MonoMs) -> Stage {
+        let has_ended = self.ended.contains(&replica.fence);
+        match self.replicas.get(&replica.fence).map(|seen| seen.stage) {
+            // A replica that its worker has stopped without a request has failed.
+            Some(stage @ Stage::Stopping { .. }) if replica.stopping || !has_ended => stage,
+            _ if has_ended => Stage::Failed,
+            _ if replica.stopping => Stage::Stopping { since: now },
+            stage => stage.unwrap_or(Stage::Starting),
+        }
+    }
+
     /// Whether its volumes keep a slot from starting this version.
     pub(super) fn bars(&self, slot: u32, spec: &Spec) -> bool {
         self.held.contains(&slot) || self.withheld.contains(&slot) && spec.has_named_volumes()

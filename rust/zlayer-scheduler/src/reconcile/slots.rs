@@ -86,14 +86,6 @@ impl Plan<'_> {
         let seen = self.view.replicas.get(&replica.fence);
         let is_preparing = self.view.preparing.contains(&replica.fence);
         let placed = seen.filter(|_| !is_preparing).map_or(self.now, |seen| seen.placed);
-        let has_ended = self.view.ended.contains(&replica.fence);
-        let stage = match seen.map(|seen| seen.stage) {
-            // A replica that its worker has stopped unasked has failed.
-            Some(stage @ Stage::Stopping { .. }) if replica.stopping || !has_ended => stage,
-            _ if has_ended => Stage::Failed,
-            _ if replica.stopping => Stage::Stopping { since: self.now },
-            stage => stage.unwrap_or(Stage::Starting),
-        };
         let cause = self.view.causes.get(&replica.fence).copied();
         let cause = cause.filter(|_| !self.view.planted.is(PlanBug::VersionBlamed));
         let leaves = self.leaves(replica);
@@ -102,9 +94,10 @@ impl Plan<'_> {
             version: replica.version,
             node,
             node_ready: !self.view.not_ready.contains(&node),
-            is_unreported: self.view.unreported.contains(&replica.fence),
+            is_in_doubt: self.view.in_doubt.contains(&replica.fence),
+            is_crash_looping: self.view.crashes.is_looping(replica.fence, self.now),
             placed,
-            stage,
+            stage: self.view.stage_of(replica, self.now),
             leaves,
             eviction: if leaves { self.eviction_from(node) } else { Eviction::Waits },
             cause: cause.unwrap_or(Cause::Version),

@@ -2,6 +2,7 @@
 
 mod absent;
 mod reports;
+mod serving;
 mod stalled;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,6 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use crate::placement::{Fleet, Node};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 
-use super::crashes::Crashes;
 use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
 use super::incidents::Incidents;
@@ -49,8 +49,6 @@ pub struct FleetState {
     pub statuses: BTreeMap<u64, ReplicaStatus>,
     /// Those that have none for this reason.
     steady: Steady,
-    /// Which replicas keep crashing.
-    pub crashes: Crashes,
     /// Which workers do no work.
     stalls: Stalls,
     /// What the event log says of stalls and of the deaths of guards.
@@ -163,7 +161,7 @@ impl FleetState {
         self.view.successors.retain(|fence, _| fences.contains(fence));
         self.view.outcomes.retain(|fence, _| fences.contains(fence));
         self.statuses.retain(|fence, _| fences.contains(fence));
-        self.crashes.retain(|fence| fences.contains(fence));
+        self.view.crashes.retain(|fence| fences.contains(fence));
     }
 
     /// Hold what all replicas are granted. A node's assignments lie together in memory, and the replicas of a service do not.
@@ -421,22 +419,19 @@ impl FleetState {
     /// or roll it back.
     pub(super) fn expect(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.write_off(service, now);
-        self.view.unreported.clear();
+        self.view.in_doubt.clear();
         for (_, replica) in service.replicas() {
-            if self.is_unreported(replica, now) {
-                self.view.unreported.insert(replica.fence);
+            if self.is_replica_in_doubt(replica) || self.has_just_returned(replica, now) {
+                self.view.in_doubt.insert(replica.fence);
             }
             let stage =
                 if replica.stopping { Stage::Stopping { since: now } } else { Stage::Starting };
             let is_silent = self.is_silent(replica.grant.node);
+            let is_missed = self.is_missed_start(replica);
             let seen = self.view.replicas.entry(replica.fence);
             let seen = seen.or_insert(Observed { placed: now, stage });
             let is_stalled = self.stalls.stalled.contains_key(&replica.grant.node);
             // A start that a stalled worker has not made is tried elsewhere. All else waits for that worker.
-            let is_missed = is_stalled
-                && seen.stage == Stage::Starting
-                && (!self.statuses.contains_key(&replica.fence)
-                    || self.view.causes.contains_key(&replica.fence));
             if is_missed {
                 self.view.causes.insert(replica.fence, Cause::Node);
             }
@@ -479,7 +474,7 @@ impl FleetState {
             self.view.successors.remove(fence);
             self.view.outcomes.remove(fence);
             self.statuses.remove(fence);
-            self.crashes.forget(*fence);
+            self.view.crashes.forget(*fence);
         }
         for (_, replica) in service.replicas_among(fences) {
             self.steady.remove(replica.grant.node, replica.fence);

@@ -15,7 +15,6 @@ mod agenda;
 mod application_request;
 mod backlog;
 mod cause;
-mod crashes;
 mod decision;
 mod dependants;
 mod disks;
@@ -49,7 +48,6 @@ mod volumes;
 pub use application_request::{
     ApplicationDecision, ApplicationRequest, ApplicationVerb, Declaration,
 };
-pub use crashes::Crashes;
 pub use decision::{Decision, Draft, ServiceRequest, Undecided};
 pub use disks::Disks;
 pub use drain_preview::{DrainPreview, DrainQuery, StrandedReason, StrandedReplica};

@@ -241,13 +241,16 @@ impl NeedsLook<'_> {
 
     /// Return the endpoints of a service that do not keep crashing; none while a new leader waits for its reports.
     fn serving<'s>(&self, needed: &'s ServiceRecord) -> Vec<(u32, &'s ReplicaRecord)> {
-        let FleetState { reachability, view, crashes, .. } = self.fleet;
+        let FleetState { reachability, view, .. } = self.fleet;
         if !self.fleet.knows(needed, self.now) {
             return Vec::new();
         }
         let endpoints =
             needed.replicas_among(&reachability.endpoints(needed, view)).collect::<Vec<_>>();
-        endpoints.into_iter().filter(|(_, one)| !crashes.is_looping(one.fence, self.now)).collect()
+        endpoints
+            .into_iter()
+            .filter(|(_, one)| !view.crashes.is_looping(one.fence, self.now))
+            .collect()
     }
 
     /// Return the address of a needed service, unless the recorded one still serves. A dependant that has one goes on following

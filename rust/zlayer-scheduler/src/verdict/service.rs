@@ -1,7 +1,7 @@
 //! The health of a service, and when its rollout is done.
 
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Phase, Stage};
+use zlayer_core::rollout::{Phase, Serving, Stage};
 use zlayer_core::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -231,7 +231,7 @@ impl ServiceFacts {
                     _ if replica.stopping || replica.leaving || is_surplus => return None,
                     Some(Stage::Stopping { .. }) => return None,
                     _ if replica.version != service.rollout.target() => {}
-                    _ if is_unsure(fleet, replica) => {}
+                    _ if fleet.serving(replica, now) == Serving::Unknown => {}
                     Some(Stage::Healthy { since }) => {
                         is_ready = true;
                         // Without a probe it is healthy until it crashes.
@@ -360,32 +360,27 @@ fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: 
     let seen = fleet.view.replicas.get(&replica.fence);
     let is_late = seen.is_some_and(|seen| now.since(seen.placed) > start_ms)
         && !fleet.view.preparing.contains(&replica.fence);
-    match seen.map_or(Stage::Starting, |seen| seen.stage) {
-        _ if is_lost(fleet, replica) => Standing::Lost,
-        _ if replica.stopping => Standing::Absent,
-        _ if has_ended(fleet, replica) => Standing::Failing,
-        Stage::Failed | Stage::Unhealthy { .. } => Standing::Failing,
+    match fleet.serving(replica, now) {
+        _ if is_lost(fleet, replica) => return Standing::Lost,
+        Serving::Yes => return Standing::Serving,
+        Serving::Unknown => return Standing::Unsure,
+        Serving::No if replica.stopping => return Standing::Absent,
+        Serving::No => {}
+    }
+    match fleet.view.stage_of(replica, now) {
+        // A healthy replica that does not serve is in a crash loop.
+        Stage::Failed | Stage::Unhealthy { .. } | Stage::Healthy { .. } => Standing::Failing,
         Stage::Stopping { .. } => Standing::Absent,
-        _ if is_unsure(fleet, replica) => Standing::Unsure,
-        Stage::Healthy { .. } if fleet.crashes.is_looping(replica.fence, now) => Standing::Failing,
-        Stage::Healthy { .. } => Standing::Serving,
         Stage::Starting
             if restarts(fleet, replica) > 0 || fleet.view.causes.contains_key(&replica.fence) =>
         {
             Standing::Failing
         }
-        Stage::Starting if is_late || fleet.crashes.has_restarted(replica.fence) => {
+        Stage::Starting if is_late || fleet.view.crashes.has_restarted(replica.fence) => {
             Standing::Absent
         }
         Stage::Starting => Standing::Starting,
     }
-}
-
-/// Whether the last report on a replica may no longer be true. It holds through a restart that the worker has announced.
-fn is_unsure(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
-    let node = replica.grant.node;
-    fleet.is_in_doubt(node)
-        && (!fleet.reachability.has_announced_restart(node) || fleet.stalled().contains_key(&node))
 }
 
 fn is_lost(fleet: &FleetState, replica: &ReplicaRecord) -> bool {

@@ -38,7 +38,7 @@ impl Tally {
     /// Whether time alone can't change it.
     fn lasts(&self, fleet: &FleetState, service: &ServiceRecord, now: MonoMs) -> bool {
         let may_change = |one: &ReplicaRecord| {
-            stage(fleet, one) == Stage::Starting || fleet.crashes.is_looping(one.fence, now)
+            stage(fleet, one) == Stage::Starting || fleet.view.crashes.is_looping(one.fence, now)
         };
         self.facts.done_in_ms.is_none_or(|ms| ms == 0)
             && !service.replicas().any(|(_, one)| has_lease(fleet, one) && may_change(one))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zlayer_core::advice::Explanation;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, WaitFor};
+use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Serving, Stage, WaitFor};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
 use zlayer_scheduler::placement::{Avoid, Miss};
@@ -291,7 +291,10 @@ pub(super) fn service(
         ReplicaDetails {
             name: format!("{}.{slot}", service.name),
             fence: record.fence,
-            summary: replica(fleet, service, slot, record, node_name, is_endpoint),
+            summary: ReplicaSummary {
+                state: current_state(fleet, record, now).name().to_owned(),
+                ..replica(fleet, service, slot, record, node_name, is_endpoint)
+            },
             since_ms_ago: since(fleet, record).map(|since| now.since(since)),
         }
     });
@@ -362,6 +365,15 @@ fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
 fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> BTreeMap<String, u16> {
     let spec = service.spec(replica.version);
     spec.map(|spec| spec.ports_by_name(&replica.grant.ports)).unwrap_or_default()
+}
+
+/// Return [`state_of`], but `healthy` only for a replica that serves now. Watches get the reported state, which time does not change.
+fn current_state(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs) -> ShownState {
+    match (state_of(fleet, replica), fleet.serving(replica, now)) {
+        (ShownState::Healthy, Serving::Unknown) => ShownState::Unknown,
+        (ShownState::Healthy, Serving::No) => ShownState::Unhealthy,
+        (reported, _) => reported,
+    }
 }
 
 /// The state of a replica as users see it: `unknown` on a node without a lease.

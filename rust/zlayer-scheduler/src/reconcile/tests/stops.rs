@@ -181,12 +181,12 @@ fn a_stopping_replica_on_a_lost_node_makes_room_before_one_that_may_serve() {
 fn an_unreported_replica_is_protected_and_justifies_no_stop() {
     let mut world = settled(1, 1, spec());
     let fence = world.observe(0, Stage::Starting);
-    world.view.unreported.insert(fence);
+    world.view.in_doubt.insert(fence);
     world.set(1_000, Availability::Draining);
     assert_eq!(world.stay_up(10), []);
 
     let mut world = settled(2, 2, stop_first());
-    world.view.unreported.insert(world.fences()[1]);
+    world.view.in_doubt.insert(world.fences()[1]);
     world.update();
     assert_eq!((world.stay_up(400), world.service.rollout.phase), (vec![], Phase::Rolling));
 }

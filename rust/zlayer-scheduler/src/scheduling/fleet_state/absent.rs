@@ -1,24 +1,11 @@
 //! What the leader makes of replicas whose workers are out of contact.
 
-use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::service::{Kind, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
 
-use super::{FleetState, HEAR_MS};
+use super::FleetState;
 
 impl FleetState {
-    /// Whether what this leader knows of a replica may be out of date. An announced restart of the worker changes no replica.
-    pub(super) fn is_unreported(&self, replica: &ReplicaRecord, now: MonoMs) -> bool {
-        let node = replica.grant.node;
-        if self.awaited.get(&node).is_some_and(|(_, fence)| replica.fence <= *fence) {
-            return true;
-        }
-        if self.suspect.contains(&node) {
-            return !self.reachability.has_announced_restart(node);
-        }
-        // Not for ever: its report may have overtaken the entry that made it Suspect.
-        self.stale.get(&node).is_some_and(|since| now.since(*since) <= HEAR_MS)
-    }
-
     /// Whether a service should have a replica in this slot. A `per_node` service does without a node that has been lost for
     /// `disconnect.lost_after`, although the replica there stays assigned.
     pub(crate) fn wants_slot(&self, service: &ServiceRecord, spec: &Spec, slot: u32) -> bool {

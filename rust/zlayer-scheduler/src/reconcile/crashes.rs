@@ -19,7 +19,7 @@ pub struct Crashes {
 
 impl Crashes {
     /// Note that a replica has been restarted this many times since its last report.
-    pub(super) fn note(&mut self, fence: u64, restarts: u32, now: MonoMs) {
+    pub(crate) fn note(&mut self, fence: u64, restarts: u32, now: MonoMs) {
         if restarts > 0 {
             let is_recent = |(at, _): &(MonoMs, bool)| now.since(*at) <= APART_MS;
             let is_again = restarts > 1 || self.last.get(&fence).is_some_and(is_recent);
@@ -28,12 +28,12 @@ impl Crashes {
     }
 
     /// Forget a replica.
-    pub(super) fn forget(&mut self, fence: u64) {
+    pub(crate) fn forget(&mut self, fence: u64) {
         self.last.remove(&fence);
     }
 
     /// Forget all replicas but those that are kept.
-    pub(super) fn retain(&mut self, is_kept: impl Fn(&u64) -> bool) {
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&u64) -> bool) {
         self.last.retain(|fence, _| is_kept(fence));
     }
 

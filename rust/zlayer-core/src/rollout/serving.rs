@@ -1,0 +1,54 @@
+//! The one definition of whether a replica serves. The stop rule, health verdicts, tables and metrics all use it.
+
+use crate::time::MonoMs;
+
+/// Where a replica is in its life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// It was placed, and was not healthy yet.
+    Starting,
+    /// Its probe succeeds, or it has none and runs.
+    Healthy {
+        /// Since when.
+        since: MonoMs,
+    },
+    /// It was healthy and is not, or it ended and is started again.
+    Unhealthy {
+        /// Since when.
+        since: MonoMs,
+    },
+    /// It ended and is not started again.
+    Failed,
+    /// It was asked to stop.
+    Stopping {
+        /// Since when.
+        since: MonoMs,
+    },
+}
+
+/// Whether a replica serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Serving {
+    /// The replica is starting, unhealthy, in a crash loop, stopping or has ended.
+    No,
+    /// The worker's last report on the replica may be out of date.
+    Unknown,
+    /// The replica is healthy.
+    Yes,
+}
+
+impl Serving {
+    /// Decide whether a replica serves.
+    ///
+    /// # Arguments
+    /// * `is_in_doubt` - the replica's worker is lost, out of contact or stalled.
+    /// * `is_crash_looping` - the replica keeps exiting. Without a probe, it is reported as healthy between two exits.
+    pub fn judge(stage: Stage, is_in_doubt: bool, is_crash_looping: bool) -> Self {
+        match stage {
+            Stage::Failed | Stage::Stopping { .. } => Self::No,
+            _ if is_in_doubt => Self::Unknown,
+            Stage::Healthy { .. } if !is_crash_looping => Self::Yes,
+            Stage::Healthy { .. } | Stage::Starting | Stage::Unhealthy { .. } => Self::No,
+        }
+    }
+}

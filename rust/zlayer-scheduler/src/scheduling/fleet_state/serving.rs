@@ -1,0 +1,44 @@
+//! Gathers the facts from which [`Serving::judge`] decides whether a replica serves.
+
+use zlayer_core::rollout::{Serving, Stage};
+use zlayer_core::service::ReplicaRecord;
+use zlayer_core::time::MonoMs;
+
+use super::{FleetState, HEAR_MS};
+
+impl FleetState {
+    /// Return whether a replica serves.
+    pub fn serving(&self, replica: &ReplicaRecord, now: MonoMs) -> Serving {
+        let is_lost = self.view.not_ready.contains(&replica.grant.node);
+        Serving::judge(
+            self.view.stage_of(replica, now),
+            is_lost || self.is_replica_in_doubt(replica),
+            self.view.crashes.is_looping(replica.fence, now),
+        )
+    }
+
+    /// Whether the last report on a replica may be out of date. An announced restart of the worker changes no replica.
+    pub(super) fn is_replica_in_doubt(&self, replica: &ReplicaRecord) -> bool {
+        let node = replica.grant.node;
+        self.awaited.get(&node).is_some_and(|(_, fence)| replica.fence <= *fence)
+            || self.is_silent(node) && !self.reachability.has_announced_restart(node)
+            || self.stalled().contains_key(&node) && !self.is_missed_start(replica)
+    }
+
+    /// Whether a stalled worker has not started this replica.
+    pub(super) fn is_missed_start(&self, replica: &ReplicaRecord) -> bool {
+        let fence = &replica.fence;
+        self.stalled().contains_key(&replica.grant.node)
+            && !replica.stopping
+            && self.view.replicas.get(fence).is_none_or(|seen| seen.stage == Stage::Starting)
+            && (!self.statuses.contains_key(fence) || self.view.causes.contains_key(fence))
+    }
+
+    /// Whether a replica's worker has reconnected, and has not reported since. Stops wait for that report, because they can't be
+    /// undone. The wait is limited: the report may have overtaken the entry that made the node Suspect.
+    pub(super) fn has_just_returned(&self, replica: &ReplicaRecord, now: MonoMs) -> bool {
+        let node = &replica.grant.node;
+        !self.suspect.contains(node)
+            && self.stale.get(node).is_some_and(|since| now.since(*since) <= HEAR_MS)
+    }
+}
