@@ -5,7 +5,9 @@
 //!
 //! * `start_first`: a replica that runs well is stopped only after its successor in the same slot was healthy for `healthy_for`.
 //! * No more than `parallel` slots are changed at a time.
-//! * Failures above `max_failures` roll back, or hold. A rollback is never rolled back: it holds, and a person goes on.
+//! * Failures above `max_failures` roll back, or hold. A rollback that fails is held, unless an operator has reversed a completed
+//!   update whose replicas serve: then the slots return to that version.
+//! * A rollback waits for `healthy_for` only while it replaces replicas that serve.
 //! * Only the version's failures count. What fails for a reason of the node, or a passing one, is tried again.
 //! * A replica that keeps exiting has failed. One that fails only on its node moves; if it can't, the update is held.
 //! * A first version that fails is reported as held, but its replicas are still restarted: it is done once they are healthy.

@@ -60,6 +60,10 @@ pub(super) struct Memory {
     pub(super) held_since: Option<MonoMs>,
     /// Since when an update has waited for other replicas to serve, with none on its way.
     pub(super) blocked_since: Option<MonoMs>,
+    /// The rollback replaces replicas that serve, so it is checked like an update.
+    pub(super) is_rollback_checked: bool,
+    /// The rollback reverses a completed update, whose version is therefore safe to return to.
+    pub(super) reverses_completed_update: bool,
     /// Fences of replicas whose failure is counted, and whose stop is held.
     pub(super) counted: BTreeSet<u64>,
     /// The only node on which the target has failed in this phase, while another one is tried.
@@ -174,6 +178,27 @@ impl Rollout {
         true
     }
 
+    /// Record whether this rollout reverses `previous` after that had completed. Only an operator does that.
+    pub fn record_reversal(&mut self, previous: &Self) {
+        self.memory.reverses_completed_update = self.phase == Phase::RollingBack
+            && previous.phase == Phase::Done
+            && (self.from, self.to) == (previous.from, previous.to);
+    }
+
+    /// Return the version that the slots return to if the target fails.
+    pub fn fallback(&self) -> Option<u64> {
+        match self.phase {
+            Phase::Done | Phase::RolledBack | Phase::Held(HoldReason::FailedLater) => None,
+            _ if self.memory.reverses_completed_update => Some(self.to),
+            Phase::Rolling | Phase::RollingBack | Phase::Held(_) => self.from,
+        }
+    }
+
+    /// Whether a replica of the target counts only once it has been healthy for `healthy_for`. A rollback out of an outage does not wait.
+    pub fn checks_target(&self) -> bool {
+        !self.goes_back || self.memory.is_rollback_checked
+    }
+
     /// Forget an update that was rolled back: the version that runs is the one that is wanted.
     pub fn withdraw(&mut self) {
         if self.phase == Phase::RolledBack {
@@ -234,6 +259,8 @@ impl Rollout {
         self.memory.blocked_since = None;
         self.memory.counted.clear();
         self.memory.suspect = None;
+        self.memory.is_rollback_checked = false;
+        self.memory.reverses_completed_update = false;
         self.memory.moves.clear();
         if matches!(phase, Phase::Done | Phase::RolledBack) {
             self.forbids_gap = false;

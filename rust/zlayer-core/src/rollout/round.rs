@@ -370,11 +370,11 @@ impl<'a> Round<'a> {
         !self.rollout.paused && (is_first || self.in_flight < self.policy.parallel.max(1))
     }
 
-    /// Whether a replica of the target has been healthy for long enough. On the way back: at once.
+    /// Whether a replica of the target has been healthy for long enough.
     fn is_settled(&self, target: &ReplicaView) -> bool {
         match target.stage {
             Stage::Healthy { since } if !target.is_crash_looping => {
-                self.rollout.goes_back || self.now.since(since) >= self.policy.healthy_for_ms
+                !self.rollout.checks_target() || self.now.since(since) >= self.policy.healthy_for_ms
             }
             _ => false,
         }

@@ -53,9 +53,10 @@ impl Rollout {
         }
         if self.failures > policy.max_failures && !self.paused {
             stops.has_new_target = true;
-            self.give_up(if failed.is_stuck { OnFailure::Hold } else { policy.on_failure });
+            self.give_up(if failed.is_stuck { OnFailure::Hold } else { policy.on_failure }, slots);
             self.memory.phase_since.get_or_insert(now);
         }
+        self.memory.is_rollback_checked = self.goes_back && self.replaces_serving(slots);
         let (step, is_complete) =
             Round::new(self, now, policy, slots, &failed.fences, stops, step).run(room_for);
         self.finish_phase(is_complete);
@@ -250,9 +251,24 @@ impl Rollout {
         }
     }
 
-    fn give_up(&mut self, on_failure: OnFailure) {
+    /// Whether a replica of another version than the target serves, or served until this rollout stopped it.
+    fn replaces_serving(&self, slots: &[SlotView]) -> bool {
+        let mut replicas = slots.iter().flat_map(|view| &view.replicas);
+        self.phase == Phase::RollingBack && self.has_interrupted()
+            || replicas.any(|replica| replica.version != self.target() && replica.serves())
+    }
+
+    fn give_up(&mut self, on_failure: OnFailure, slots: &[SlotView]) {
+        let has_working_fallback =
+            self.memory.reverses_completed_update && self.replaces_serving(slots);
         match self.phase {
             Phase::Held(_) => {}
+            Phase::RollingBack if has_working_fallback && on_failure == OnFailure::Rollback => {
+                let failed_version = self.target();
+                self.from = Some(self.to);
+                self.to = failed_version;
+                self.go_back();
+            }
             Phase::RollingBack | Phase::RolledBack => {
                 self.enter(Phase::Held(HoldReason::RollbackFailed));
             }

@@ -116,7 +116,8 @@ impl Plan<'_> {
     /// slots serve than may stop together. A new version counts once it has settled. A singleton has a gap in any case.
     pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
         let (rollout, target) = (&self.service.rollout, self.service.rollout.target());
-        let is_on_trial = rollout.phase == Phase::Rolling && rollout.from.is_some();
+        let is_on_trial =
+            rollout.is_updating() && rollout.from.is_some() && rollout.checks_target();
         let is_reliable = |replica: &&ReplicaView| {
             let is_new = matches!(replica.stage, Stage::Healthy { since }
                 if self.now.since(since) < self.spec.update.healthy_for_ms);

@@ -113,7 +113,7 @@ impl Plan<'_> {
         let is_settled = match view.replicas.get(&replica.fence).map(|seen| seen.stage) {
             Some(Stage::Healthy { since }) => {
                 replica.version != service.rollout.target()
-                    || service.rollout.goes_back
+                    || !service.rollout.checks_target()
                     || now.since(since) >= spec.update.healthy_for_ms
             }
             _ => false,

@@ -175,6 +175,8 @@ impl Planner {
             is_as_planned &= is_same;
             if is_same {
                 service.rollout = rollout.clone();
+            } else {
+                service.rollout.record_reversal(rollout);
             }
             if rollout.target() != service.rollout.target() {
                 memory.failures = Failures::default();
@@ -212,7 +214,7 @@ impl Planner {
         // A phase that is given up takes its count along.
         let gave_up = change.rollout.phase != service.rollout.phase
             && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
-            || change.rollout.goes_back && !service.rollout.goes_back;
+            || change.rollout.target() != service.rollout.target();
         if gave_up || change.culprit.is_some() || change.rollout.failures > service.rollout.failures
         {
             let target = service.rollout.target();
