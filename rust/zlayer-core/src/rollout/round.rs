@@ -113,7 +113,7 @@ impl<'a> Round<'a> {
     fn comes_up(&self, parts: &Parts<'_>) -> bool {
         parts.target.is_some_and(|target| {
             !matches!(target.stage, Stage::Unhealthy { .. })
-                && self.now.since(target.placed) <= self.policy.healthy_within_ms
+                && self.now.since(target.placed) <= target.healthy_within_ms(self.policy)
         })
     }
 
@@ -213,7 +213,7 @@ impl<'a> Round<'a> {
             self.wait(WaitFor::Settled { slot, node }, since, deadline);
         } else {
             let since = self.rollout.unhealthy_since(target);
-            let deadline = since.plus(self.policy.healthy_within_ms);
+            let deadline = since.plus(target.healthy_within_ms(self.policy));
             self.wait(WaitFor::Health { slot, node }, since, deadline);
         }
         for other in parts.others.iter().filter(|other| other.stage == Stage::Failed) {
@@ -265,7 +265,7 @@ impl<'a> Round<'a> {
             }
             return;
         };
-        let (node, deadline) = (next.node, next.placed.plus(self.policy.healthy_within_ms));
+        let (node, deadline) = (next.node, next.placed.plus(next.healthy_within_ms(self.policy)));
         match next.stage {
             _ if !next.node_ready => {}
             _ if next.leaves => self.stop(slot, next),

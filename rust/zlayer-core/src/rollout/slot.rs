@@ -6,6 +6,7 @@ use crate::record::NodeId;
 use crate::time::MonoMs;
 
 use super::exits::Exits;
+use super::policy::UpdatePolicy;
 use super::serving::{Serving, Stage};
 
 /// Time after an exit in which a replica still counts as down, milliseconds: one report may show both the exit and the restart.
@@ -38,6 +39,8 @@ pub struct ReplicaView {
     pub is_crash_looping: bool,
     /// When it was placed.
     pub placed: MonoMs,
+    /// Time that it may take to start even if `healthy_within` is shorter, milliseconds. 0 while its declaration is untried.
+    pub start_allowance_ms: u64,
     /// Where it is in its life.
     pub stage: Stage,
     /// It has to leave its node, whatever version it runs.
@@ -105,6 +108,11 @@ impl ReplicaView {
     /// Whether it serves.
     pub fn serving(&self) -> Serving {
         Serving::judge(self.stage, self.is_in_doubt || !self.node_ready, self.is_crash_looping)
+    }
+
+    /// Return the time within which it has to become healthy, milliseconds.
+    pub fn healthy_within_ms(&self, policy: &UpdatePolicy) -> u64 {
+        policy.healthy_within_ms.max(self.start_allowance_ms)
     }
 
     /// Whether it is known to serve.

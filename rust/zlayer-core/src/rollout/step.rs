@@ -206,7 +206,7 @@ impl Rollout {
     ) -> bool {
         let waited = now.since(self.unhealthy_since(replica));
         match replica.cause {
-            Cause::Version => is_awaited && waited > policy.healthy_within_ms,
+            Cause::Version => is_awaited && waited > replica.healthy_within_ms(policy),
             Cause::Node | Cause::Passing => waited > PATIENCE_MS.min(policy.healthy_within_ms),
         }
     }

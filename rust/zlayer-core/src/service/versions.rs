@@ -237,6 +237,18 @@ impl ServiceRecord {
         }
     }
 
+    /// Return the time that a replica of this version may take to start, whatever `update.healthy_within` says, milliseconds.
+    ///
+    /// A service's first replica is never stopped within `health.start_within`. A replica that moves, restarts or returns with a
+    /// declaration that has run before gets the same time. For an untried declaration the result is 0.
+    pub fn start_allowance_ms(&self, version: u64) -> u64 {
+        let Ok(spec) = self.spec(version) else { return 0 };
+        let Some(health) = &spec.health else { return 0 };
+        let mut proven = self.proven().into_iter().chain(self.history.iter().copied());
+        let has_run = proven.any(|proven| proven == version || self.spec(proven) == Ok(spec));
+        if has_run { health.start_within_ms } else { 0 }
+    }
+
     /// Change the number of replicas that are wanted.
     ///
     /// # Errors

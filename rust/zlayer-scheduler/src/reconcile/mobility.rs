@@ -10,7 +10,7 @@ use super::slots::Plan;
 
 /// Fill in the mobility of the target's replicas that fail. Only nodes on which the version has not failed count.
 pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
-    let Plan { service, spec, view, now } = *plan;
+    let Plan { service, spec, view, now, .. } = *plan;
     let fails = |replica: &&mut ReplicaView| {
         replica.version == service.rollout.target()
             && match replica.stage {
@@ -18,7 +18,7 @@ pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut
                 Stage::Failed => true,
                 _ if replica.exits.is_some() => true,
                 Stage::Healthy { .. } => false,
-                _ => now.since(replica.placed) > spec.update.healthy_within_ms,
+                _ => now.since(replica.placed) > replica.healthy_within_ms(&spec.update),
             }
     };
     let mut failing: Vec<&mut ReplicaView> =

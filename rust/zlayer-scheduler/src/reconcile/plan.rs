@@ -52,7 +52,10 @@ fn decide(
         return change;
     }
     let Some(version) = service.versions.get(&service.rollout.target()) else { return change };
-    let plan = Plan { service, spec: &version.spec, view, now };
+    let versions = service.versions.keys();
+    let start_allowances =
+        &versions.map(|number| (*number, service.start_allowance_ms(*number))).collect();
+    let plan = Plan { service, spec: &version.spec, view, now, start_allowances };
     if let Some(wait) = wait_after_restore(&plan) {
         change.waits.push(wait);
         return change;
@@ -121,7 +124,7 @@ fn advance(
     change: &mut Change,
     has_reports: bool,
 ) {
-    let Plan { service, spec, view, now } = *plan;
+    let Plan { service, spec, view, now, .. } = *plan;
     let policy = update_policy(plan);
     plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
 

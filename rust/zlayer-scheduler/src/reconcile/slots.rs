@@ -23,6 +23,8 @@ pub(super) struct Plan<'a> {
     pub(super) spec: &'a Spec,
     pub(super) view: &'a View,
     pub(super) now: MonoMs,
+    /// [`ServiceRecord::start_allowance_ms`] of each version.
+    pub(super) start_allowances: &'a BTreeMap<u64, u64>,
 }
 
 impl Plan<'_> {
@@ -97,6 +99,7 @@ impl Plan<'_> {
             is_in_doubt: self.view.in_doubt.contains(&replica.fence),
             is_crash_looping: self.view.crashes.is_looping(replica.fence, self.now),
             placed,
+            start_allowance_ms: self.start_allowances.get(&replica.version).copied().unwrap_or(0),
             stage: self.view.stage_of(replica, self.now),
             leaves,
             eviction: if leaves { self.eviction_from(node) } else { Eviction::Waits },

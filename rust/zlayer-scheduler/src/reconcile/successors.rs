@@ -103,7 +103,7 @@ impl Plan<'_> {
     /// Whether an update has restarted a slot on its draining node, and this replica has yet to settle. It moves only then: until
     /// it is healthy, the drain would stop it and leave the slot down.
     pub(super) fn is_restarting(&self, replica: &ReplicaRecord) -> bool {
-        let Plan { service, spec, view, now } = *self;
+        let Plan { service, spec, view, now, .. } = *self;
         let node = replica.grant.node;
         let follows = |former: &FormerReplica| {
             let slot = service.slots.get(&former.slot);

@@ -142,6 +142,7 @@ impl World {
             leaves: false,
             is_in_doubt: false,
             is_crash_looping: false,
+            start_allowance_ms: 0,
             eviction: Eviction::Waits,
             cause: Cause::Version,
             successor: crate::rollout::Preparation::Ready,
