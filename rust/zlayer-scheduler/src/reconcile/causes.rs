@@ -29,6 +29,9 @@ impl Plan<'_> {
         match (self.service.intent, reason) {
             (Intent::Remove, _) => StopCause::Removed,
             (Intent::Stop, _) => StopCause::ServiceStopped,
+            (_, StopReason::Failed) if self.view.shutting_down.contains(&node) => {
+                StopCause::WorkerShutdown
+            }
             (_, StopReason::Failed) => StopCause::Failed,
             (_, StopReason::NodeUnsuited) => StopCause::NodeUnsuited,
             _ if self.view.forced.contains(&node) => StopCause::ForcedDrain,

@@ -1,7 +1,7 @@
 //! Where the successor of a replica could start once that has stopped.
 //!
-//! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a secret or a copy is not new:
-//! it may start on its node again if it has no other place.
+//! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a secret or a copy is not new,
+//! nor is a slot that went down with its node: such a slot may start on its node again if it has no other place.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +95,11 @@ impl Plan<'_> {
         if service.slots.contains_key(&slot) {
             return None;
         }
-        let former = self.interrupted().find(|former| former.slot == slot)?;
+        let went_down_with_node = service.former.iter().filter(|former| {
+            matches!(former.stop_cause, Some(StopCause::WorkerShutdown | StopCause::Replaced))
+        });
+        let former =
+            self.interrupted().chain(went_down_with_node).find(|former| former.slot == slot)?;
         let node = node_of(service, slot, spec, fleet, view).unwrap_or(former.node);
         self.takes_back(node, fleet).then_some(node)
     }
