@@ -252,6 +252,10 @@ pub struct NodeRecord {
     /// It has come back with a token, so it may have used several.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub readmitted: bool,
+    /// The highest fence in the cluster when its worker process first connected. That process has seen the whole life of every
+    /// later replica. Of feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence_at_start: Option<u64>,
 }
 
 impl NodeRecord {

@@ -86,6 +86,10 @@ impl State {
         Arc::make_mut(&mut self.address_book).skip();
         self.volumes.restore();
         self.restore_disks();
+        // Replicas get new fences, and must not look as if they had never run.
+        for node in self.nodes.values_mut().filter(|node| node.fence_at_start.is_some()) {
+            Arc::make_mut(node).fence_at_start = None;
+        }
         for service in self.services.values_mut() {
             let service = Arc::make_mut(service);
             service.restore(&mut self.last_fence, |node| self.nodes.contains_key(&node));

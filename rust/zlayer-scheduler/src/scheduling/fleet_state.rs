@@ -76,7 +76,9 @@ pub struct FleetState {
     /// Time over which the workers of the last leader spread their dials, milliseconds.
     spread_ms: u64,
     /// Highest fence when this leader took over. It does not know the past of the replicas up to there.
-    pub(crate) inherited_fence: u64,
+    inherited_fence: u64,
+    /// [`NodeRecord::fence_at_start`] of the nodes that have one.
+    fences_at_start: BTreeMap<NodeId, u64>,
     /// Nodes whose workers may neither get assignments nor report, though they hold a lease: they are Suspect.
     suspect: BTreeSet<NodeId>,
     /// Nodes that have not reported since they became Suspect, each with the time of its return.
@@ -252,6 +254,10 @@ impl FleetState {
         self.reachability.follow(id, state.node(id), now);
         self.names.set(id, state.node(id).map(|record| record.name.as_str()));
         self.disks.follow(id, state.node(id));
+        match state.node(id).and_then(|record| record.fence_at_start) {
+            Some(fence) => self.fences_at_start.insert(id, fence),
+            None => self.fences_at_start.remove(&id),
+        };
         let Some(record) = state.node(id) else {
             self.fleet.remove_node(id);
             for fence in self.steady.take(id) {

@@ -182,8 +182,7 @@ impl ServiceFacts {
                 }
                 best = best.min(standing);
             }
-            // An inherited replica may have served. After a reboot, its worker reports it like a new one.
-            let is_new = |replica: &ReplicaRecord| replica.fence > fleet.inherited_fence;
+            let is_new = |replica| fleet.knows_past_of(replica);
             let is_first_start = || !is_used(slot) && record.replicas.iter().all(is_new);
             match best {
                 Standing::Serving => self.serving += 1,

@@ -97,6 +97,7 @@ impl State {
             grants,
             machine: None,
             other_machine: None,
+            fence_at_start: None,
             readmitted: false,
         };
         if let Some(token) = self.tokens.get_mut(request.jti) {

@@ -20,6 +20,9 @@ pub const TRANSITIONS_MAX: usize = 10_000;
 /// Most bytes of a reason's detail in a node's record. Chosen: what the engine says has some 60.
 const REASON_DETAIL_MAX: usize = 128;
 
+/// Feature level of [`NodeRecord::fence_at_start`].
+const FENCE_AT_START_LEVEL: u32 = 8;
+
 impl State {
     pub(in crate::state) fn transition(&mut self, items: &[Transition]) -> Applied {
         if items.len() > TRANSITIONS_MAX {
@@ -32,6 +35,9 @@ impl State {
 
     /// Apply one change. Returns the new epoch, or `None` if the decision was made on another epoch than the recorded.
     fn transition_one(&mut self, item: &Transition) -> Option<u64> {
+        // In mode `static`, fences are counted by another node.
+        let records_start =
+            self.feature_level >= FENCE_AT_START_LEVEL && self.lineages().is_empty();
         let node = self.nodes.get_mut(&item.node_id).filter(|node| node.epoch == item.epoch)?;
         let node = Arc::make_mut(node);
         let kind = event_of(node, item);
@@ -46,7 +52,8 @@ impl State {
             rules::cut(&item.detail, REASON_DETAIL_MAX).clone_into(&mut node.detail);
         }
         node.epoch += 1;
-        if item.incarnation != 0 {
+        if item.incarnation != 0 && item.incarnation != node.incarnation {
+            node.fence_at_start = records_start.then_some(self.last_fence);
             node.incarnation = item.incarnation;
         }
         if item.ttl_ms != 0 {
@@ -316,6 +323,7 @@ impl State {
             grants: Vec::new(),
             machine: None,
             other_machine: None,
+            fence_at_start: None,
             readmitted: false,
         };
         self.digest.fold(&node);

@@ -17,6 +17,16 @@ impl FleetState {
         )
     }
 
+    /// Whether an earlier start of this replica would be known: either this leader or the worker's process has seen its whole life.
+    /// After a reboot, a worker reports an old replica like a new one.
+    pub(crate) fn knows_past_of(&self, replica: &ReplicaRecord) -> bool {
+        replica.fence > self.inherited_fence
+            || self
+                .fences_at_start
+                .get(&replica.grant.node)
+                .is_some_and(|fence| replica.fence > *fence)
+    }
+
     /// Whether the last report on a replica may be out of date. An announced restart of the worker changes no replica.
     pub(super) fn is_replica_in_doubt(&self, replica: &ReplicaRecord) -> bool {
         let node = replica.grant.node;
