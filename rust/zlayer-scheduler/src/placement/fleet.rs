@@ -10,6 +10,7 @@ use super::class::{Class, ClassKey};
 use super::filter::Filters;
 use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
+use super::reserved::Reserved;
 use super::room::Room;
 
 /// Classes above twice the number of nodes at which those without members are dropped. Chosen.
@@ -47,6 +48,8 @@ pub struct Fleet {
     pub(super) filters: Filters,
     /// Replicas of each service by node, where it has some.
     services: BTreeMap<ServiceId, BTreeMap<u32, u32>>,
+    /// Capacity that services keep for their updates.
+    pub(super) reserved: BTreeMap<ServiceId, Vec<Reserved>>,
     /// Nodes that get only the work that suits no other node.
     pub(super) stalled: BTreeSet<NodeId>,
     pub(super) scratch: Scratch,
@@ -223,6 +226,7 @@ impl Fleet {
     pub fn emptied(&self) -> Self {
         let mut fleet = self.clone();
         fleet.services.clear();
+        fleet.reserved.clear();
         fleet.stalled.clear();
         for index in self.indexes() {
             let slot = &mut fleet.slots[index as usize];

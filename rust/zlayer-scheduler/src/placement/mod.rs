@@ -31,6 +31,7 @@ mod load_tree;
 mod miss;
 mod node;
 mod reason;
+mod reserved;
 mod room;
 mod search;
 mod succession;

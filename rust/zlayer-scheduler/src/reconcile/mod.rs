@@ -30,6 +30,7 @@ mod reservations;
 mod retire;
 mod slots;
 mod successors;
+pub(crate) mod update_reserve;
 mod vacant;
 
 pub(crate) use change::release;

@@ -139,6 +139,12 @@ impl FleetState {
                 }
             }
         }
+        for (id, reserved) in self.fleet.reservations() {
+            let node = reserved.grant.node;
+            if let (Some(reason), Some(holder)) = (reasons.get(&node), self.records.get(&id)) {
+                add(holder, node, amount_held(reason, &reserved.demand, &reserved.grant.ports));
+            }
+        }
         // At its submission, a service holds places that no record has yet.
         let demand = &wanted.spec.place;
         let ports: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();

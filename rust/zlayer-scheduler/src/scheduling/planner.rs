@@ -12,6 +12,7 @@ use std::sync::Arc;
 use zlayer_core::command::Command;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::Cause;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
@@ -29,6 +30,7 @@ use super::queue::Queue;
 use super::report::NodeReport;
 use super::shared_volumes::Announced;
 use crate::placement::Failures;
+use crate::reconcile::update_reserve;
 
 /// Names of removed services that wait for [`Planner::take_changed`] at most. More gather only while nobody calls it.
 const REMOVED_MAX: usize = 10_000;
@@ -180,6 +182,9 @@ impl Planner {
             self.must_load = false;
             self.fleet.load(state, now);
             self.load_quotas(state);
+            for service in state.services_after("") {
+                self.reserve_for_update(service.id);
+            }
             // The new fleet does not hold their places.
             self.services.values_mut().for_each(|memory| memory.later = Vec::new());
         }
@@ -307,6 +312,7 @@ impl Planner {
             Some(record) => self.fleet.view.quotas.set(record, &change.later, &[]),
             None => self.fleet.view.quotas.forget(&service.name),
         }
+        self.reserve_for_update(service.id);
         // Two new services may have been decided on with one id.
         match state.service(&service.name).filter(|_| *is_new) {
             Some(known) if known.id == service.id => {}
@@ -327,7 +333,20 @@ impl Planner {
     pub fn undone(&mut self, decision: &Decision) {
         decision.change.undo(&decision.service, &mut self.fleet.fleet);
         self.fleet.view.quotas.set(&decision.service, [], &[]);
+        self.reserve_for_update(decision.service.id);
         self.end_flight(&decision.service.name);
+    }
+
+    /// Reserve the capacity that a service needs for its update, as it was last committed.
+    fn reserve_for_update(&mut self, id: ServiceId) {
+        let FleetState { fleet, view, records, .. } = &mut self.fleet;
+        let Some(service) = records.get(&id) else {
+            return update_reserve::unreserve(id, fleet, view);
+        };
+        let remembered =
+            self.services.get(&service.name).and_then(|memory| memory.rollout.as_ref());
+        let rollout = remembered.filter(|rollout| rollout.is_same_record(&service.rollout));
+        update_reserve::reserve(service, rollout.unwrap_or(&service.rollout), None, fleet, view);
     }
 
     /// Note that a decision is in the control state or not, and will not come later: look there.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zlayer_core::advice::Advice;
 use zlayer_core::job::{JobVerb, NewLane};
 use zlayer_core::project::{DEFAULT, ProjectRecord, project_of};
-use zlayer_core::resources::Amounts;
+use zlayer_core::resources::{Amounts, Demand, ServiceId};
 use zlayer_core::service::{Kind, NewReplica, ServiceRecord, ServiceVerb};
 use zlayer_core::usage::{Account, Holder, holdings};
 
@@ -20,13 +20,15 @@ pub struct Quotas {
     pub(crate) left: Allowances,
     /// What each service and job outside `default` holds, by qualified name.
     held: BTreeMap<String, Held>,
+    /// What services outside `default` have reserved for their updates.
+    reserved: BTreeMap<ServiceId, Held>,
 }
 
 impl Quotas {
     /// Take over the quotas of all projects.
     pub(crate) fn set_projects<'a>(&mut self, projects: impl Iterator<Item = &'a ProjectRecord>) {
         self.left = Allowances::unused(projects);
-        for own in self.held.values() {
+        for own in self.held.values().chain(self.reserved.values()) {
             count(&mut self.left, own, Amounts::add);
         }
     }
@@ -53,6 +55,26 @@ impl Quotas {
     pub(crate) fn forget(&mut self, name: &str) {
         if let Some(own) = self.held.remove(name) {
             count(&mut self.left, &own, Amounts::subtract);
+        }
+    }
+
+    /// Reserve quota for a replica of this version, if there is enough.
+    pub(crate) fn reserve(&mut self, service: &ServiceRecord, version: u64, demand: &Demand) {
+        let holder = Holder::of(service, version, 0);
+        if holder.project != DEFAULT && self.left.places(holder, demand) > 0 {
+            self.left.hold(holder, demand, 1);
+            let reserved = self.reserved.entry(service.id).or_default();
+            reserved
+                .entry(Account::of(service, version, 0))
+                .or_default()
+                .add(&Amounts::of(demand, 1));
+        }
+    }
+
+    /// Free all quota that a service has reserved.
+    pub(crate) fn unreserve(&mut self, service: ServiceId) {
+        if let Some(reserved) = self.reserved.remove(&service) {
+            count(&mut self.left, &reserved, Amounts::subtract);
         }
     }
 

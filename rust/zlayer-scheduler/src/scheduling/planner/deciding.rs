@@ -13,7 +13,9 @@ use zlayer_core::time::MonoMs;
 
 use super::Planner;
 use crate::placement::Failures;
-use crate::reconcile::{Change, PlanBug, rebalance, reconcile, reconcile_unheard, release};
+use crate::reconcile::{
+    Change, PlanBug, rebalance, reconcile, reconcile_unheard, release, update_reserve,
+};
 use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::needs::{NeedsLook, mark_retried};
@@ -183,6 +185,7 @@ impl Planner {
                 memory.last_failure = None;
             }
         }
+        update_reserve::unreserve(service.id, &mut self.fleet.fleet, &mut self.fleet.view);
         let later = std::mem::take(&mut memory.later);
         if is_as_planned && !later.is_empty() {
             let change = Change::continued(&service, later, &mut self.fleet.fleet);
@@ -288,6 +291,8 @@ impl Planner {
         let is_counted = !self.fleet.view.planted.is(PlanBug::ProposalsNotCounted);
         let lanes = change.job.as_ref().map_or(&[][..], |job| &job.step.lanes);
         self.fleet.view.quotas.set(&service, change.starts().filter(|_| is_counted), lanes);
+        let FleetState { fleet, view, .. } = &mut self.fleet;
+        update_reserve::reserve(&service, &change.rollout, Some(&change), fleet, view);
         let is_gone = service.intent == Intent::Remove && service.slots.is_empty();
         let needs = std::mem::take(&mut memory.needs);
         let has_notes = !needs.is_empty() || !volumes.is_empty();

@@ -96,7 +96,9 @@ impl Round<'_> {
         let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
         for (account, queued) in self.queue.entries().take_while(|(_, queued)| queued.run == 0) {
             let (_, service, _) = queued.age;
-            for home in &queued.awaited_homes {
+            for home in
+                queued.awaited_homes.iter().filter(|home| !self.fleet.has_reserved(service, **home))
+            {
                 if trial.fleet.place_on(service, &queued.demand, *home, &BTreeMap::new()).is_ok() {
                     trial.quotas.hold(account.holder(), &queued.demand, 1);
                 }

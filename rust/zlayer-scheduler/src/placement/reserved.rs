@@ -1,0 +1,52 @@
+//! Capacity that a service keeps on nodes without a replica that uses it.
+
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Allocation, Demand, ServiceId};
+
+use super::fleet::Fleet;
+
+/// Capacity that is reserved on one node.
+#[derive(Debug, Clone)]
+pub(crate) struct Reserved {
+    /// Only its resources and fixed ports count.
+    pub(crate) demand: Demand,
+    pub(crate) grant: Allocation,
+}
+
+impl Fleet {
+    /// Reserve the resources of a demand on a node if all of them are free; return whether they were.
+    ///
+    /// A reservation is no replica: it does not count for the spread, or towards the limits of nodes and zones.
+    pub(crate) fn reserve(&mut self, service: ServiceId, demand: Demand, node: NodeId) -> bool {
+        let has_room = |index: &u32| self.slots[*index as usize].room.lacks(&demand).is_none();
+        let Some(index) = self.index(node).filter(has_room) else { return false };
+        let grant = self.slots[index as usize].room.take(node, &demand);
+        self.reserved.entry(service).or_default().push(Reserved { demand, grant });
+        self.refresh(index);
+        true
+    }
+
+    /// Free all that a service has reserved.
+    pub(crate) fn unreserve(&mut self, service: ServiceId) {
+        for Reserved { demand, grant } in self.reserved.remove(&service).unwrap_or_default() {
+            if let Some(index) = self.index(grant.node) {
+                self.slots[index as usize].room.give_back(&demand, &grant);
+                self.refresh(index);
+            }
+        }
+    }
+
+    /// Return all reservations, each with its service.
+    pub(crate) fn reservations(&self) -> impl Iterator<Item = (ServiceId, &Reserved)> {
+        self.reserved.iter().flat_map(|(id, all)| all.iter().map(|reserved| (*id, reserved)))
+    }
+
+    /// Whether a service has a reservation on a node.
+    pub(crate) fn has_reserved(&self, service: ServiceId, node: NodeId) -> bool {
+        self.reserved
+            .get(&service)
+            .into_iter()
+            .flatten()
+            .any(|reserved| reserved.grant.node == node)
+    }
+}

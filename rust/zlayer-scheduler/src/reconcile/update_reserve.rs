@@ -1,0 +1,196 @@
+//! The capacity that a service keeps while it replaces its replicas.
+//!
+//! From the moment a replica stops for its successor, the slot holds the successor's resources. Until the update has succeeded or
+//! has been rolled back, the slot also holds those of the version that it may return to: on one node, the larger of the two. No job
+//! or other service can take that capacity, or the project's quota for it.
+//!
+//! Reservations follow from the service's record, so they need no log entries, and a new leader computes the same ones. They are
+//! lifted while the service itself is decided on.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
+use zlayer_core::rollout::{Phase, Rollout};
+use zlayer_core::service::{Intent, Kind, ServiceRecord, StopCause};
+
+use crate::placement::{Availability, Fleet};
+
+use super::change::Change;
+use super::observed::View;
+use super::places::node_of;
+
+/// What a slot holds, once a change is applied.
+#[derive(Default)]
+struct SlotUse<'a> {
+    /// The version and the grant of each replica, oldest first. A stopping replica holds its grant until it is forgotten.
+    grants: Vec<(u64, &'a Allocation)>,
+    /// Versions of the replicas that are not stopping.
+    running: Vec<u64>,
+    /// The node and the stop cause of the replica that stopped last.
+    stopped: Option<(NodeId, Option<StopCause>)>,
+}
+
+/// Free all capacity and quota that a service has reserved.
+pub(crate) fn unreserve(service: ServiceId, fleet: &mut Fleet, view: &mut View) {
+    fleet.unreserve(service);
+    view.quotas.unreserve(service);
+}
+
+/// Reserve what the slots of a service need beyond what their replicas hold, as far as that is free.
+///
+/// `change` is decided but not committed; the fleet already holds its starts.
+pub(crate) fn reserve(
+    service: &ServiceRecord,
+    rollout: &Rollout,
+    change: Option<&Change>,
+    fleet: &mut Fleet,
+    view: &mut View,
+) {
+    unreserve(service.id, fleet, view);
+    let takes_room = service.versions.values().any(|version| version.spec.place.takes_room());
+    let has_never_run = rollout.from.is_none() && matches!(rollout.phase, Phase::Held(_));
+    if service.job.is_some() || service.intent != Intent::Run || !takes_room || has_never_run {
+        return;
+    }
+    let fallback = rollout.fallback();
+    // How many slots need a place on another node than their own, by version.
+    let mut homeless: BTreeMap<u64, u32> = BTreeMap::new();
+    for (slot, slot_use) in changing_slots(service, rollout, change) {
+        let awaits_successor = slot_use.running.is_empty()
+            && (fallback.is_some()
+                || slot_use.stopped.is_some_and(|(_, cause)| has_successor(cause)));
+        let successor = awaits_successor.then(|| rollout.target());
+        let fallback = fallback
+            .filter(|version| !slot_use.running.contains(version) && Some(*version) != successor);
+        let newest_node = slot_use.grants.last().map(|(_, grant)| grant.node);
+        let Some(last_node) = newest_node.or(slot_use.stopped.map(|(node, _)| node)) else {
+            continue;
+        };
+        let mut reserved: Vec<(NodeId, Demand)> = Vec::new();
+        for version in fallback.into_iter().chain(successor) {
+            let Ok(spec) = service.spec(version) else { continue };
+            let bound_to = node_of(service, slot, spec, fleet, view);
+            let node = bound_to.unwrap_or(last_node);
+            let is_open = matches!(
+                fleet.availability(node),
+                Some(Availability::Available | Availability::Cordoned)
+            );
+            let has_data_there = bound_to.is_some() && spec.kind == Kind::Service;
+            let of_replicas = slot_use.grants.iter().filter(|(_, grant)| grant.node == node);
+            let of_replicas =
+                of_replicas.filter_map(|(version, _)| Some(&service.spec(*version).ok()?.place));
+            let of_reservations =
+                reserved.iter().filter(|(other, _)| *other == node).map(|(_, demand)| demand);
+            let excess =
+                excess(&spec.place, &of_replicas.chain(of_reservations).collect::<Vec<_>>());
+            let is_usable = (is_open || has_data_there) && fleet.suits(node, &spec.place);
+            if is_usable && !excess.takes_room() {
+                continue;
+            }
+            if is_usable && fleet.reserve(service.id, excess.clone(), node) {
+                view.quotas.reserve(service, version, &excess);
+                reserved.push((node, excess));
+            } else if bound_to.is_none() {
+                *homeless.entry(version).or_default() += 1;
+            }
+        }
+    }
+    for (version, count) in homeless {
+        let Ok(spec) = service.spec(version) else { continue };
+        let demand = spec.demand();
+        let grants = fleet.place(service.id, &demand, count, &BTreeMap::new());
+        for grant in &grants {
+            fleet.release(service.id, &demand, grant);
+        }
+        for grant in grants {
+            if fleet.reserve(service.id, excess(&spec.place, &[]), grant.node) {
+                view.quotas.reserve(service, version, &spec.place);
+            }
+        }
+    }
+}
+
+/// Return the wanted slots that a replica has left or is leaving, or that do not run the fallback version alone.
+fn changing_slots<'a>(
+    service: &'a ServiceRecord,
+    rollout: &Rollout,
+    change: Option<&'a Change>,
+) -> BTreeMap<u32, SlotUse<'a>> {
+    let mut slots: BTreeMap<u32, SlotUse<'a>> = BTreeMap::new();
+    for former in service.former.iter().filter(|former| !service.slots.contains_key(&former.slot)) {
+        slots.entry(former.slot).or_default().stopped = Some((former.node, former.stop_cause));
+    }
+    let fallback = rollout.fallback();
+    let new_cause = |fence| change.and_then(|change| change.causes.get(&fence).copied());
+    for (slot, record) in &service.slots {
+        let is_steady = record.replicas.iter().all(|replica| {
+            !replica.stopping
+                && new_cause(replica.fence).is_none()
+                && fallback.is_none_or(|version| version == replica.version)
+        });
+        if is_steady {
+            continue;
+        }
+        let slot_use = slots.entry(*slot).or_default();
+        for replica in &record.replicas {
+            slot_use.grants.push((replica.version, &replica.grant));
+            match new_cause(replica.fence) {
+                None if !replica.stopping => slot_use.running.push(replica.version),
+                cause => {
+                    slot_use.stopped = Some((replica.grant.node, cause.or(replica.stop_cause)))
+                }
+            }
+        }
+    }
+    for start in change.into_iter().flat_map(Change::starts) {
+        if let Some(slot_use) = slots.get_mut(&start.slot) {
+            slot_use.grants.push((start.version, &start.grant));
+            slot_use.running.push(start.version);
+        }
+    }
+    if service.spec(rollout.target()).is_ok_and(|spec| spec.kind == Kind::Service) {
+        slots.retain(|slot, _| *slot < service.wanted);
+    }
+    slots
+}
+
+/// Whether a replica that stopped for this cause is followed by another one as soon as possible.
+fn has_successor(cause: Option<StopCause>) -> bool {
+    use StopCause::{
+        Drain, Rebalance, Restart, Rollback, Secret, Update, VolumeCopy, WorkerShutdown,
+    };
+    matches!(
+        cause,
+        Some(
+            Update | Rollback | Restart | Secret | VolumeCopy | Drain | Rebalance | WorkerShutdown
+        )
+    )
+}
+
+/// Return the resources and fixed ports that `needed` has beyond the sum of `held`.
+fn excess(needed: &Demand, held: &[&Demand]) -> Demand {
+    let devices = needed.devices.iter().flat_map(|device| {
+        let missing = device
+            .thousandths
+            .saturating_sub(held.iter().map(|demand| demand.device(&device.kind)).sum());
+        // A device demand is either whole devices or a share of one.
+        let share = missing % WHOLE_DEVICE;
+        let parts = [missing - share, share].into_iter().filter(|thousandths| *thousandths > 0);
+        parts.map(|thousandths| DeviceDemand { kind: device.kind.clone(), thousandths })
+    });
+    let is_held =
+        |port: u16| held.iter().flat_map(|demand| &demand.ports).any(|other| other.port == port);
+    let ports = needed.ports.iter().filter(|port| port.port != 0 && !is_held(port.port));
+    Demand {
+        cpu_millicores: held
+            .iter()
+            .fold(needed.cpu_millicores, |rest, demand| rest.saturating_sub(demand.cpu_millicores)),
+        memory_bytes: held
+            .iter()
+            .fold(needed.memory_bytes, |rest, demand| rest.saturating_sub(demand.memory_bytes)),
+        devices: devices.collect(),
+        ports: ports.cloned().collect(),
+        ..Demand::default()
+    }
+}
