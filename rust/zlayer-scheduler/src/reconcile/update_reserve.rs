@@ -138,7 +138,7 @@ fn changing_slots<'a>(
             match new_cause(replica.fence) {
                 None if !replica.stopping => slot_use.running.push(replica.version),
                 cause => {
-                    slot_use.stopped = Some((replica.grant.node, cause.or(replica.stop_cause)))
+                    slot_use.stopped = Some((replica.grant.node, cause.or(replica.stop_cause)));
                 }
             }
         }

@@ -138,7 +138,7 @@ impl Planner {
             trial.set_availability(*node, Availability::Draining);
         }
         let mut displaced = self.displaced(state, &closed);
-        // What stops first asks for room last.
+        // Assume the worst order: the replicas that stop even without a place ask for room last.
         displaced.sort_by_key(Displaced::stops_regardless);
         let mut stranded = Vec::new();
         for group in &mut displaced {

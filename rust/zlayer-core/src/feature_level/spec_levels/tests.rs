@@ -18,7 +18,7 @@ use crate::service::{Run, ServiceRecord, ServiceVerb, Spec, VersionRecord};
 use crate::time::UnixMs;
 
 /// The released levels, each with the number of keys and values that it brought. A release adds its levels here.
-const RELEASED: [(FeatureLevel, usize); 6] = [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 8)];
+const RELEASED: [(FeatureLevel, usize); 6] = [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16)];
 
 /// Maps whose keys are the user's own.
 const FREE_MAPS: [&str; 10] = [

@@ -254,3 +254,32 @@ fn a_mistyped_selector_does_not_empty_a_per_node_service() {
     world.service.update(version(Spec { place, ..per_node })).unwrap();
     assert_eq!(world.stay_up(10), []);
 }
+
+#[test]
+fn a_slot_that_stopped_with_its_worker_starts_again_on_its_cordoned_node() {
+    for (wanted, spec) in [(1, stop_first()), (0, Spec { kind: Kind::PerNode, ..spec() })] {
+        let mut world = settled(1, wanted, spec);
+        world.set(1_000, Availability::Draining);
+        world.view.shutting_down.insert(1_000);
+        world.settle();
+        assert!(world.nodes().is_empty());
+        world.view.shutting_down.clear();
+        world.bring_back(1_000);
+        world.fleet.set_availability(1_000, Availability::Cordoned);
+        assert_eq!((world.settle(), world.nodes()), (1, vec![1_000]));
+    }
+}
+
+#[test]
+fn a_moved_replica_may_take_the_start_time_of_its_probe() {
+    let mut slow = Spec { singleton: true, ..spec() };
+    slow.update.healthy_within_ms = 5_000;
+    let health = serde_json::json!({"probe": {"exec": ["true"]}, "start_within_ms": 60_000});
+    slow.health = Some(serde_json::from_value(health).unwrap());
+    let mut world = settled(2, 1, slow);
+    world.set(1_000, Availability::Draining);
+    assert!((0..10).any(|_| !world.step().start.is_empty()));
+    world.observe(0, Stage::Starting);
+    assert_eq!(world.stay_up(59), []);
+    assert!((0..5).any(|_| !world.step().stop.is_empty()), "after that time, it has failed");
+}

@@ -83,18 +83,23 @@ fn what_is_listed_as_down_before_and_after_is_what_goes_down() {
 
 #[test]
 fn nodes_that_are_drained_together_share_the_room_that_is_left() {
-    let mut rig = Rig::at_level(7, &[1, 1], 0);
-    rig.roll_out("single", 1, singleton());
-    rig.roll_out("web", 1, quick_service(1));
-    rig.add_node(1, Some(7));
-    for node in [1_000, 1_001] {
-        assert!(listed(&mut rig, &plain(&[node]), true).is_empty());
+    // The singleton is on node 1000. It keeps the free node if it is the first to ask.
+    for (nodes, down) in [([1_000, 1_001], &[][..]), ([1_001, 1_000], &["single.0"])] {
+        let mut rig = Rig::at_level(7, &[1, 1], 0);
+        rig.roll_out("single", 1, singleton());
+        rig.roll_out("web", 1, quick_service(1));
+        rig.add_node(1, Some(7));
+        for node in [1_000, 1_001] {
+            assert!(listed(&mut rig, &plain(&[node]), true).is_empty());
+        }
+        assert_eq!(listed(&mut rig, &plain(&[1_000, 1_001]), true), ["single.0"]);
+        for node in nodes {
+            rig.drain(node, true, false);
+            rig.tick();
+        }
+        rig.pass(1_000);
+        assert_eq!(empty_slots(&rig), down);
     }
-    assert_eq!(listed(&mut rig, &plain(&[1_000, 1_001]), true), ["single.0"]);
-    rig.drain(1_000, true, false);
-    rig.drain(1_001, true, false);
-    rig.pass(1_000);
-    assert_eq!(empty_slots(&rig), ["single.0"]);
 }
 
 #[test]

@@ -36,5 +36,6 @@ mod sharing;
 mod single_tasks;
 mod stalls;
 mod stop_causes;
+mod update_reserves;
 mod volumes;
 mod worker;

@@ -152,13 +152,24 @@ impl Rig {
     }
 
     pub(super) fn shift(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
+        self.shift_process(node_id, to, reason, 1);
+    }
+
+    /// Change a node's liveness, as reported by the worker process with this incarnation.
+    pub(super) fn shift_process(
+        &mut self,
+        node_id: NodeId,
+        to: Liveness,
+        reason: Reason,
+        incarnation: u64,
+    ) {
         let (epoch, detail) = (self.state.node(node_id).unwrap().epoch, String::new());
         let item = Transition {
             node_id,
             epoch,
             to,
             reason,
-            incarnation: 1,
+            incarnation,
             ttl_ms: 0,
             detail,
             folded: 0,

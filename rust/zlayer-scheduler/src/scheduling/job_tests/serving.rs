@@ -1,6 +1,7 @@
 //! Which replicas count as ready.
 
 use zlayer_core::record::{Liveness, Reason};
+use zlayer_core::rollout::{Order, Phase};
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 
 use super::rig::{Rig, quick_service};
@@ -67,4 +68,74 @@ fn a_surplus_replica_serves_but_makes_its_service_neither_well_nor_done() {
         fleet.reachability.endpoints(&scaled, &fleet.view),
         [scaled.slots[&1].replicas[0].fence].into()
     );
+}
+
+/// Pass time while the worker reports that the replica with this fence is healthy, and restarts every two seconds.
+fn crash_loop(rig: &mut Rig, fence: u64, seconds: u32) {
+    let mut worker = rig.workers.remove(&1_000).unwrap();
+    for _ in 0..seconds * 10 {
+        let mut report = worker.tick((&rig.state, 1_000, rig.now), &rig.program, &mut rig.starts);
+        for status in report.replicas.iter_mut().filter(|status| status.fence == fence) {
+            status.restarts = (rig.now / 2_000) as u32;
+        }
+        let now = rig.follow();
+        rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
+        rig.pass(100);
+    }
+    rig.workers.insert(1_000, worker);
+}
+
+#[test]
+fn a_crash_looping_replica_does_not_justify_the_stop_of_the_only_serving_one() {
+    let mut rig = Rig::at_level(8, &[2], 0);
+    rig.roll_out("web", 2, quick_service(1));
+    let looping = rig.state.service("web").unwrap().slots[&0].replicas[0].fence;
+    crash_loop(&mut rig, looping, 6);
+    assert_eq!(facts(&mut rig).serving, 1);
+    rig.ask("web", ServiceVerb::Scale { replicas: 1 }).unwrap();
+    crash_loop(&mut rig, looping, 20);
+    assert_eq!(facts(&mut rig).surplus, 1);
+}
+
+#[test]
+fn a_new_leader_tells_a_first_start_from_a_start_after_a_reboot() {
+    for has_rebooted in [false, true] {
+        let mut rig = Rig::at_level(8, &[1], 0);
+        let spec = Box::new(quick_service(1));
+        rig.ask("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
+        rig.fail_over(true);
+        rig.follow();
+        if has_rebooted {
+            rig.shift_process(1_000, Liveness::Ready, Reason::SessionOpened, 2);
+        }
+        let fence = rig.state.last_fence();
+        let status =
+            ReplicaStatus { state: ReplicaState::Starting, ..ReplicaStatus::healthy(fence) };
+        let report = NodeReport { replicas: vec![status], ..rig.report_of(1_000) };
+        let now = rig.follow();
+        rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
+        assert_eq!(facts(&mut rig).verdict().alarm, has_rebooted);
+    }
+}
+
+#[test]
+fn a_manual_rollback_to_a_version_that_crashes_returns_to_the_serving_version() {
+    for order in [Order::StartFirst, Order::StopFirst] {
+        let mut rig = Rig::at_level(8, &[4], 0);
+        for tag in ["first", "second"] {
+            let mut spec = quick_service(1);
+            spec.update.order = order;
+            spec.update.healthy_for_ms = 3_000;
+            spec.env.insert("TAG".into(), tag.into());
+            rig.roll_out("web", 2, spec);
+            rig.pass(8_000);
+        }
+        rig.ask("web", ServiceVerb::RollBack { to: None }).unwrap();
+        rig.pass(1_000);
+        let newest = rig.state.last_fence();
+        crash_loop(&mut rig, newest, 30);
+        let service = rig.state.service("web").unwrap();
+        let versions: Vec<u64> = service.replicas().map(|(_, replica)| replica.version).collect();
+        assert_eq!((service.rollout.phase, versions), (Phase::RolledBack, vec![2, 2]), "{order:?}");
+    }
 }
