@@ -78,7 +78,7 @@ def configuration(
     """Return a configuration. The launcher adds the command, its variables and the namespaces.
 
     Args:
-        user: of the program, as the container sees it.
+        user: the program's user, as the container sees it.
         cwd: where the program starts.
         mounts: in any order.
         memory_bytes: the size of /dev/shm; 0 for half of the machine's memory, as on the host.
