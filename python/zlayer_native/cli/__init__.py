@@ -1,4 +1,4 @@
-"""The command `zlayerd`: one file for each verb family, imported when its verb is used.
+"""The `zlayerd` command. Each subcommand ("verb") has a module that is imported on first use.
 
 `server` and `worker` assemble the parts of a daemon.
 """
@@ -18,12 +18,13 @@ def main() -> None:
 
         prepare_output()
     elif sys.argv[1:2] in (["server"], ["worker"]):
-        # A daemon reloads on SIGHUP, once it can. Before that, the signal must not end it.
+        # A daemon reloads on SIGHUP. Until its handler is installed, the signal must not kill it.
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
         from zlayer_native.system.processes import utf8_mode
 
         utf8_mode.enter()
-    if sys.argv[1:2] != ["worker"]:  # It imports little, and its memory matters more.
+    # A worker imports little, so it keeps the garbage collector on to save memory.
+    if sys.argv[1:2] != ["worker"]:
         collector.starting()
     from zlayer_native.cli.run import run
 

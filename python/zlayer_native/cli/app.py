@@ -1,4 +1,4 @@
-"""The commands of a verb, as they are declared. It has the decorators of `typer.Typer`."""
+"""A lightweight stand-in for `typer.Typer`, with which verbs declare their commands."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class App:
 
     @property
     def is_single(self) -> bool:
-        """Whether it is one command, whose name is not typed."""
+        """Whether the app is a single command, which is run without a subcommand name."""
         return len(self.commands) == 1 and not self.groups and self.before is None
 
     def command(self, name: str | None = None, **settings: Any) -> Callable[[_F], _F]:
@@ -63,7 +63,7 @@ class App:
         self.groups[name] = group
 
     def build(self) -> typer.Typer:
-        """Return the same as typer has it."""
+        """Return the equivalent `typer.Typer`."""
         built = typer.Typer(
             help=self._help or None,
             add_completion=False,

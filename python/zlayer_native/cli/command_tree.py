@@ -39,7 +39,7 @@ def load(module: str) -> Command:
 
 
 def leaves(command: Command, *names: str) -> Iterator[tuple[tuple[str, ...], TyperCommand]]:
-    """Yield the commands below that can be run, each with its names from the first one on."""
+    """Yield each runnable command in a tree, with its path of names."""
     if not isinstance(command, TyperGroup):
         yield names, command
         return
@@ -48,10 +48,10 @@ def leaves(command: Command, *names: str) -> Iterator[tuple[tuple[str, ...], Typ
 
 
 def name_variables(command: Command, verb: str) -> None:
-    """Give each option a variable that is named after it, such as `ZLAYER_CLI_NODE_DRAIN_DEADLINE`.
+    """Give each option an environment variable, such as `ZLAYER_CLI_NODE_DRAIN_DEADLINE`.
 
-    One that has a variable already keeps that, and one that confirms what is dangerous gets none.
-    Help and errors name the variable if it is set.
+    An option that already has a variable keeps it, and options that confirm dangerous actions get
+    none. Help and errors mention the variable if it is set.
 
     Raises:
         typer.BadParameter: a variable that is set belongs to this verb, and to no option.
@@ -73,7 +73,7 @@ def name_variables(command: Command, verb: str) -> None:
 
 
 def check_repeats(command: Command, args: Sequence[str], parent: Any) -> None:
-    """Warn of each option of which all values but the last are dropped.
+    """Warn of each repeated option that keeps only its last value.
 
     Args:
         command: a verb.
@@ -105,7 +105,7 @@ def _add_connection_options(app: typer.Typer) -> None:
 
 
 def _prepare_help(command: Command) -> None:
-    """Let each example keep its line, and a list of commands have whole sentences."""
+    """Keep examples from being rewrapped, and use the first sentence as the short help."""
     if command.help:
         command.help = _EXAMPLES.sub(f"{KEEP_LINES}Examples:\n", command.help)
         first, *_ = command.help.split("\n\n")

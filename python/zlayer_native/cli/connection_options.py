@@ -1,4 +1,4 @@
-"""The options that say which server a command asks, and how.
+"""The options that select a server and the credentials for it.
 
 A command's function takes `remote: Remote`. Its command line gets these options in that place.
 """
@@ -22,7 +22,7 @@ from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, TIMEOUT_SE
 from zlayer_native.client.http.context_file import LOCAL_ADDR
 from zlayer_native.model.text import suggested
 
-#: Seconds; the shortest --timeout. No answer comes faster over a network.
+#: Minimum `--timeout` in seconds. Responses over a network take at least this long.
 _TIMEOUT_MIN = 0.1
 #: The verbs about nodes, servers and backups. They concern all projects, whichever one is chosen.
 _OF_CLUSTER = ("zlayer_native.cli.verbs.node.", "zlayer_native.cli.verbs.raft.")
@@ -105,7 +105,7 @@ _Project = Annotated[
 
 @dataclass(frozen=True)
 class DefaultTimeout:
-    """Another default of `--timeout`: `remote: Annotated[Remote, DefaultTimeout(60)]`."""
+    """Overrides the default `--timeout`: `remote: Annotated[Remote, DefaultTimeout(60)]`."""
 
     seconds: float
 

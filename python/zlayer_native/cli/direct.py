@@ -1,8 +1,8 @@
-"""Reads an ordinary command line from a verb's declaration, without typer's parser.
+"""A fast parser for ordinary command lines, which avoids loading typer's parser.
 
-That parser loads pydantic, and takes longer to start than most commands take in all. It still gets
-all that is not plainly right: help, completion, mistakes, repeated options, and declarations that
-this file does not know. So every message is typer's, and a test compares what both read.
+Typer's parser loads pydantic, and takes longer to start than most commands take to run. It still
+handles everything unusual: help, completion, mistakes, repeated options, and declarations that this
+module does not support. So all messages come from typer, and a test compares the two parsers.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _NUMBERS = {int: r"0|[1-9][0-9]{0,17}", float: r"(0|[1-9][0-9]{0,17})(\.[0-9]+)?
 
 
 class _Unusual(Exception):
-    """The command line is left to typer."""
+    """The command line must be parsed by typer."""
 
 
 class Call:
@@ -54,7 +54,7 @@ class Call:
 
 
 def read(words: Sequence[str]) -> Call | None:
-    """Return the call that the words after `zlayerd` stand for; None if typer has to read them."""
+    """Parse the arguments of `zlayerd` into a call; None if typer has to parse them."""
     module = next((module for name, module, _ in VERBS if name in words[:1]), None)
     if module is None or any(name.startswith((PREFIX, "_ZLAYERD_")) for name in os.environ):
         return None

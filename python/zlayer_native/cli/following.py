@@ -1,6 +1,7 @@
-"""Runs what the library waits for and follows, for verbs that print between the steps.
+"""Runs the library's coroutines and async generators from synchronous commands.
 
-The event loop runs only within a step. So a verb prints, and is interrupted, as any program is.
+The event loop runs only during a step, so a command prints and handles Ctrl-C like any synchronous
+program.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _T = TypeVar("_T")
 
 
 def backend_of(api: Api) -> RemoteBackend:
-    """Return a backend that says on standard error when the servers are away."""
+    """Return a backend that reports unreachable servers on standard error."""
     return RemoteBackend(api, text.note, translates=False)
 
 
@@ -53,7 +54,8 @@ class _Loop(asyncio.SelectorEventLoop):
 @contextlib.contextmanager
 def _loop() -> Iterator[_Loop]:
     with contextlib.closing(_Loop()) as loop:
-        loop.set_exception_handler(lambda *_: None)  # An interrupt leaves errors that nobody takes.
+        # Ignore the unretrieved exceptions that an interrupt leaves.
+        loop.set_exception_handler(lambda *_: None)
         try:
             yield loop
         finally:
@@ -84,7 +86,7 @@ def _end_tasks(loop: _Loop, cause: BaseException | None) -> None:
         try:
             _run(loop, asyncio.wait(tasks))
         except KeyboardInterrupt as interrupt:
-            if interrupt is not cause:  # That one stops the loop again in each task that it passes.
+            if interrupt is not cause:  # The original interrupt is raised again by each task.
                 raise
 
 

@@ -1,4 +1,4 @@
-"""The command line that typer makes of the table of verbs."""
+"""Builds typer's command tree from the table of verbs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name
 from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes, overview
 from zlayer_native.system.processes import exits
 
-#: Set by completion scripts that ask for words instead of running a verb.
+#: Set by shell completion scripts, to request completions instead of running a verb.
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
 
 
@@ -63,7 +63,7 @@ class _Verb(TyperCommand):
         command = load(self.module)
         command.name = self.name
         name_variables(command, str(self.name))
-        if not extra.get("resilient_parsing"):  # Not while a shell asks for words.
+        if not extra.get("resilient_parsing"):  # Not during shell completion.
             check_repeats(command, args, parent)
         try:
             return command.make_context(info_name, args, parent=parent, **extra)
@@ -96,7 +96,7 @@ def register_shells() -> None:
 
 
 def run_verb() -> Any:
-    """Run the verb of `sys.argv`, or answer a shell that asks for words; return the exit code."""
+    """Run the verb in `sys.argv`, or shell completion; return the exit code."""
     if COMPLETE_VARIABLE in os.environ:
         register_shells()
     # On Windows, typer would expand the `*`, `~` and `$NAME` of a command for the cluster.
@@ -104,7 +104,7 @@ def run_verb() -> Any:
 
 
 def report(error: Exception) -> Any:
-    """Take an error of a verb that ran without typer; return the exit code, or raise it again."""
+    """Report the error of a verb that ran without typer; return the exit code, or re-raise."""
     if isinstance(error, typer.Exit):
         return error.exit_code
     if isinstance(error, EOFError | typer.Abort):

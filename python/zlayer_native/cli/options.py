@@ -13,7 +13,7 @@ from zlayer_native.cli.output import Format
 
 
 def _taking(metavar: str) -> Callable[..., Any]:
-    """Return what declares an option with such a value: its help, any flags, typer's keywords."""
+    """Return a factory for options with this metavar, which takes the help text and the flags."""
 
     def option(help_text: str, *flags: str, **more: Any) -> Any:
         return typer.Option(*flags, metavar=metavar, help=help_text, **more)
@@ -99,7 +99,7 @@ def seconds(value: str, option: str) -> int:
     """Parse a duration such as `90`, `90s` or `1h30m`; return seconds.
 
     Raises:
-        typer.BadParameter: it is none.
+        typer.BadParameter: the value is not a duration.
     """
     from zlayer_native.model.scalars.durations import EXPECTED, parse_duration
 

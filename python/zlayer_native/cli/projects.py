@@ -11,7 +11,7 @@ import typer
 from zlayer_native.cli import output
 from zlayer_native.model.scalars.projects import DEFAULT, typed
 
-if TYPE_CHECKING:  # Verbs that ask no server load this too, for their completions.
+if TYPE_CHECKING:  # Offline verbs import this module too, and must stay fast.
     from zlayer_native.cli.output.listing import Listing
     from zlayer_native.client.http.client import Api
     from zlayer_native.client.http.connection import Remote
@@ -69,7 +69,7 @@ def split_names(remote: Remote, given: Mapping[str, Any]) -> tuple[Remote, dict[
 
 
 def note_limit(api: Api, all_projects: bool, *, unless_named: bool = False) -> None:
-    """Say that the last answer covers one project, if the token may see others.
+    """Print a note that the last response covers one project, if the token may see others.
 
     Args:
         api: the API that gave the answer.
@@ -83,7 +83,7 @@ def note_limit(api: Api, all_projects: bool, *, unless_named: bool = False) -> N
 
 
 def across(listing: Listing[_Item], api: Api, all_projects: bool) -> Listing[_Item]:
-    """Return a listing whose rows name their projects, or that says which one it is limited to."""
+    """Adapt a listing: with `-A`, qualify the names; otherwise note that it covers one project."""
     if not all_projects:
         return replace(listing, afterwards=lambda: note_limit(api, all_projects))
 

@@ -23,7 +23,7 @@ _NOT_OF_WORKERS = frozenset(
 
 #: Modules that libraries import at their start, and that few verbs use.
 _SELDOM_USED = ("bz2", "lzma", "platform")
-#: The same of `http.client` and websockets. A server needs these.
+#: Modules that `http.client` and websockets import, and that only a server needs.
 _SELDOM_USED_BY_CLIENTS = (
     "calendar", "datetime", "email.header", "importlib.metadata", "random", "shutil", "ssl",
     "urllib.request", "uuid",
@@ -34,7 +34,7 @@ _TRACEBACK_VARIABLE = "ZLAYERD_TRACEBACK"
 
 
 def run() -> NoReturn:
-    """Run `sys.argv` and exit; a traceback is shown on request alone."""
+    """Run `sys.argv` and exit. A traceback is shown only on request."""
     if sys.argv[1:2] == ["help"]:
         sys.argv = [sys.argv[0], *sys.argv[2:], "--help"]
     try:
@@ -106,7 +106,7 @@ def _run_verb() -> Any:
     if verb in LINUX_VERBS:
         optional_core.require(f"zlayerd {verb}")
     if verb == "worker":
-        with without("ssl"):  # The core has the connections; 3 MB.
+        with without("ssl"):  # Saves 3 MB; the core makes the TLS connections.
             import asyncio  # noqa: F401
         from zlayer_native.node.daemon.worker import run_worker
 

@@ -1,6 +1,6 @@
-"""Words that shells complete: names and ids that a server knows, and those of this program.
+"""Shell completions: names and ids from the cluster, and this program's own keywords.
 
-A server that does not answer at once has no suggestions, and nothing is said about it.
+If the server does not respond quickly, there are no completions and no error.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
     from zlayer_native.client.http.client import Api
 
 _Item = TypeVar("_Item")
-#: A word, and what is said beside it by shells that can.
+#: A completion, and its description for shells that show one.
 _Word = tuple[str, str]
 
-#: Seconds for an answer: a person waits for it between two keys.
+#: Request timeout in seconds. It is short because the user is waiting at the prompt.
 _TIMEOUT_SECS = 0.5
-#: More than anybody reads, and as many as one page of the API has.
+#: Maximum number of completions, which is one page of the API.
 _WORDS_MAX = 1000
 
 
@@ -36,7 +36,7 @@ def nodes(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 
 def states(incomplete: str) -> list[str]:
-    """Suggest the states of nodes, in small letters where these were typed."""
+    """Suggest node states, in lower case if the input is."""
     from zlayer_native.client.http.node_lookup import State
 
     before, last = _list_end(incomplete)
@@ -153,7 +153,7 @@ def _list_end(incomplete: str) -> tuple[str, str]:
 
 
 def _items(ctx: typer.Context, read: Callable[[Api], list[_Item]]) -> list[_Item]:
-    """Read a page of the API at the address that was typed, or is set; empty if that fails."""
+    """Read a list from the API with the connection options typed so far; empty on failure."""
     from zlayer_native.cli.connection_options import remote_of
 
     remote = remote_of(ctx, _TIMEOUT_SECS)

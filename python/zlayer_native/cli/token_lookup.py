@@ -1,4 +1,4 @@
-"""Reading of token lines without a server."""
+"""Reads join tokens locally, without a server."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _LINE_PREFIX = "zlt"
 
 
 def read_line(what: str) -> str | None:
-    """Read the token line of the file that an argument names; None if it is an id, for the server.
+    """Return the token in the file that an argument names; None if the argument is a token id.
 
     Raises:
         IdentityError: the file can't be read or holds no line.

@@ -19,7 +19,7 @@ _GROUPS = {
             "access.context",
             "Save connection settings for clusters, and switch between them.",
         ),
-        ("exec", "inside.exec", "Run a command in a replica, or beside a task."),
+        ("exec", "inside.exec", "Run a command in a replica or a running task."),
         ("cp", "inside.cp", "Copy files to or from a replica or a task."),
         ("port-forward", "inside.port_forward", "Make a replica's port reachable on this machine."),
         ("top", "inside.top", "Show the CPU and memory that replicas and tasks use."),
@@ -71,7 +71,7 @@ _GROUPS = {
     ),
     "For administrators of a machine": (
         ("setup", "daemons.setup", "Set this machine up as a server or a worker, under systemd."),
-        ("doctor", "daemons.doctor", "Check this machine, and print the commands that mend it."),
+        ("doctor", "daemons.doctor", "Check this machine, and print the commands that fix it."),
         ("server", "daemons.server", "Run a server."),
         ("worker", "daemons.worker", "Run a worker."),
         ("init", "daemons.init", "Create a cluster's ID, CA and keys without starting a server."),
@@ -101,7 +101,7 @@ LINUX_VERBS = frozenset(
     | {"setup", "systemd", "worker"}
 )
 
-#: Columns that typer's help uses at least and at most.
+#: Minimum and maximum width of typer's help, in columns.
 _WIDTH_MIN, _WIDTH_MAX = 50, 78
 
 

@@ -1,4 +1,4 @@
-"""What a running worker of release 274068e starts on SIGHUP, also after an upgrade."""
+"""Compatibility: a running worker of release 274068e runs this module on SIGHUP."""
 
 from zlayer_native.node.daemon.worker_config import main
 

@@ -49,11 +49,11 @@ class Administration(Connection):
         return self._loop.run(self._inner.prune_nodes(older_than, selector, dry_run=dry_run))
 
     def grant(self, node_id: int | str, *grants: str) -> None:
-        """Give a worker or a client further permissions, such as `lock:jobs/`."""
+        """Give a worker or a client additional permissions, such as `lock:jobs/`."""
         self._loop.run(self._inner.grant(node_id, *grants))
 
     def ungrant(self, node_id: int | str, *grants: str) -> None:
-        """Take permissions from a worker or a client, and end the access that they allowed."""
+        """Revoke permissions of a worker or a client, and end the access that they allowed."""
         self._loop.run(self._inner.ungrant(node_id, *grants))
 
     def clock(self) -> Sequence[ServerClock]:

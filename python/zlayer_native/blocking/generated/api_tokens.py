@@ -48,5 +48,5 @@ class ClusterApiTokens(ProcessBound):
         return self._loop.run(self._inner.rotate(name, keep=keep, ttl=ttl))
 
     def revoke(self, name: str) -> Sequence[str]:
-        """Revoke a token; return the first of its services and jobs, which go on running."""
+        """Revoke a token. Return the first few of its services and jobs, which keep running."""
         return self._loop.run(self._inner.revoke(name))

@@ -45,5 +45,5 @@ class ClusterCa(ProcessBound):
         return self._loop.run(self._inner.cancel())
 
     def certificates(self, limit: int = 20) -> Sequence[Certificate]:
-        """Return those of the CA and the servers, and the `limit` others that expire first."""
+        """Return the CA's and servers' certificates, and the `limit` others that expire first."""
         return self._loop.run(self._inner.certificates(limit))

@@ -132,7 +132,7 @@ class Connection(ProcessBound):
     def preview_drain(
         self, *nodes: int | str, force: bool = False, keep_serving: bool = False
     ) -> Sequence[StrandedReplica]:
-        """Return the replicas that a drain finds no other place for, and change nothing."""
+        """Return the replicas that a drain could not move to another node. Nothing is changed."""
         return self._loop.run(
             self._inner.preview_drain(*nodes, force=force, keep_serving=keep_serving)
         )
@@ -210,10 +210,10 @@ class Connection(ProcessBound):
     def accounting(
         self, since: float = 7 * 86400, *, all_projects: bool = False
     ) -> list[OwnerUsage]:
-        """The earlier name of `usage_report`."""
+        """Former name of `usage_report`."""
         return self._loop.run(self._inner.accounting(since, all_projects=all_projects))
 
     @undocumented
     def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
-        """The earlier name of `top`."""
+        """Former name of `top`."""
         return self._loop.run(self._inner.usage(*names, all_projects=all_projects))

@@ -40,7 +40,7 @@ class ClusterVolumes(ProcessBound):
         stop: bool = False,
         on_progress: Callable[[int, int | None], None] | None = None,
     ) -> VolumeCopy:
-        """Write a volume as a tar archive, to an open file or to a path that it gets once whole."""
+        """Write a volume as a tar archive to an open file, or atomically to a path."""
         return self._loop.run(self._inner.export(name, to, stop=stop, on_progress=on_progress))
 
     def import_(
@@ -65,11 +65,11 @@ class ClusterVolumes(ProcessBound):
         return self._loop.run(self._inner.move(name, to, on_progress=on_progress))
 
     def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
-        """Make data that was found on a node the volume's own. It needs the scope `admin`."""
+        """Use data that was found on a node as the volume's data. It needs the scope `admin`."""
         return self._loop.run(self._inner.adopt(name, node))
 
     def adopt_all(self) -> tuple[VolumeAdoption, ...]:
-        """Adopt the found volumes of all projects, but for those that `adopt` has to name."""
+        """Adopt the found volumes of all projects, except ambiguous ones, which need `adopt`."""
         return self._loop.run(self._inner.adopt_all())
 
     def remove(self, name: str, *, force: bool = False, node: int | str | None = None) -> None:

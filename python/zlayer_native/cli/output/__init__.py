@@ -1,8 +1,7 @@
-"""Output of commands: data on standard output, remarks on standard error.
+"""Command output: data on standard output, remarks on standard error.
 
-Tables are drawn for a terminal only; a pipe and a dumb terminal get aligned columns without
-colours, boxes or cuts.
-JSON and YAML are the API's own documents.
+Tables are styled only on a terminal. A pipe or a dumb terminal gets aligned columns without colours
+or truncation. JSON and YAML output is the API's own response.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ _SGR = {"bold": 1, "dim": 2, "red": 31, "green": 32, "yellow": 33, "cyan": 36}
 
 
 class Format(enum.StrEnum):
-    """Formats of every answer.
+    """The output formats of `--output`.
 
     `table` is for people, `wide` has every column. `json` and `yaml` are the API's own documents.
     `name` is the ids or names alone, one a line.
@@ -67,7 +66,7 @@ def state(name: object) -> Cell:
 
 
 def show(form: Format, content: Any, ids: Iterable[object], draw: Callable[[bool], None]) -> None:
-    """Print an answer in the wanted format.
+    """Print a response in the selected format.
 
     Args:
         form: the format.
@@ -84,12 +83,12 @@ def show(form: Format, content: Any, ids: Iterable[object], draw: Callable[[bool
 
 
 def outcome(form: Format, content: Any, name: object, told: str) -> None:
-    """Print what a change did: a line for people, the document, or the name of what it changed."""
+    """Print the result of a change: a one-line message, the document, or the changed name."""
     show(form, content, [name], lambda _: plain_line(told))
 
 
 def item(form: Format, content: Any, name: object, draw: Callable[[], None]) -> None:
-    """Print one answer of a stream; as `show`, with documents made for a stream."""
+    """Print one item of a stream. Like `show`, but each document is self-delimiting."""
     if is_document(form):
         line(form, content)
     else:
@@ -134,8 +133,8 @@ def table(
     Args:
         headers: titles of the columns.
         rows: the cells of each row.
-        gives_way: columns that a narrow terminal does without, the first ones first. The others are
-            folded where that is not enough.
+        gives_way: columns to drop, in this order, if the terminal is too narrow. If that is not
+            enough, the remaining columns are wrapped.
     """
     rows = [[Cell(header, "bold") for header in headers], *rows]
     widths = [max(display_width(cell.text) for cell in one) for one in zip(*rows, strict=True)]
@@ -185,12 +184,12 @@ def _row(cells: Sequence[Cell], widths: Sequence[int]) -> str:
 
 
 def fixed(cells: Sequence[Cell], widths: Sequence[int]) -> None:
-    """Print one line of a table that has no end: columns of given widths, longer cells push on."""
+    """Print one row of a streaming table with fixed widths. A longer cell shifts the rest."""
     _write(_row(cells, widths))
 
 
 def facts(pairs: Sequence[tuple[str, Cell]]) -> None:
-    """Print what is known of one thing, a line each."""
+    """Print name and value pairs, one per line."""
     widths = max(display_width(name) for name, _ in pairs), 0
     _write("\n".join(_row((Cell(name, "bold"), cell), widths) for name, cell in pairs))
 
@@ -204,10 +203,10 @@ note = text.note
 
 
 def on_terminal() -> bool:
-    """Whether standard output is a terminal that draws; a dumb one gets what a pipe gets."""
+    """Whether standard output is a terminal that supports styling."""
     return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
 def _write(content: str) -> None:
-    # Flushed, so that a reader who has gone is noticed here and not while the process ends.
+    # Flush, so that a closed pipe is detected here and not at exit.
     print(content, flush=True)

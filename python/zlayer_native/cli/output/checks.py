@@ -13,7 +13,7 @@ _WIDTHS = (0, 7, 15, 0)
 
 
 def print_checks(checks: Iterable[Mapping[str, Any]]) -> None:
-    """Print a line for each check, and below it the command that mends it, which is never cut."""
+    """Print a line for each check, followed by the command that fixes it."""
     blank = Cell(" ")
     for check in checks:
         first, *rest = str(check["detail"]).split("\n")

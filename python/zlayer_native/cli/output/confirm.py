@@ -1,4 +1,4 @@
-"""The question before a change that can't be taken back."""
+"""Confirmation prompts for irreversible changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _ANSWER_CHARACTERS_MAX = 4096
 
 
 def check_can_ask(yes: bool) -> None:
-    """Refuse a command that would ask where nobody can answer.
+    """Fail if the command needs confirmation and can't prompt for it.
 
     Raises:
         typer.BadParameter: standard input is no terminal, and `--yes` was not given.
@@ -29,7 +29,7 @@ def confirm(question: str, *, refused: str = "nothing was removed") -> None:
 
     Args:
         question: without the choice of answers.
-        refused: what is said after another answer.
+        refused: the message to print if the user declines.
     """
     print(text.plain(f"{question} [y/N]: "), end="", file=sys.stderr, flush=True)
     if sys.stdin.readline(_ANSWER_CHARACTERS_MAX).strip().lower() not in ("y", "yes"):

@@ -1,4 +1,4 @@
-"""Prints the lines of several writers, and those that have no end yet, such as a progress bar."""
+"""Prints interleaved lines from several writers, including unfinished ones like progress bars."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ class LinePrinter:
 
     def __init__(self, *, is_raw: bool = False) -> None:
         self._is_raw = is_raw
-        #: Writers of which the beginning of a line has been printed.
+        #: Writers that have an unfinished line.
         self._begun: set[Hashable] = set()
-        #: The writer of the open line, and where that is.
+        #: The writer and the stream of the line that the cursor is on.
         self._open: tuple[Hashable, TextIO] | None = None
         self._has_returned = False
 

@@ -24,8 +24,8 @@ class Listing(Generic[_Item]):
         wide_headers: those that `-o wide` adds.
         row: makes the cells of an item; its second argument says whether all columns are wanted.
         name: returns an item's id or name.
-        empty: what is said where there is no item.
-        gives_way: columns that a narrow terminal does without, the first ones first.
+        empty: the message to print if there are no items.
+        gives_way: columns to drop, in this order, if the terminal is too narrow.
         afterwards: prints a remark after a page, in any format.
         optional: columns that are left out while no item has a value for them.
         order: returns the sort key of an item in a table; other formats keep the order of the API.
@@ -49,7 +49,7 @@ class Listing(Generic[_Item]):
             self.afterwards()
 
     def draw(self, items: Sequence[_Item], wide: bool) -> None:
-        """Print the table; `wide` adds columns, and none gives way."""
+        """Print the table. With `wide`, add the wide columns and drop none."""
         headers = [*self.headers, *(self.wide_headers if wide else ())]
         ordered = sorted(items, key=self.order) if self.order else items
         rows = [self.row(item, wide) for item in ordered]

@@ -12,7 +12,7 @@ from zlayer_native.system.files.new_file import NewFile
 
 @contextmanager
 def secret_sink(file: Path | None) -> Iterator[Callable[[str], None]]:
-    """Return what takes the secret. The file is opened first: one that can't be costs no secret.
+    """Yield a function that outputs a secret. The file is opened first, so no secret is lost.
 
     Args:
         file: a new file; None for standard output.

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
-#: Smaller transfers get no bar: it would be gone before anybody could read it.
+#: Smaller transfers finish too quickly to need a bar.
 _BAR_BYTES_MIN = 1 << 20
 
 

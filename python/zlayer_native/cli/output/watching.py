@@ -1,4 +1,4 @@
-"""Answers that are printed again whenever they change: `--watch`."""
+"""`--watch`: prints a response again whenever it changes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from zlayer_native.client.http.client import Api
 
 _Found = TypeVar("_Found")
 
-#: Seconds between two looks. Chosen: a lost connection makes a node Suspect within one.
+#: Poll interval in seconds. A lost connection makes a node Suspect within a second.
 _PERIOD_SECS = 1.0
 _UP, _CLEAR_LINE, _CLEAR_BELOW = "\x1b[{lines}A", "\x1b[K", "\x1b[J"
 
@@ -36,13 +36,13 @@ def show(
 
     Args:
         api: the API.
-        watch: whether to go on.
+        watch: whether to keep polling.
         form: the wanted format; while watching, each document is one of a stream.
         fetch: asks the server; returns the document.
         draw: prints it in the wanted format.
 
     Raises:
-        ApiError: the first call failed, or the server refuses for good.
+        ApiError: the first call failed, or a later error is permanent.
     """
     if not watch:
         draw(fetch())
@@ -51,7 +51,7 @@ def show(
     found: _Found | None = fetch()
     while True:
         if found is None:
-            screen.leave()  # A remark stands below the last frame.
+            screen.leave()  # A warning was printed below the last frame.
         elif output.is_document(form):
             screen.show(functools.partial(output.line, form, found))
         else:
@@ -61,7 +61,7 @@ def show(
 
 
 class _Screen:
-    """Standard output whose last frame is replaced by the next one, where it is a terminal."""
+    """Prints frames. On a terminal, each frame replaces the previous one."""
 
     def __init__(self) -> None:
         self._in_place = output.on_terminal()
@@ -80,7 +80,7 @@ class _Screen:
             self._print(*now)
 
     def leave(self) -> None:
-        """Let the last frame stand, and print the next one below it."""
+        """Keep the last frame on the screen, and print the next one below it."""
         self._lines = 0
 
     def _print(self, frame: str, remarks: str) -> None:
@@ -99,7 +99,7 @@ class _Screen:
 
 
 class _Frame(io.StringIO):
-    """Output that is kept, made as for a terminal or not."""
+    """Captures output, while reporting whether the real output is a terminal."""
 
     def __init__(self, is_terminal: bool) -> None:
         super().__init__()

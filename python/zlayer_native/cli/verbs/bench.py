@@ -82,7 +82,7 @@ def heartbeats(
 
     settings = {
         "cluster.max_heartbeats_per_second": cap,
-        # In turn, a connection says more than a worker would.
+        # In the in-turn phase, a connection sends more than a real worker would.
         "cluster.worker_limits.beats_per_second_per_worker": 0,
         "cluster.worker_limits.bytes_per_second_per_worker": 0,
         "log.level": "warning",

@@ -1,4 +1,4 @@
-"""`zlayerd clock`: the servers' wall clocks beside the cluster's time."""
+"""`zlayerd clock`: compares the servers' wall clocks with the cluster's time."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 #: Milliseconds after which a silent server counts as not answering.
 _SILENT_MS = 2000
-#: Services, and jobs, that are named; the others are counted.
+#: Maximum number of services, and of jobs, that are listed by name.
 _NAMED_MAX = 5
 #: Feature level from which there are jobs.
 _JOBS_LEVEL = 4
@@ -38,7 +38,7 @@ def health_of_older(api: Api, found: Status, servers: ServerList) -> ClusterHeal
     """Return the part of `/api/v1/cluster/health` that `status` shows.
 
     Raises:
-        ApiError: the server refuses for good.
+        ApiError: the server returned a permanent error.
     """
     alarms = _of_cluster(found, servers)
     if servers["items"] and servers["leader"] is None:

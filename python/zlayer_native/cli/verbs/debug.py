@@ -1,4 +1,4 @@
-"""`zlayerd debug`: what somebody else needs to find a fault."""
+"""`zlayerd debug`: collects diagnostics for a bug report."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Contents of `zlayerd debug bundle`: documents of the API and facts of this machine.
+"""The contents of `zlayerd debug bundle`: API responses, and information about this machine.
 
-Whatever comes in passes `_without_secrets`; no file of a data folder is read, only listed.
+All content passes through `_without_secrets`. Files in the data directory are listed, but never
+read.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ from zlayer_native.system.files.limited_input import opened, too_large
 
 #: Folder of all files in the archive.
 _FOLDER = "zlayerd-debug"
-#: Events that are kept, the newest ones. Chosen: some hours of a busy fleet.
+#: Number of recent events to include; a few hours of a busy fleet.
 _EVENTS_MAX = 5000
-#: Bytes of a log that are kept, from its end. Chosen: a day at level info.
+#: Bytes to include from the end of a log; about a day at level info.
 _LOG_BYTES_MAX = 16 * 1024 * 1024
 #: Bytes of a log that are read from a pipe, to find its end.
 _STREAM_BYTES_MAX = 1024 * 1024 * 1024
@@ -44,8 +45,8 @@ _STREAM_BYTES_MAX = 1024 * 1024 * 1024
 _LISTED_MAX = 10_000
 #: Fields with free text.
 _MESSAGES = frozenset({"detail", "message", "notes", "text", "waits"})
-#: Characters of a variable's value from which it is looked for in messages. Chosen: shorter ones,
-#: such as `1` or `true`, would be found everywhere.
+#: Minimum length of a variable's value for redaction. Shorter values, such as `1` or `true`, would
+#: match everywhere.
 _VALUE_CHARACTERS_MIN = 6
 
 _LIMITS = ("RLIMIT_NOFILE", "RLIMIT_NPROC", "RLIMIT_MEMLOCK", "RLIMIT_CORE", "RLIMIT_AS")
@@ -63,7 +64,7 @@ class Bundle:
         self._values: list[str] = []
 
     def add_machine(self, config: Path | None) -> None:
-        """Add what this machine is, and the configuration of its daemon."""
+        """Add this machine's versions, resources and daemon configuration."""
         self._add("machine/versions.json", versions)
         self._add("machine/machine.json", _machine)
         self._add("machine/configuration.txt", lambda: _configuration(config))
@@ -75,7 +76,7 @@ class Bundle:
         self._add(f"logs/{name}", lambda: _end_of(file))
 
     def add_cluster(self, remote: Remote) -> None:
-        """Add what a server knows; what it does not tell is noted."""
+        """Add the cluster's state from one server, and record each request that fails."""
         try:
             api = remote.connect()
         except ZLayerError as error:
@@ -84,7 +85,7 @@ class Bundle:
         with api:
             self._add("cluster/status.json", api.overview_status)
             if "cluster/status.json" in self.problems:
-                return  # Each of the others would wait as long.
+                return  # The other requests would time out too.
             self._add("cluster/services.json", lambda: self._noted(_services(api)))
             self._add("cluster/ready.json", lambda: {"is_ready": api.is_ready()})
             self._add("cluster/servers.json", api.servers_index)
@@ -97,7 +98,7 @@ class Bundle:
             self._add("cluster/metrics.txt", lambda: _metrics(api))
 
     def _noted(self, services: dict[str, Any]) -> dict[str, Any]:
-        """Keep the values of these services out of whatever is added from now on."""
+        """Remember these services' variables, so that later files are redacted."""
         values = {one for one in env_values(services) if len(one) >= _VALUE_CHARACTERS_MIN}
         self._values = sorted(values, key=len, reverse=True)
         return services
@@ -186,8 +187,8 @@ def _listing(config: Path | None) -> str:
 
     folder = resolve(config).config.data_dir
     lines = [f"{folder}\n"]
-    folder.stat()  # Says why, where it can't be read.
-    # The daemon and its replicas are at work. Unlike `rglob`, `walk` passes over what has gone.
+    folder.stat()  # Raises if the directory can't be read.
+    # Files may vanish while the daemon runs. Unlike `rglob`, `walk` skips them.
     paths = (Path(above, name) for above, *names in os.walk(folder) for name in chain(*names))
     for path in sorted(paths)[:_LISTED_MAX]:
         try:
@@ -215,5 +216,6 @@ def _end_of(file: str) -> str:
                 raise too_large(Path(file), _STREAM_BYTES_MAX)
     content = (before + last)[-_LOG_BYTES_MAX:]
     if skipped or size > len(content):
-        content = content.partition(b"\n")[2]  # A secret that is cut in two would not be known.
+        # Drop the partial first line: a truncated secret would not be redacted.
+        content = content.partition(b"\n")[2]
     return content.decode(errors="backslashreplace")

@@ -1,4 +1,4 @@
-"""`zlayerd events`: the event log, and what is added to it."""
+"""`zlayerd events`: prints or follows the event log."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class Kind(enum.StrEnum):
 
 
 class Class(enum.StrEnum):
-    """Classes of events, each of which is kept by itself."""
+    """Classes of events. Each class has its own retention."""
 
     AUDIT = "audit"
     MEMBERSHIP = "membership"
@@ -103,7 +103,7 @@ class Class(enum.StrEnum):
 
 @dataclass(frozen=True)
 class EventFilter:
-    """Which events are wanted; what is empty allows all.
+    """A filter for events. An empty field matches all events.
 
     Attributes:
         classes: the server leaves out the others.
@@ -116,7 +116,7 @@ class EventFilter:
     nodes: Collection[str] = ()
 
     def takes(self, event: Event) -> bool:
-        """Whether an event of these classes is wanted."""
+        """Whether an event matches `kinds` and `nodes`. The server filters by class."""
         if self.kinds and event["kind"] not in self.kinds:
             return False
         if not self.nodes:
@@ -245,13 +245,13 @@ def newest(api: Api, wanted: EventFilter, most: int) -> EventsAnswer:
         )
         try:
             read = api.events_index(before=before, limit=size, class_=wanted.classes)
-        except OlderServer:  # It reads forwards alone.
+        except OlderServer:  # Older servers can only read forwards.
             read = oldest(api, 0, wanted, _REVISION_MAX)
             return {**read, "items": _last(read["items"], most), "lost": None}
         page = page or read
         items = [item for item in read["items"] if wanted.takes(item)] + items
         if len(items) >= most or len(read["items"]) < size:
-            # Begun inside the log: nothing that was asked for is lost.
+            # The read started at the end of the log, so no requested event is lost.
             return {**page, "items": _last(items, most), "lost": None}
         before = int(read["items"][0]["revision"])
 
@@ -290,7 +290,7 @@ def _follow(
 ) -> None:
     if limit is not None or after is None:
         most = _LIMIT_FOLLOW if limit is None else limit
-        # Of the past, the last ones; then everything above what the log held at that time.
+        # Print the most recent events, then follow from the revision of that response.
         past = newest(api, wanted, most)
         shown = [item for item in past["items"] if after is None or item["revision"] > after]
         after = max(int(past["revision"]), after or 0)

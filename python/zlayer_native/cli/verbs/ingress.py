@@ -60,7 +60,7 @@ def print_command(
         list[str] | None,
         typer.Option(
             metavar="CIDR",
-            help="Network of a balancer whose X-Forwarded headers and PROXY protocol are believed;"
+            help="Network of a balancer whose X-Forwarded headers and PROXY protocol are trusted;"
             " repeatable.",
         ),
     ] = None,

@@ -151,7 +151,7 @@ def _definitions(pairs: Sequence[tuple[str, str]]) -> Iterator[str]:
 
 
 def _marked(text: str) -> str:
-    """Set what stands between backquotes in bold."""
+    """Render text between backquotes in bold."""
     return _CODE.sub(r"\\fB\1\\fR", _escaped(text))
 
 
@@ -160,7 +160,7 @@ def _bold(text: str) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Spell out what roff would act on."""
+    """Escape the characters that roff would interpret."""
     text = text.replace("\\", r"\e").replace("-", r"\-")
     return rf"\&{text}" if text.startswith((".", "'")) else text
 

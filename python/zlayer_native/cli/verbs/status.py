@@ -45,10 +45,10 @@ app = options.new_app()
 
 #: Code of the error of `find_secret` for a file that is not there.
 _NO_SECRET = "no_token"  # noqa: S105 - a word, no secret.
-#: Seconds between two looks whether a server is ready. Chosen: one starts within a second.
+#: Poll interval of `--wait` in seconds. A server starts within a second.
 _LOOK_SECS = 0.1
 
-#: Words that programs have always found in `degraded` of the JSON document, by those for people.
+#: Alarms whose wording has changed, with the original text that `degraded` keeps for scripts.
 _FOR_PROGRAMS = {"there is no leader": "no server leads"}
 _STATES: Final = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
 
@@ -106,10 +106,10 @@ def status(
 
 
 def _wait_until_ready(remote: Remote, limit: int) -> None:
-    """Wait until a server is ready; one that starts may not even have written its secret.
+    """Wait until a server is ready. A starting server may not have written its secret yet.
 
     Raises:
-        ApiError: it takes longer than `limit` seconds, or the server refuses for good.
+        ApiError: it takes longer than `limit` seconds, or the error is permanent.
     """
     end = time.monotonic() + limit
     while True:
@@ -191,7 +191,7 @@ def _clocks(found: _Report) -> Cell:
 
 
 def _quorum(servers: ServerList, down: set[int | None]) -> Cell:
-    """Describe how many voters answer, and how many a quorum needs; or who leads without a vote."""
+    """Describe how many voters respond and how many a quorum needs; or the nodes in mode static."""
     voters = [each for each in servers["items"] if each["voter"]]
     if not voters:
         return _nodes(servers, down)

@@ -37,8 +37,8 @@ def list_command(
 ) -> None:
     """List volumes with their nodes and sizes; without --project, those of all projects.
 
-    A volume is `missing` if its node does not have its data. Data on a node that is not the own
-    data of any volume is `found`: `volume adopt` uses it, and `volume rm --node` deletes it.
+    A volume is `missing` if its node does not have its data. Data on a node that belongs to no
+    volume is `found`: `volume adopt` uses it, and `volume rm --node` deletes it.
 
     Example:
         zlayerd volume ls

@@ -43,7 +43,7 @@ def node_option(flag: str, about: str) -> Any:
 
 @contextlib.contextmanager
 def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
-    """Provide the volumes, and for a label what shows its notes and its progress."""
+    """Yield the volume backend, and a factory for progress callbacks by label."""
     from zlayer_native.cli.following import backend_of
     from zlayer_native.cli.verbs.inside.signals import Signals
     from zlayer_native.client.http.volumes import HttpVolumes
@@ -78,7 +78,7 @@ def export(
             "--file",
             "-f",
             metavar="FILE",
-            help="Write to this file, which appears once it is whole.",
+            help="Write to this file, which is created only if the export succeeds.",
         ),
     ] = None,
     stop: Annotated[
@@ -130,8 +130,8 @@ def import_(
 ) -> None:
     """Replace a volume's data with a tar archive from standard input.
 
-    The archive is unpacked beside the volume while the replica runs. Only when it is whole does
-    the replica stop, and start again on the new data. A cut or damaged archive changes nothing.
+    The archive is unpacked next to the volume while the replica runs. Once that is complete, the
+    replica restarts on the new data. A truncated or damaged archive changes nothing.
 
     Examples:
         zlayerd volume import db.0.data < db.tar
@@ -156,7 +156,7 @@ def import_(
 
 
 def _opened(file: Path | None) -> BinaryIO:
-    """Open it without a buffer, whose lock a blocked reader would hold when the command ends."""
+    """Open the archive unbuffered: a blocked reader would hold the buffer's lock at exit."""
     return open(file or sys.stdin.fileno(), "rb", buffering=0, closefd=file is not None)
 
 
@@ -186,8 +186,8 @@ def move(
 ) -> None:
     """Move a volume to another node, with the other volumes of its slot.
 
-    The replica is stopped during the copy, and starts on the new node once the copy is whole. The
-    old copy is then deleted. If the move is cut, the replica starts again where it was.
+    The replica is stopped during the copy, and starts on the new node once the copy is complete.
+    The old copy is then deleted. If the move is interrupted, the replica restarts where it was.
 
     A shared volume stops all services and jobs that name it, and their other volumes move with it.
 

@@ -1,4 +1,4 @@
-"""Downloads a backup, and its artifacts: a folder of files that are named by their SHA-256."""
+"""Downloads a backup, and its artifacts into a directory where each is named by its SHA-256."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def check_new(file: Path) -> None:
 
 
 def download(api: Api, file: Path, artifacts: Path | None, note: Callable[[str], None]) -> int:
-    """Download a backup, and its artifacts if they get a folder; return the backup's size."""
+    """Download a backup, and its artifacts if a directory is given; return the backup's size."""
     # Listed before and after, since a service may change while the backup is made.
     used = _in_use(api) if artifacts else {}
     size = api.download(RAFT_SNAPSHOT, file)
@@ -35,7 +35,7 @@ def download(api: Api, file: Path, artifacts: Path | None, note: Callable[[str],
 
 
 def verify_artifact(file: Path) -> None:
-    """Raise `ConfigError` unless a file has the hash that is its name."""
+    """Raise `ConfigError` unless a file's SHA-256 equals its name."""
     try:
         with file.open("rb") as content:
             found = hashlib.file_digest(content, "sha256").hexdigest()
@@ -52,7 +52,7 @@ def _in_use(api: Api) -> dict[str, int]:
     except ApiError as error:
         if is_passing(error):
             raise
-        return {}  # A server from before artifacts; any other refusal meets the backup, too.
+        return {}  # The server predates artifacts. Any other error also fails the backup itself.
 
 
 def _save_artifacts(

@@ -1,4 +1,4 @@
-"""The servers' wall clocks beside the cluster's time."""
+"""Compares the servers' wall clocks with the cluster's time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from zlayer_native.model.text import text
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import ClusterTime, Member, ServerClock
 
-#: Milliseconds beyond which a server's clock counts as wrong, as for the servers themselves.
+#: Skew in milliseconds above which a clock counts as wrong. The servers use the same limit.
 SKEW_MS = 5000
 
 
@@ -58,7 +58,7 @@ def lacks_measurements(measured: ClusterTime, members: list[Member]) -> bool:
 
 
 def _servers(measured: ClusterTime, members: list[Member]) -> list[ClockReading]:
-    """List all servers by id: the measured ones, and members that no measure is known of."""
+    """List all servers by id, including members whose clock has not been measured."""
     wrong = {each["id"] for each in wrong_clocks(measured)}
     found: dict[int, Any] = {each["id"]: {"skew_ms": None, "rtt_ms": None} for each in members}
     found |= {each["id"]: each for each in measured["servers"]}
@@ -73,7 +73,7 @@ def _servers(measured: ClusterTime, members: list[Member]) -> list[ClockReading]
 
 
 def _advice(do_disagree: bool, servers: list[ClockReading]) -> list[str]:
-    """Say what to do, a line for each matter; empty if all clocks are right."""
+    """Return a line of advice for each problem; empty if all clocks are right."""
     lines = []
     if do_disagree:
         lines.append(

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _ID_DIGITS = 32
 ID_PREFIX = re.compile(rf"[0-9a-f]{{1,{_ID_DIGITS}}}")
-#: Tokens that an error message lists.
+#: Maximum number of tokens that an error message lists.
 _LISTED_MAX = 10
 
 
@@ -30,7 +30,7 @@ def list_tokens(api: Api, prefix: str = "") -> TokensPage:
             first="",
             last_id=lambda page: page["items"][-1]["jti"],
         )
-    except compat.OlderServer:  # It has no pages.
+    except compat.OlderServer:  # Older servers do not paginate.
         page = api.tokens_index()
         return {**page, "items": [item for item in page["items"] if item["jti"].startswith(prefix)]}
 

@@ -1,4 +1,4 @@
-"""Which nodes may be pruned, and the removal of a node that has not changed meanwhile."""
+"""Decides which nodes may be pruned."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import FoundVolume, Node, VolumeSummary
 
 
-#: States of nodes that are not there.
+#: States of nodes that are offline.
 GONE = (State.LEFT.value, State.UNREACHABLE.value)
 
 
 class Prunable(NamedTuple):
-    """The workers that have been gone for long enough, by what becomes of them."""
+    """The workers that have been offline for long enough, grouped by what happens to them."""
 
     removable: list[Node]
     #: Kept, because their replicas may still run.
@@ -30,9 +30,9 @@ class Prunable(NamedTuple):
 
 
 def prunable(api: Api, gone: Sequence[Node], age_secs: float) -> Prunable:
-    """Sort out the workers that have been in their state for at least this long."""
+    """Classify the workers that have been offline for at least `age_secs`."""
     before_ms = cluster_time_ms(api) - age_secs * 1000
-    # The node of a server ends with the server: it would not come back with it.
+    # Servers are never pruned: a removed node would not come back with its server.
     old = [node for node in gone if node["role"] == "worker" and node["since_ms"] <= before_ms]
     empty = [node for node in old if not is_lost_with_replicas(node)]
     kept, unknown = data_on(api, empty)

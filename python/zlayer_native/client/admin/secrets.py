@@ -1,4 +1,4 @@
-"""Changing several secrets in one step, and finding out whom a change concerns."""
+"""Changes several secrets atomically, and finds the services and jobs that use them."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import SecretsStored, SecretSummary, ServiceShown
     from zlayer_native.client.http.client import Api
 
-#: Most secrets of one step, and most bytes of their values. The core has the same limits.
+#: Maximum number and total size of the secrets in one change. The core has the same limits.
 AT_ONCE_MAX, AT_ONCE_BYTES_MAX = 64, 256 * 1024
 
 
 def check_amount(values: Mapping[str, bytes]) -> None:
-    """Raise `InvalidRequest` for no secrets, or more than one step takes."""
+    """Raise `InvalidRequest` if there are no secrets, or more than one change allows."""
     size = sum(map(len, values.values()))
     if not 1 <= len(values) <= AT_ONCE_MAX or size > AT_ONCE_BYTES_MAX:
         raise InvalidRequest(
@@ -50,9 +50,10 @@ def users_of(
 
 
 def awaited_version(service: ServiceShown, restarted: Collection[str]) -> int:
-    """Return the version of a service that has the values just put; 0 if it was given up.
+    """Return the service's version that has the new values; 0 if its rollout was abandoned.
 
-    One that was not `restarted` had them already, even if its last update was rolled back.
+    A service that is not in `restarted` already had the values, even if its last update was rolled
+    back.
     """
     is_given_up = service["name"] in restarted and service["phase"] not in ("rolling", "done")
     return 0 if is_given_up else service["version"]

@@ -1,5 +1,5 @@
-"""`zlayerd import`: service and job files from a Compose file.
+"""`zlayerd import`: converts a Compose file into service and job files.
 
-`reading` asks Compose what the file means, and `importing` maps the answer. Each part of the
-mapping takes the keys that it carries over out of a `Draft`; all that is left gets a note.
+`reading` runs Compose to resolve the file, and `importing` converts the result. Each converter
+removes the keys that it handles from a `Draft`; every key that remains gets a note.
 """

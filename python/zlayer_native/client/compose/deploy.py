@@ -10,7 +10,7 @@ from zlayer_native.model.scalars import labels, units
 
 _CONSTRAINT = re.compile(r"node\.labels\.(\S+?) *(?:=(=)|(!=)) *(\S+)")
 _LOG_SIZE = re.compile(r"(\d+) ?([kmg])b?", re.IGNORECASE)
-#: The least that `logs.max_bytes` takes.
+#: Minimum value of `logs.max_bytes`.
 _LOG_BYTES_MIN = 128 << 10
 #: Paths of the host that hold no service's data, and are often mounted without `:ro`.
 _WITHOUT_DATA = re.compile(r"/etc/(localtime|timezone)|/(proc|sys)(/.*)?|.*\.sock")

@@ -1,4 +1,4 @@
-"""A service on its way from Compose's keys to ours, and the notes about it."""
+"""A Compose service that is being converted, and the notes about the conversion."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any
 
 
 class Notes:
-    """What was not carried over as it is. Services with the same note share a line."""
+    """Notes on keys that were changed or omitted. Services with the same note share a line."""
 
     def __init__(self) -> None:
         self._subjects: dict[tuple[str, str], dict[str, None]] = {}
 
     def add(self, key: str, subject: str, text: str) -> None:
-        """Note something about a key of Compose; `subject` is who has the key, if anyone."""
+        """Add a note about a Compose key; `subject` names the service or volume, if any."""
         self._subjects.setdefault((key, text), {})[subject] = None
 
     def lines(self) -> list[str]:
@@ -61,7 +61,7 @@ class Draft:
         return found
 
     def take(self, path: str) -> Any:
-        """Return as `peek` does, and count the key as carried over."""
+        """Like `peek`, and remove the key to mark it as converted."""
         above, _, key = path.rpartition(".")
         block = self.peek(above) if above else self.left
         return block.pop(key, None) if isinstance(block, dict) else None
@@ -79,12 +79,12 @@ class Draft:
         return found
 
     def note(self, key: str, text: str) -> None:
-        """Note something about one of its keys."""
+        """Add a note about one of this service's keys."""
         self.notes.add(key, self.name, text)
 
 
 def free_name(wish: str, taken: Collection[str], *, signs: str = "_-") -> str:
-    """Return a valid name like `wish` that is not in `taken`. It may have `signs` inside."""
+    """Return a valid name based on `preferred` that is not in `taken`; `signs` may occur in it."""
     name = re.sub(rf"[^A-Za-z0-9{signs}]+|\.\.+", "-", wish)[-58:].strip("_.-") or "data"
     numbered = (f"{name}-{number}" for number in range(2, len(taken) + 3))
     return next(one for one in (name, *numbered) if one not in taken)

@@ -1,4 +1,4 @@
-"""What Compose keeps private, and the host's network opens to other machines."""
+"""Warns of ports that are private under Compose, but open on the host's network."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ _ORDER = (
     *("env", "env_from_secret", "files", "volumes", "network", "aliases", "ports", "publish"),
     *("health", "route", "restart", "update", "disconnect", "stop", "logs"),
 )
-#: Those of PostgreSQL, MySQL and MongoDB, which keep passwords in their data.
+#: The ports of PostgreSQL, MySQL and MongoDB, which store passwords in their data.
 _DATABASE_PORTS = (5432, 3306, 27017)
 _ONE_TIME_NAME = re.compile(
     r"(?i)(^|[-_.])(init|setup|bootstrap|seed|seeder|migrate|migrator|migrations?)([-_]?db)?$"
@@ -194,7 +194,7 @@ def _note_project(project: Project, notes: Notes, *, is_private: bool) -> None:
         notes.add("profiles", name, "left out; to import it, name its profile with --profile")
     written = json.dumps(project.written)
     for name in project.blank:
-        # Any other may be the rest of a password that has a `$`.
+        # Any other name may be the tail of a password that contains `$`, so it is not shown.
         is_meant = re.search(rf'\$\{{{name}\b|[" =]\${name}\b', written) and name == name.upper()
         text = "not set, so Compose put in an empty text; a `$` that is meant as such is `$$`"
         notes.add("variables", name if is_meant else "one inside a value", text)

@@ -64,7 +64,7 @@ LEFT_OUT = {
     "provider models use_api_socket": "these need Docker's engine",
 }
 
-#: The same without `--network`, where it differs.
+#: The advice without `--network`, where it differs.
 LEFT_OUT_ON_HOST = {
     "container_name hostname domainname": "a service is known by its own name only",
     "networks network_mode mac_address external_links": (

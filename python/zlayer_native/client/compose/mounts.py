@@ -17,13 +17,13 @@ from zlayer_native.client.compose.secrets import Secrets
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 from zlayer_native.model.workload.files import CONTENT_BYTES_MAX
 
-#: Files of a read-only folder that are carried over one by one. A service can have 64 in all.
+#: Maximum files of a read-only directory that are mounted individually. A service can have 64.
 _FOLDER_FILES_MAX = 16
 _FILES_MAX = 64
 #: Paths that every node has.
 _OF_EVERY_NODE = re.compile(r"/(etc/localtime|(proc|sys|dev|run|var/run|var/log|tmp|etc)?)/?")
 _ENGINE = re.compile(r".*((docker|podman|containerd)\.sock|docker_engine)")
-#: Where a folder has settings, even if it is not mounted read-only.
+#: Mount points that hold configuration, even if they are not mounted read-only.
 _OF_SETTINGS = ("/etc/", "/usr/local/etc/", "/docker-entrypoint")
 #: Files that only keep a folder in git.
 _PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep"})

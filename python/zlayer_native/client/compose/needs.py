@@ -100,7 +100,7 @@ class _Mentions:
         )
 
     def follow(self) -> None:
-        """Need them. On the host's network, write a service's own name in place of an alias."""
+        """Add the mentioned hosts to `needs`. On the host's network, replace aliases with names."""
         document = self._draft.document
         for key, value in self._draft.block("env").items():
             is_host = bool(_HOST_VARIABLE.fullmatch(key))

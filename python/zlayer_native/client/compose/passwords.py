@@ -1,4 +1,4 @@
-"""Recognises passwords: by the name that they are set under, by their place, or by their looks."""
+"""Recognises passwords by their variable's name, their position in a command, or their form."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _LATER = r"\b[^;|&\n]{0,500}?[ \t\0]"
 _NAME = r"(?<![\w.-])(?P<name>[\w.-]{1,100})"
 _SETTING = re.compile(rf"""{_NAME}["']?(?: = |=|: +|:(?=["']))""")
 _OPTION = re.compile(rf"(?<![\w.-])(?P<name>--?[\w.-]{{1,100}}){_GAP}")
-#: What a password follows in the commands of well-known programs.
+#: Patterns that precede a password in the commands of well-known programs.
 _BEFORE_PASSWORD = [
     re.compile(one)
     for one in (
@@ -127,7 +127,7 @@ def random_spans(text: str) -> Iterator[Span]:
 
 
 def password_spans(text: str) -> Iterator[Span]:
-    """Yield the parts of a text that stand where a password does, as in a URL or a command."""
+    """Yield the spans of a text that are in a password's position, as in a URL or a command."""
     spans = [found.span(1) for pattern in _WITH_PASSWORD for found in pattern.finditer(text)]
     for pattern in _BEFORE_PASSWORD:
         spans += (_value_after(found) for found in pattern.finditer(text))

@@ -112,7 +112,7 @@ class Ports:
                 draft.note("ports", f"all listen on port {number} of the host's network: {advice}")
 
     def _separate(self, number: int, one: Draft, other: Draft) -> None:
-        """Undeclare a port that was only inferred, since two services on one node have it."""
+        """Resolve a port conflict of two services on one node, by dropping the inferred port."""
         guessed = [draft for draft in (other, one) if (draft.name, number) not in self._stated]
         if not guessed:
             raise ConfigError(
@@ -157,7 +157,7 @@ def _note_downtime(draft: Draft) -> None:
 
 
 def _tied_together(drafts: Sequence[Draft]) -> dict[str, set[str]]:
-    """Return for each service all that shared volumes keep on its node, as one object."""
+    """Map each service to the set of services that shared volumes keep on the same node."""
     groups = {draft.name: {draft.name} for draft in drafts}
     for one, other in itertools.combinations(drafts, 2):
         if _shared_volumes(one) & _shared_volumes(other):

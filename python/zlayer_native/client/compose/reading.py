@@ -1,4 +1,4 @@
-"""Asks Compose what its files mean. `config` reads files only, and needs no engine."""
+"""Resolves Compose files by running `docker compose config`, which needs no Docker engine."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ _SECONDS_MAX = 120
 _INSTALL = "install Docker Compose 2 or newer; it needs no Docker engine for this"
 #: `$$`, `$NAME`, or the start of `${NAME…}` with the operator that gives it a default.
 VARIABLE = re.compile(r"\$\$|\$\{?(?P<name>[A-Za-z_]\w*)(?P<default>:?[-+])?", re.ASCII)
-#: What Compose is given in place of a password. It shows exactly where the password is used.
+#: The placeholder that Compose gets instead of a password, which shows where the password is used.
 STAND_IN = re.compile(r"zlayerstandin[a-j]+z")
 _UNSET = re.compile(r'The \\?"(\w+)\\?" variable is not set')
-#: Where a message of Compose goes on with the text of a value.
+#: Error messages of Compose that continue with a value, which may be a password.
 _VALUE_FOLLOWS = re.compile(
     r"(unterminated quoted value|in variable name|[Ii]nvalid template|cannot unmarshal !!\w+"
     r"|cannot construct !!\w+|unknown anchor|invalid containerPort|invalid hostPort).*"
@@ -39,7 +39,7 @@ _BEFORE_NAME = re.compile(
 
 @dataclass(frozen=True)
 class Project:
-    """What Compose says about its files.
+    """A Compose project, as Compose has resolved it.
 
     Attributes:
         model: their meaning, in which `stand_ins` replace the passwords of `variables`.
@@ -85,7 +85,7 @@ def read_project(
         name
         for name in {one["name"] for one in uses}
         if (variables[name] or (variables[name] is None and name in required))
-        # Lower case is rather the rest of a password that has a `$`.
+        # A lower-case name is more likely the tail of a password that contains `$`.
         and not (variables[name] is None and name != name.upper())
         and passwords.is_password(name, variables[name] or "")
     )

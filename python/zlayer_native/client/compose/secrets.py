@@ -66,9 +66,9 @@ class Secrets:
         return self._use(secret)
 
     def set_apart(self, database: Draft, others: Sequence[Draft]) -> None:
-        """Give a database its own copy of each secret that it shares with others.
+        """Give a database its own copy of each secret that it shares with other services.
 
-        It reads a password only when it is first made, so a new one must not restart it.
+        A database reads its password only on initialisation, so a new value must not restart it.
         """
         shared = {block[key] for one in others for block, key in _uses(one)}
         for block, key in _uses(database):
@@ -81,7 +81,7 @@ class Secrets:
         return any(passwords.password_spans(text)) or any(one.search(text) for one in self._repeats)
 
     def real(self, text: str) -> bytes | None:
-        """Return a text with passwords in place of their stand-ins; None if one is not set."""
+        """Replace the placeholders in a text with their passwords; None if one is not set."""
         project = self._project
         values = {one: project.variables[project.stand_ins[one]] for one in STAND_IN.findall(text)}
         if None in values.values():
@@ -105,7 +105,7 @@ class Secrets:
             draft.block("env")[key] = self._replaced(draft, key, variables[key], spans, known)
 
     def command(self, draft: Draft, key: str, words: Sequence[str]) -> list[str]:
-        """Return a command with variables in place of its passwords. Call it after the above."""
+        """Return a command with variables in place of passwords. Call `set_environment` first."""
         text = "".join(SEPARATOR + word for word in words)
         known = {*draft.block("env"), *draft.block("env_from_secret")}
         return self._replaced(draft, key, text, self._spans(text), known).split(SEPARATOR)[1:]

@@ -13,7 +13,7 @@ from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS, for_p
 
 #: As on the nodes, a registry on loopback may do without TLS.
 _ON_LOOPBACK = re.compile(r"(localhost|127(\.\d+){3})(:\d+)?/")
-#: Reasons by skopeo's words. Its message is not repeated, since it may have a signed URL.
+#: The reason for each pattern in skopeo's error. The error is not shown: it may have a signed URL.
 _REASONS = {
     "unauthorized|denied": "its registry wants a `docker login`, or does not have it",
     "(manifest|name) unknown": "its registry does not have it",

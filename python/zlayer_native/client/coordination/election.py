@@ -1,4 +1,4 @@
-"""Elections: of all processes that ask, one is the leader at a time."""
+"""Leader elections: one of the candidate processes leads at a time."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound, short_traceback
 
-#: Seconds between two tries while no server can grant anything. Chosen: each waits by itself, too.
+#: Seconds between retries while the servers have no leader. Each attempt also waits for one.
 _RETRY_SECS = 0.2
 
 _log = get_logger("zlayer_native.cluster.election")
 
-#: Elections and locks of the same name have nothing to do with each other.
+#: Keeps an election separate from a lock of the same name.
 _PREFIX = "elect/"
 
 
@@ -82,7 +82,7 @@ class Leadership(ProcessBound):
 
 
 async def win(lock: Lock) -> None:
-    """Acquire the lock of an election; wait for servers that can grant it as long as it takes.
+    """Acquire an election's lock, retrying for as long as the servers are unavailable.
 
     Raises:
         InvalidRequest: the name or the ttl is out of range.
@@ -91,7 +91,7 @@ async def win(lock: Lock) -> None:
     while True:
         try:
             return await lock.acquire()
-        # A grant that was not heard of ends with its TTL.
+        # If the lock was granted but the response was lost, it expires after its TTL.
         except PASSING as error:
             _log.debug("an election waits for the servers", name=lock.name, why=str(error))
         await asyncio.sleep(_RETRY_SECS)
@@ -99,9 +99,10 @@ async def win(lock: Lock) -> None:
 
 @short_traceback
 async def campaign(core: Coordination, name: str, ttl: Duration) -> AsyncIterator[Leadership]:
-    """Yield this process's terms, one after another, for as long as the next is asked for.
+    """Yield this process's terms of leadership; each iteration campaigns again.
 
-    It outlives any time without a leader of the servers, and ends when the program closes `core`.
+    The campaign survives periods in which the servers have no leader, and ends when the program
+    closes `core`.
 
     Raises:
         InvalidRequest: the name or the ttl is out of range.
@@ -114,5 +115,5 @@ async def campaign(core: Coordination, name: str, ttl: Duration) -> AsyncIterato
         try:
             yield leadership
         finally:
-            with contextlib.suppress(ZLayerError):  # Lost, or its lease ends by itself.
+            with contextlib.suppress(ZLayerError):  # The lock is already lost, or will expire.
                 await leadership.resign()

@@ -1,4 +1,4 @@
-"""What the reader of a watch has been told of each key."""
+"""Tracks which version of each key the reader of a watch has seen."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Container
 
 
 class KnownValues:
-    """Reduces a listing that comes again to what has changed since the reader's last one."""
+    """Filters a repeated full listing down to the changes that the reader has not seen."""
 
     def __init__(self) -> None:
         self._versions: dict[str, int] = {}
 
     def is_news(self, key: str, value: bytes | str | None, revision: int) -> bool:
-        """Note a change, None for a deletion; return whether the reader does not have it yet."""
+        """Record a change (None is a deletion); return whether it is new to the reader."""
         if value is None:
             self._versions.pop(key, None)
             return True

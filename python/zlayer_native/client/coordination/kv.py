@@ -16,7 +16,7 @@ from zlayer_native.model.coordination import Values, watch_numbers
 from zlayer_native.model.generated.coordination import Binding, HeldLock, ValueDocument
 from zlayer_native.system.process_bound import ProcessBound
 
-#: Writes that one `put_many` has in flight: as many as share a log entry.
+#: Maximum writes that `put_many` has in flight; this many fit into one log entry.
 _PUTS_IN_FLIGHT = 128
 
 
@@ -185,7 +185,6 @@ class KV(ProcessBound):
         while page := await self._core.read_values(prefix, after, stale=stale):
             for record in page:
                 yield KeyValue(*record)
-            # The first page waited until all that was acknowledged is known there.
             after = page[-1][0]
 
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncIterator[ValueChange]:
@@ -213,7 +212,7 @@ class KV(ProcessBound):
                 while parts.more:
                     parts = await self._core.next_changes(watch, prefix, seen)
                     if parts.reset or parts.reopened:
-                        news, changes = parts, []  # The connection had ended: this begins anew.
+                        news, changes = parts, []  # The watch has reconnected, and starts over.
                     changes += parts.changes
                 if news.reset and after:
                     raise WatchCompacted(f"changes since revision {after} are no longer kept")

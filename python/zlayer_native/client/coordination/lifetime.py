@@ -1,4 +1,4 @@
-"""The life of this process in the cluster, which values can be bound to."""
+"""Lifetimes that values can be bound to, so that they are deleted when a process is gone."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from zlayer_native.client.coordination.lock import Lock
 from zlayer_native.model.coordination import Coordination
 from zlayer_native.model.generated.coordination import Binding
 
-#: Seconds after which the cluster takes a silent process for gone. Chosen: some elections.
+#: TTL of the lock that represents a process; long enough for several elections.
 _TTL_SECS = 15.0
 
 
 class Lifetime(Protocol):
-    """What ends when a process is gone."""
+    """A lease or lock that ends when this process is gone."""
 
     async def binding(self) -> Binding:
         """Return what to bind values to.
@@ -26,7 +26,7 @@ class Lifetime(Protocol):
 
 
 class NodeLifetime:
-    """The lease of the node that this process is."""
+    """The lease of this process's node."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
@@ -37,7 +37,7 @@ class NodeLifetime:
 
 
 class LockLifetime:
-    """A lock that only this process holds, for one that has no lease as a node.
+    """A private lock that serves as the lifetime of a process without a node's lease.
 
     Args:
         core: the core that holds it.

@@ -1,9 +1,9 @@
-"""Locks: one holder at a time, each with a growing number, and a body that ends with its lock.
+"""Exclusive locks with fencing tokens. A block under a lock is cancelled if the lock is lost.
 
-The lease of a lock is renewed by Rust: a busy event loop or a held GIL loses none. When it can't be
-renewed, the body is cancelled before anybody else can acquire the lock, by the holder's own clock.
-What the lock protects should still refuse a smaller `fence` than it has seen: a process that was
-suspended in between learns of the loss only when it wakes.
+Rust renews the lease, so a busy event loop or a held GIL does not lose the lock. If renewal fails,
+the block is cancelled by the holder's own clock before another process can acquire the lock. The
+protected resource should still reject a smaller `fence` than it has seen, because a suspended
+process learns of the loss only when it resumes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def seconds(value: Duration, what: str) -> float:
     """Return a duration such as `30`, `0.5` or `"30s"` in seconds.
 
     Raises:
-        ValueError: this is no duration; the message names `what`.
+        ValueError: the value is not a duration; the message names `what`.
     """
     try:
         found = float(parse_duration(value)) if isinstance(value, str) else float(value)
@@ -179,11 +179,11 @@ class Lock(ProcessBound):
             return
         try:
             if self._lost is None:
-                # If nobody hears this, Rust stops renewing it, and it ends with its TTL.
+                # If the request fails, Rust still stops renewing, and the lock expires.
                 with contextlib.suppress(ZLayerError):
                     await asyncio.shield(self._core.release(self.name, held.fence))
         finally:
-            if self._held is held:  # Else another release was quicker.
+            if self._held is held:  # Otherwise a concurrent release has cleaned up.
                 if self._watch is not None:
                     self._watch.cancel()
                 self._held, self._is_in_use = None, False
@@ -219,20 +219,20 @@ class Lock(ProcessBound):
         except LockLost as lost:
             is_cancelled = body is not None and self._has_cancelled
             is_delivered = kind is asyncio.CancelledError
-            # Before Python 3.13, `uncancel` leaves a cancellation that the body never met pending.
+            # Before Python 3.13, `uncancel` does not clear a cancellation that is still pending.
             is_met = is_cancelled and not is_delivered and await _meet_cancellation()
             others = body.uncancel() if body is not None and is_cancelled else 0
             if others and is_met:
-                raise asyncio.CancelledError from error  # Somebody else wants the task to end, too.
+                raise asyncio.CancelledError from error  # Other code has also cancelled the task.
             if kind is not None and not (is_cancelled and is_delivered):
-                return  # What the body raised says more.
+                return  # The block's own exception is more informative.
             if others:
-                return  # As above, and it goes on by itself.
+                return  # The other cancellation is already propagating.
             raise lost from error
 
 
 async def _meet_cancellation() -> bool:
-    """Let a cancellation of the current task that is pending arrive; return whether one was."""
+    """Consume a pending cancellation of the current task; return whether there was one."""
     try:
         await asyncio.sleep(0)
     except asyncio.CancelledError:

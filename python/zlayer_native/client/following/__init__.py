@@ -1,1 +1,1 @@
-"""Waiting and following, once for the library and the command line. It loads no core."""
+"""Waits and log following, shared by the library and the CLI. It does not load the core."""

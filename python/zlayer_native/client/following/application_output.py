@@ -47,11 +47,11 @@ class ApplicationOutput:
             self.readers.append((name, reader))
 
     def parts(self) -> AsyncGenerator[tuple[int, Any | ZLayerError]]:
-        """Yield the index of a reader with a part for it to take, or the error that ends it."""
+        """Yield a reader's index with the next part for that reader, or the error that ended it."""
         return merged(self._flows)
 
     def end(self) -> Iterator[Piece]:
-        """Yield what the readers of services have held back, such as a line without an end."""
+        """Yield the output that the service readers still buffer, such as an unterminated line."""
         for _, reader in self.readers:
             if isinstance(reader, OutputReader):
                 yield from reader.end()

@@ -1,4 +1,4 @@
-"""The way to a cluster's applications, and the wait for a release."""
+"""The backend protocol for applications, and the waits for releases and removals."""
 
 from __future__ import annotations
 
@@ -66,14 +66,14 @@ class ApplicationBackend(Protocol):
 def application_states(
     backend: Backend, applications: ApplicationBackend, name: str, timeout: float | None
 ) -> AsyncGenerator[ApplicationView]:
-    """Yield an application again and again."""
+    """Poll an application, and yield each response."""
     return polled(
         backend, timeout, lambda _: applications.show(name), lambda _: asyncio.sleep(_PAUSE_SECS)
     )
 
 
 def ended_release(found: ApplicationView, number: int) -> ReleaseView | None:
-    """Return a release once it has ended, and its pruning or its return has too.
+    """Return a release once it has ended and its pruning or rollback is done; otherwise None.
 
     Raises:
         LookupError: the application does not have it any more.
@@ -82,14 +82,14 @@ def ended_release(found: ApplicationView, number: int) -> ReleaseView | None:
     if not releases:
         raise LookupError(f"{found['name']}: release {number} is no longer kept")
     release = releases[0]
-    # Nothing follows a failed first release, and what follows a later release is not this one's.
+    # A failed first release has no rollback, and later releases are not waited for.
     stays = release["state"] == "failed" and release["returned_to"] is None
     is_over = found["is_settled"] or stays or found["release"]["number"] != number
     return release if release["state"] != "rolling" and is_over else None
 
 
 def failure_of(name: str, release: ReleaseView) -> str | None:
-    """Say what became of a release that has ended; None if it has succeeded."""
+    """Describe how a finished release failed; None if it succeeded."""
     what = f"{name}: release {release['number']}"
     if release["state"] != "failed":
         return None if release["state"] == "succeeded" else f"{what} was superseded by another"
@@ -101,12 +101,12 @@ def failure_of(name: str, release: ReleaseView) -> str | None:
 def remaining_parts(
     backend: Backend, parts: Sequence[PartChanged], timeout: float | None
 ) -> AsyncGenerator[list[PartChanged]]:
-    """Yield those of the removed services and jobs that have yet to stop, again and again."""
+    """Poll removed services and jobs, and yield those that have not stopped yet."""
 
     async def is_left(part: PartChanged) -> bool:
         kind: Kind = "jobs" if part["kind"] == "job" else "services"
         found = await find(backend, kind, part["name"])
-        # Otherwise somebody has applied the name again.
+        # If it exists and is not being removed, the name has been applied again.
         return found is not None and is_being_removed(found)
 
     async def look(left: list[PartChanged] | None) -> list[PartChanged]:

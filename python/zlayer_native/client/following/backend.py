@@ -1,4 +1,4 @@
-"""A way to a cluster: through the core of this process, or over HTTP."""
+"""The `Backend` protocol: access to a cluster through this process's core, or over HTTP."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ _NOT_FOUND = ("service_not_found", "job_not_found")
 
 
 class Backend(Protocol):
-    """Parameters and documents are those of the HTTP API. Errors have its `code`."""
+    """Reads from a cluster. Parameters, responses and error codes are those of the HTTP API."""
 
-    #: Seconds that an answer may take although a wait is over.
+    #: Minimum seconds for the first response, even if the wait's timeout is shorter.
     least_secs: float
 
     @overload
@@ -78,7 +78,7 @@ class Backend(Protocol):
         """Return a node, with all acknowledged changes."""
 
     def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
-        """Yield part after part of the output of a service or a run, until an error."""
+        """Yield the parts of the output of a service or a run, until an error occurs."""
 
     def service_news(self, names: Sequence[str]) -> AsyncGenerator[ServicesNews]:
         """Yield the state of these services, or of all, and then their changes."""
@@ -93,7 +93,7 @@ class Backend(Protocol):
         """Record that all outputs of a run were downloaded."""
 
     def note(self, text: str) -> None:
-        """Tell a person who waits, for example that the servers are away."""
+        """Show a status message to a waiting user, such as that the servers are unreachable."""
 
 
 async def find_service(backend: Backend, name: str) -> ServiceShown | None:
@@ -138,7 +138,7 @@ def is_being_removed(workload: Shown) -> bool:
 
 
 def is_passing(error: ZLayerError) -> bool:
-    """Whether the same request may have an answer later."""
+    """Whether an error is transient, so that the same request may succeed later."""
     is_busy = isinstance(error, ApiError) and error.status in (429, 503)
     return is_busy or isinstance(error, (Unreachable, *PASSING))
 
@@ -149,7 +149,7 @@ def code_of(error: ZLayerError) -> str:
 
 
 def key_of(error: ZLayerError) -> tuple[str, str]:
-    """Return the key that was refused, and the rest of the message.
+    """Split a validation error into the rejected key and the rest of the message.
 
     Servers of 0.2.0, and checks before the core's, name the key only at the start of the message.
     """
@@ -158,14 +158,14 @@ def key_of(error: ZLayerError) -> tuple[str, str]:
 
 
 class Trouble:
-    """Why there is no answer at present. Its beginning and its end are told once."""
+    """Tracks a period of transient errors, and reports its start and its end once each."""
 
     def __init__(self, note: Callable[[str], None]) -> None:
         self._note = note
         self.text = ""
 
     def take(self, error: ZLayerError) -> None:
-        """Note an error that may pass; raise any other."""
+        """Record a transient error; raise any other."""
         if not is_passing(error):
             raise error
         if not self.text:
@@ -173,13 +173,13 @@ class Trouble:
         self.text = str(error)
 
     def end(self) -> None:
-        """Note an answer."""
+        """Record a successful response."""
         if self.text:
             self._note("the server answers again")
         self.text = ""
 
     def attempt(self, fetch: Callable[[], _T]) -> _T | None:
-        """Return what a blocking request does; None after an error that may pass."""
+        """Run a blocking request, and return its result; None after a transient error."""
         try:
             found = fetch()
         except ZLayerError as error:

@@ -1,4 +1,4 @@
-"""The output of services and runs. After a break it goes on at the reader's cursors."""
+"""Streams the output of services and runs, and resumes at the reader's cursors after an error."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _T = TypeVar("_T")
 async def service_output(
     backend: Backend, name: str, reader: OutputReader, which: Mapping[str, Any], *, follow: bool
 ) -> AsyncGenerator[Output]:
-    """Yield parts, each for `reader` to take: up to the present end, or with `follow` for ever."""
+    """Yield parts for `reader`: up to the current end, or indefinitely with `follow`."""
 
     def position() -> Mapping[str, Any]:
         return {**which, "cursors": reader.cursors, "tail": reader.tail}
@@ -36,7 +36,7 @@ async def service_output(
 async def run_output(
     backend: Backend, name: str, reader: RunOutputReader, *, follow: bool
 ) -> AsyncGenerator[RunOutput]:
-    """Yield parts, each for `reader` to take, until it is done."""
+    """Yield parts for `reader` until it is done."""
     while not reader.is_done:
         batch = reader.position.get("batch")
         parts = _parts(backend, "jobs", name, lambda: reader.position, follow)
@@ -57,7 +57,8 @@ async def _parts(
                     has_begun = True
                     yield part
         except ZLayerError as error:
-            # A wrong address is no reason to wait. Without `follow`, one more server is tried.
+            # Do not retry the first request, as the address may be wrong. Without `follow`, retry
+            # once.
             is_unknown = not has_begun and kind == "services" and backend.least_secs
             if is_unknown or not (follow or (has_begun and not trouble.text)):
                 raise
@@ -68,7 +69,7 @@ async def _parts(
 async def merged(
     flows: Sequence[AsyncGenerator[_T]],
 ) -> AsyncGenerator[tuple[int, _T | ZLayerError]]:
-    """Yield the items of several flows as they come, and the error that ends one, by its index."""
+    """Merge several streams. Yield each item, or the error that ends a stream, with its index."""
 
     async def step(flow: AsyncGenerator[_T]) -> _T | ZLayerError | None:
         try:

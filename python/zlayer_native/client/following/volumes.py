@@ -1,4 +1,4 @@
-"""A way to a cluster's named volumes, and the move of all those of a node."""
+"""The backend protocol for named volumes, and moving all volumes off a node."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     )
     from zlayer_native.model.workload.workload import Workload
 
-#: Takes a `note` for people, or the bytes `done` with the `whole`, which is an estimate or None.
+#: Progress callback. It gets a `note` for the user, or the bytes `done` of an estimated `whole`.
 Tell: TypeAlias = Callable[[Mapping[str, Any]], Awaitable[None]]
 Write: TypeAlias = Callable[[bytes], Awaitable[None]]
 
@@ -41,10 +41,10 @@ class VolumeBackend(Protocol):
         """Delete a volume, or with `node` what was found of it there."""
 
     async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
-        """Make found data a volume's own."""
+        """Use data that was found on a node as the volume's data."""
 
     async def adopt_all(self) -> VolumesAdopted:
-        """Adopt all found data about which there is no doubt."""
+        """Adopt all found data that belongs unambiguously to one volume."""
 
     async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
         """Write a volume's archive."""
@@ -66,7 +66,7 @@ class VolumeBackend(Protocol):
         """Move the volumes of a slot, and those that have to be on the same node."""
 
     async def announce(self, users: Sequence[Workload]) -> None:
-        """Refuse declarations that can't share their volumes; have new ones placed to suit all."""
+        """Reject declarations that can't share their volumes, and place new volumes to suit all."""
 
 
 def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
@@ -84,14 +84,14 @@ def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell
 async def move_off(
     volumes: VolumeBackend, node_id: int, tell_of: Callable[[str], Tell]
 ) -> AsyncGenerator[tuple[VolumeSummary, VolumeCopied | ZLayerError]]:
-    """Move slot after slot off a node. Yield a volume of each, with the result or the error."""
+    """Move volumes off a node, slot by slot. Yield one volume per slot with its result or error."""
     slots = {
         (one["project"], one["service"] or one["name"], one["slot"], one.get("shared")): one
         for one in await volumes.on_node(node_id)
     }
     moved: set[tuple[str, str]] = set()
     for one in slots.values():
-        if (one["project"], one["name"]) in moved:  # A shared volume has taken it along.
+        if (one["project"], one["name"]) in moved:  # It has already moved with a shared volume.
             continue
         try:
             done = await volumes.move(
@@ -105,7 +105,7 @@ async def move_off(
 
 
 async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:
-    """Yield what a file has. It is read in a thread that nobody waits for: a pipe may never end."""
+    """Yield a file's chunks. A detached thread reads them, because a pipe may block forever."""
     while chunk := await in_thread(lambda: read(512 << 10)):
         yield chunk
 

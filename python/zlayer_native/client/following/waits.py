@@ -1,4 +1,4 @@
-"""Waits that outlast an election. Each yields what it reads; its caller decides or shows."""
+"""Waits that survive a leader election. Each yields the states that it reads."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from zlayer_native.system.time_limits import TimeLimit, time_limit
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobShown, Node, ServiceShown
 
-#: Longest wait of one request for a job. Why a run waits may change without a new revision.
+#: Long-poll timeout for a job. It is short because a run's reason can change without a new
+#: revision.
 _JOB_MS = 2000
 #: Seconds between two checks of a drain. A replica takes longer than that to move.
 DRAIN_SECS = 0.2
@@ -28,11 +29,11 @@ _T = TypeVar("_T")
 
 
 class Late(TimeoutError):
-    """The time of a wait is up.
+    """A wait has timed out.
 
     Attributes:
-        found: what was read last; None if no server answers now.
-        trouble: why none does.
+        found: the last state that was read; None if no server is responding.
+        trouble: the reason why no server responds.
     """
 
     def __init__(self, found: Any, trouble: str) -> None:
@@ -46,7 +47,7 @@ async def polled(
     look: Callable[[_T | None], Awaitable[_T]],
     pause: Callable[[_T], Awaitable[None]],
 ) -> AsyncGenerator[_T]:
-    """Yield what `look` returns, given its last result, again and again; at last raise `Late`."""
+    """Call `poll` with its previous result and yield each new one; raise `Late` on timeout."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
     trouble, found, least = Trouble(backend.note), None, backend.least_secs
 
@@ -134,7 +135,7 @@ def job_states(
 def busy_nodes(
     backend: Backend, node_ids: Sequence[int], timeout: float | None
 ) -> AsyncGenerator[list[Node]]:
-    """Yield those of the nodes that have replicas, again and again."""
+    """Poll the nodes, and yield those that still have replicas."""
 
     async def look(_: object) -> list[Node]:
         nodes = [await backend.node(node_id) for node_id in node_ids]
@@ -144,7 +145,7 @@ def busy_nodes(
 
 
 async def first(items: AsyncGenerator[_T], is_wanted: Callable[[_T], object]) -> _T:
-    """Return the first item of a wait that is wanted, and end the wait."""
+    """Return the first item that satisfies `is_wanted`, and close the generator."""
     async with contextlib.aclosing(items):
         while not is_wanted(item := await anext(items)):
             pass

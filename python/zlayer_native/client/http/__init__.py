@@ -1,1 +1,1 @@
-"""The client of the HTTP API: which server to ask, with which secret, and how."""
+"""The HTTP client: selecting servers and credentials, sending requests, and reading streams."""

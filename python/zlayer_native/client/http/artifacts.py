@@ -17,9 +17,9 @@ from zlayer_native.system.processes.exits import UNKNOWN_CODE
 if TYPE_CHECKING:
     from zlayer_native.model.packing.packing import Contents, Packed
 
-#: Tries of an upload that breaks off, and seconds between two. Chosen: they outlast an election.
+#: Upload attempts, and the base delay between them in seconds. Together they outlast an election.
 _TRIES, _PAUSE_SECS = 4, 0.5
-#: Slowest copying between servers that is waited for, bytes a second.
+#: Slowest replication between servers that the timeout allows for, in bytes per second.
 _COPY_RATE = 5 << 20
 
 
@@ -39,7 +39,7 @@ class _Body:
 
 
 def admit(api: Api, contents: Contents) -> None:
-    """Ask whether the servers take an artifact of this size.
+    """Check that the servers accept an artifact of this size.
 
     Raises:
         ApiError: it is too large, or no server answers. Other faults are left to the upload.
@@ -82,7 +82,7 @@ def upload(api: Api, packed: Packed, on_progress: Callable[[int], None]) -> bool
             )
         except ApiError as error:
             tries += 1
-            # Without a code, no server took the connection.
+            # An error without a code means that no server accepted the connection.
             if tries == _TRIES or not is_passing(error) or not (error.code or was_sent):
                 if error.code == UNKNOWN_CODE:
                     error.code, error.hint = "", "the service was not changed; try again"

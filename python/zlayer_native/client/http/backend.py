@@ -1,4 +1,4 @@
-"""The requests and WebSockets of the backend over HTTP; `RemoteBackend` has the changes."""
+"""The reads and WebSockets of the HTTP backend. `RemoteBackend` adds the writes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _T = TypeVar("_T")
 
 
 class HttpBackend:
-    """A `Backend`; `note` is told when the servers are away, and back."""
+    """A `Backend` over HTTP. `note` receives a message when the servers are lost or back."""
 
     least_secs = 1.0
 
@@ -49,7 +49,7 @@ class HttpBackend:
         self._note(text)
 
     def check(self) -> None:
-        """Raise if this may not be used any more; for a subclass."""
+        """Raise if the backend can no longer be used. Subclasses override this."""
 
     def errors(self) -> contextlib.AbstractContextManager[None]:
         """Return the context of every request, in which a subclass may translate errors."""
@@ -128,7 +128,7 @@ class HttpBackend:
                     if error.status == 0 and not error.code:
                         raise  # No server takes a connection.
                     is_lasting = not is_passing(error)
-                # A plain request also finds a server with a leader, and tells what is wrong.
+                # An HTTP request also fails over to a server with a leader, and reports errors.
                 while True:
                     yield (part := await self._poll(kind, name, asked))
                     if not is_lasting:
@@ -143,7 +143,7 @@ class HttpBackend:
                     self.check()
 
     async def _poll(self, kind: Kind, name: str, asked: dict[str, Any]) -> Any:
-        """Get a part, and move `asked` past it."""
+        """Request the next part of the output, and advance `query` past it."""
         logs: Callable[..., Any] = Api.jobs_logs if kind == "jobs" else Api.service_logs_show
         query = {key: value for key, value in asked.items() if key not in _SOCKET_PARAMETERS}
         part = await self.read(logs, name, **query)
@@ -157,7 +157,7 @@ class HttpBackend:
         return self.watch(SERVICES, {"name": [*names]})
 
     async def watch(self, path: str, position: Mapping[str, Any]) -> AsyncGenerator[Any]:
-        """Yield the parts of a watch, over any break. The first after one is marked `reopened`.
+        """Yield the messages of a watch, reconnecting as needed; each first one has `reopened`.
 
         Args:
             path: of the WebSocket.
@@ -181,7 +181,7 @@ class HttpBackend:
         with contextlib.suppress(OSError):
             await (socket := self._socket(path, query_of(query))).connect()
             return socket
-        # A request goes on to a server that answers, or says why none does.
+        # An HTTP request fails over to a server that responds, or raises a helpful error.
         await in_thread(self.api.is_ready)
         try:
             await (socket := self._socket(path, query_of(query))).connect()
@@ -191,6 +191,6 @@ class HttpBackend:
             raise Unreachable(why, code="stream_broken") from None
 
     def _socket(self, path: str, query: Query) -> Socket:
-        from zlayer_native.client.http.socket import Socket  # Most verbs open none.
+        from zlayer_native.client.http.socket import Socket  # Imported late: it is slow to load.
 
         return Socket(self.api, path, query)

@@ -9,7 +9,7 @@ import ssl
 from zlayer_native.errors import ConfigError
 
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----")
-#: Characters of the word. Chosen: the two CAs of a rotation take some 1,100.
+#: Maximum length of the argument. The two CAs of a rotation take about 1,100 characters.
 _CHARACTERS_MAX = 32 * 1024
 
 

@@ -1,6 +1,6 @@
 """Synchronous client of the HTTP API.
 
-Every failure is an `ApiError` with the way out in its `hint`; the secret is in none of them.
+Every failure is an `ApiError` whose `hint` suggests a fix. No error contains the API secret.
 """
 
 from __future__ import annotations
@@ -34,25 +34,25 @@ from zlayer_native.system.processes.exits import UNKNOWN_CODE
 if TYPE_CHECKING:
     import ssl
 
-#: Bytes of one answer. Twin of the core's limit, so that a command need not load the extension.
+#: Maximum size of a response. It duplicates the core's limit, so that commands need no extension.
 _ANSWER_BYTES_MAX = 256 << 20
-#: Seconds that an event stream may be silent: the server says something every 15.
+#: Read timeout of an event stream, in seconds. The server sends a keepalive every 15.
 SILENCE_MAX = 45.0
 
-#: Shortest time for an answer at the end of a wait, seconds. Chosen: one on its way still counts.
+#: Minimum timeout in seconds, so that a response in flight at the end of a wait still arrives.
 _ANSWER_SECS_MIN = 1.0
 
-#: Statuses of proxies for a server that they can't reach.
+#: Statuses with which a proxy reports that it can't reach the server.
 _GATEWAY = frozenset({502, 503, 504})
-#: Codes of a server that reaches no leader, and so has done nothing. Another one may reach one.
+#: Error codes of a server that has no leader and did nothing, so another server may be tried.
 _LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 
-#: OpenSSL's codes for a certificate of another host name, and of another address.
+#: OpenSSL's verification codes for a host name mismatch and an IP address mismatch.
 _OTHER_NAME = (62, 64)
 
 
 class Way(NamedTuple):
-    """How a server is reached."""
+    """The address, headers and dialler for connecting to one server."""
 
     address: Address
     headers: dict[str, str]
@@ -62,8 +62,8 @@ class Way(NamedTuple):
 class Api(Operations):
     """Client of a cluster's API. A context manager; `timeout` is in seconds.
 
-    It calls the first server, and goes on to the next one where nobody takes the connection, a
-    read is not answered in time, or the server reaches no leader. Each has the whole `timeout`.
+    It fails over to the next server if a connection fails, a read times out, or the server has no
+    leader. Each server gets the full `timeout`.
     """
 
     def __init__(
@@ -75,11 +75,11 @@ class Api(Operations):
         timeout: float = 10.0,
         project: str = "",
     ) -> None:
-        #: The parameter by which each request names its project; empty for none.
+        #: The query parameter that selects the project of each request; empty for none.
         self.project_query = {"project": project} if project else {}
-        #: The project that was chosen, also where requests leave it out; empty for none.
+        #: The selected project, even if requests omit it; empty for none.
         self.project = project
-        #: Number of projects beside one that the token may see, as the last answer said.
+        #: Number of other projects that the token may see, according to the last response.
         self.other_projects = 0
         self._secret = secret
         self._timeout = timeout
@@ -89,11 +89,12 @@ class Api(Operations):
         self._addresses = deque(addresses)
         self._headers = {
             "Authorization": f"Bearer {secret.value}",
-            "Accept-Encoding": "identity",  # What is counted is what is held.
+            # Without compression, the size limit also bounds memory.
+            "Accept-Encoding": "identity",
             "User-Agent": "zlayerd",
         }
         self._tls: ssl.SSLContext | None = None
-        #: By server. They stay open until the end: another thread may be using one.
+        #: One transport per server. All stay open until `__exit__`, as other threads may use them.
         self._clients: dict[Address, Transport] = {}
         self._client(self._address)
         collector.started()
@@ -128,33 +129,33 @@ class Api(Operations):
         return retrying
 
     def shown(self, qualified: str) -> str:
-        """Return a name from an answer about all projects as people read it, and may type it."""
-        # With another project chosen, a bare name would lead there.
+        """Return a qualified name in the form that a user can type as an argument."""
+        # If another project is selected, a bare name would refer to that project.
         is_elsewhere = self.other_projects and self.project not in ("", DEFAULT)
         return shown(qualified, "" if is_elsewhere else DEFAULT)
 
     def now(self) -> float:
-        """Ask for the cluster's time, in Unix seconds; this machine's if the server is older."""
+        """Return the cluster's time in Unix seconds; with an older server, this machine's time."""
         self.sign_in_whoami()
         return cluster_clock.now()
 
     @property
     def timeout(self) -> float:
-        """Seconds that each server has for an answer."""
+        """Seconds that each server has to respond."""
         return self._timeout
 
     @property
     def url(self) -> str:
-        """URL of the server that is called now, which is the one that answered last."""
+        """URL of the current server, which is the last one that responded."""
         return self._address.url
 
     @property
     def _address(self) -> Address:
-        """The server that is called now."""
+        """The current server."""
         return self._addresses[0]
 
     def way_to(self, address: Address | None = None) -> Way:
-        """Return what a connection to a server needs, by default to the one that is called now."""
+        """Return the connection settings for a server, by default the current one."""
         address = address or self._address
         return Way(address, self._headers, self._client(address).dialler)
 
@@ -209,14 +210,14 @@ class Api(Operations):
         return self._call("PUT", path, timeout=timeout, content=chunks, headers=headers)
 
     def use_next_server(self, failed: Address | None = None) -> None:
-        """Send the next request to the next server first, unless `failed` was left already."""
+        """Switch to the next server, unless the client has already moved past `failed`."""
         if failed in (None, self._address):
             self._addresses.rotate(-1)
 
     def download(self, path: str, file: Path) -> int:
-        """Write an answer into a new file, 0600; return its size in bytes. Raises as `get`.
+        """Write a response to a new file with mode 0600; return its size. Raises as `get`.
 
-        A download that breaks off leaves no file.
+        An interrupted download leaves no file.
 
         Raises:
             ConfigError: the file can't be written.
@@ -228,7 +229,7 @@ class Api(Operations):
         return new.size
 
     def copy(self, path: str, write: Callable[[bytes], object]) -> None:
-        """Pass an answer to `write`, piece by piece; raises as `get`."""
+        """Pass a response to `write` in chunks; raises as `get`."""
         with self._mapped_errors(is_write=False), self._sent("GET", path) as response:
             if not response.is_success:
                 raise self.problem(response.status_code, _content(response))
@@ -236,7 +237,7 @@ class Api(Operations):
                 write(piece)
 
     def is_ready(self) -> bool:
-        """Ask whether workers can enrol and report; raises as `get`."""
+        """Return whether the server is ready for workers; raises as `get`."""
         with self._mapped_errors(is_write=False), self._sent("GET", paths.READYZ) as response:
             content = _content(response)
             if response.is_success:
@@ -255,7 +256,7 @@ class Api(Operations):
         Args:
             path: path of the stream.
             query: parameters.
-            mark: the one that came with the revision in the query, if any.
+            mark: the history mark that was received with the query's revision, if any.
             timeout: seconds to connect and for each read, in place of the usual limits.
         """
         limits: Any = {"timeout": timeout or self._timeout, "read_timeout": timeout or SILENCE_MAX}
@@ -299,7 +300,7 @@ class Api(Operations):
 
     @contextmanager
     def _sent(self, method: str, path: str, **options: Any) -> Iterator[Response]:
-        """Send a request to one server after another, while it can't be done twice by that."""
+        """Send a request, and fail over to the next server while that can't execute it twice."""
         options.setdefault("timeout", self._timeout)
         refusal = None
         if self.project_query:
@@ -317,7 +318,8 @@ class Api(Operations):
                     if not others:
                         if refusal is None:
                             raise
-                        response = refusal  # It says more than that the last one is down.
+                        # More informative than the last server's connection error.
+                        response = refusal
                 else:
                     if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:
                         break
@@ -357,7 +359,7 @@ class Api(Operations):
 
     @property
     def _where(self) -> str:
-        """The servers that were tried in vain, as one text; the last one is named."""
+        """Describe the servers that were tried: the last one's URL, and how many others."""
         first = self._addresses[0].url
         others = len(self._addresses) - 1
         return f"{first} or {others} more" if others else first
@@ -378,7 +380,7 @@ class Api(Operations):
         return _WHERE
 
     def problem(self, status: int, content: bytes) -> ApiError:
-        """Return the error for a response that is no success."""
+        """Return the error for an unsuccessful response."""
         problem = _problem_document(content)
         if not problem.get("detail") or "code" not in problem:
             return self._unexpected_response(f"with {status} {_phrase(status)}", status)
@@ -402,19 +404,19 @@ class Api(Operations):
         return error
 
     def _unexpected_response(self, how: str, status: int = 0) -> ApiError:
-        # Without the status: that another server has no such page says nothing about a node.
+        # No status is set: a 404 from a foreign server must not look like a missing node.
         kind = Unreachable if status in _GATEWAY else ApiError
         message = f"{self._address.url} answered {how}, not like a zlayer API"
         return kind(message, code="not_our_api", hint=_WHERE)
 
 
-#: Errors that say "the server", which may be any of several that the caller knows.
+#: Errors whose text says "the server"; its URL is added, since the caller may know several.
 _ABOUT_THE_SERVER = ("core_stopped", "host_not_allowed", "internal")
 _WHERE = "is `zlayerd server` running there? set its address with --addr or ZLAYER_ADDR"
 
 
 def tls_context(ca: Path | None) -> ssl.SSLContext:
-    """Make a context that trusts this CA alone, or those of the system.
+    """Return a TLS context that trusts only this CA, or else the system's CAs.
 
     Raises:
         ConfigError: the file can't be used.

@@ -1,4 +1,4 @@
-"""Answers of servers of earlier releases, and arguments that those releases took."""
+"""Compatibility with the responses of older servers, and with the arguments of older releases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _UNKNOWN = re.compile(r"(?P<name>[^:]+): unknown (?P<kind>parameter|field);")
 
 
 class OlderServer(ApiError):
-    """The server is of an earlier release, and lacks what it was asked for."""
+    """The server runs an older release that does not support the request."""
 
     def __init__(self, lacking: str) -> None:
         super().__init__(
@@ -30,7 +30,7 @@ class OlderServer(ApiError):
 
 
 def warn_of_token_argument() -> None:
-    """Say why a token's line should not be an argument."""
+    """Warn that a token was passed as a command-line argument."""
     text.note(
         "warning: a token given as an argument is visible to every user of this machine, and "
         "kept in the shell's history: put it into a file, or pass - and give it on standard input"
@@ -38,7 +38,7 @@ def warn_of_token_argument() -> None:
 
 
 def as_problem(document: dict[str, Any]) -> dict[str, Any]:
-    """Return an error as a problem document, also that of a server which has `error` alone."""
+    """Convert an older server's `error` object into a problem document."""
     error = document.get("error")
     if "detail" in document or not isinstance(error, dict):
         return document
@@ -46,7 +46,7 @@ def as_problem(document: dict[str, Any]) -> dict[str, Any]:
 
 
 def older_server(problem: dict[str, Any]) -> OlderServer | None:
-    """Return the error for a refusal that is due to the server's age; None for any other."""
+    """Return an `OlderServer` error if the server's version caused the problem; otherwise None."""
     # Commands ask only for paths that their own release serves.
     if problem["detail"] == _NO_PATH:
         return OlderServer("this command")
@@ -62,7 +62,7 @@ def older_server(problem: dict[str, Any]) -> OlderServer | None:
 
 
 def lacks_source(error: ApiError) -> bool:
-    """Whether a server before 0.3.0 has refused a declaration for its `source` alone."""
+    """Whether a server before 0.3.0 rejected a declaration only because of `source`."""
     if isinstance(error, OlderServer):
         return error.lacking == "the parameter source"
     unknown = _UNKNOWN.match(str(error))
@@ -70,7 +70,7 @@ def lacks_source(error: ApiError) -> bool:
 
 
 def complete(path: str, document: dict[str, Any]) -> None:
-    """Add to an answer what servers of earlier releases leave out, and commands read."""
+    """Add defaults for the fields that commands read and older servers omit."""
     items = document.get("items", [document])
     for item in items if isinstance(items, list) else ():
         if not isinstance(item, dict):

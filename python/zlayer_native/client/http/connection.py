@@ -1,9 +1,9 @@
-"""The servers that a command asks, and the secret and CA for them: decided here, for all commands.
+"""Resolves the servers, the API secret and the CA that a command uses.
 
-The first of these that names servers wins: `--addr`, `--context`, `ZLAYER_ADDR`, `ZLAYER_CONTEXT`,
-the context that `zlayerd context use` chose, this machine's own server. The variables for a secret
-and a CA belong to `ZLAYER_ADDR`: what a context has of its own is replaced by options alone, so
-that no cluster is sent the secret of another.
+The servers come from the first of `--addr`, `--context`, `ZLAYER_ADDR`, `ZLAYER_CONTEXT`, the
+current context, and this machine's own server. The environment variables for the secret and the CA
+go with `ZLAYER_ADDR`. Only options override a context's own secret and CA, so that one cluster
+never receives the secret of another.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from zlayer_native.model.scalars.projects import (
 CONTEXT_VARIABLE = "ZLAYER_CONTEXT"
 #: Default of `--timeout`, in seconds. A server waits up to 5 for a leader, and 15 for its answer.
 TIMEOUT_SECS = 25.0
-#: The same for a change of a service, which may wait 45 in the queue of each of two leaders.
+#: Default timeout for a change of a service, which may be queued for 45 s at each of two leaders.
 SERVICE_CHANGE_SECS = 120.0
 
 _T = TypeVar("_T")
@@ -60,7 +60,7 @@ class Remote:
         typed: names of the options that were typed, and do not come from a variable.
         token: a secret that a program has given; it wins over all others.
         project: `--project`; it wins over ZLAYERD_PROJECT, and that over the context's.
-        ignores_project: requests name no project, because they are about the whole cluster.
+        ignores_project: omit the project from requests, because they concern the whole cluster.
     """
 
     addr: str | None = None

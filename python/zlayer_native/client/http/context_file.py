@@ -1,4 +1,4 @@
-"""Named clusters of the command line: where their servers are, and the API secret for them.
+"""The CLI's contexts: named clusters, with their server addresses and API secrets.
 
     {"current": "prod", "contexts": {"prod": {"addresses": ["https://10.0.0.1:3669"], …}}}
 
@@ -18,20 +18,20 @@ from typing import Any
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.system.files.limited_input import read_limited
 
-#: Bytes of the file. Chosen: a context has less than a KiB.
+#: Maximum size of the file. One context takes less than 1 KiB.
 _BYTES_MAX = 16 * 1024 * 1024
-#: The context that is always there: this machine's own server, and its API.
+#: The built-in context for this machine's own server, and that server's address.
 LOCAL, LOCAL_ADDR = "local", "http://127.0.0.1:3669"
 _PRIVATE_BITS = stat.S_IRWXG | stat.S_IRWXO
 
 
 @dataclass(frozen=True, kw_only=True)
 class Context:
-    """What is known of a cluster. Paths are absolute."""
+    """The connection settings of a cluster. Paths are absolute."""
 
     #: URLs of the servers' HTTP APIs.
     addresses: tuple[str, ...]
-    #: Holds the API secret.
+    #: File that contains the API secret.
     token_file: str = ""
     #: The API secret itself.
     token: str = field(default="", repr=False)
@@ -43,7 +43,7 @@ class Context:
 
 @dataclass(frozen=True, kw_only=True)
 class Contexts:
-    """All named clusters, and the one that is used without being named; empty for none."""
+    """All contexts, and the name of the default one; `current` is empty if there is none."""
 
     current: str = ""
     named: dict[str, Context] = field(default_factory=dict)
@@ -62,16 +62,16 @@ class Contexts:
         return self.named[name]
 
     def using(self, name: str) -> Contexts:
-        """Return the same with another current one; raises as `get`."""
+        """Return a copy in which `name` is the current context; raises as `get`."""
         self.get(name)
         return replace(self, current="" if name == LOCAL else name)
 
     def with_context(self, name: str, context: Context) -> Contexts:
-        """Return the same with one more context."""
+        """Return a copy with a context added."""
         return replace(self, named={**self.named, name: context})
 
     def without(self, name: str) -> Contexts:
-        """Return the same without a context; raises as `get`."""
+        """Return a copy with a context removed; raises as `get`."""
         self.get(name)
         named = {each: context for each, context in self.named.items() if each != name}
         return Contexts(current="" if self.current == name else self.current, named=named)
@@ -88,7 +88,7 @@ def path() -> Path:
 
 
 def ca_path(name: str) -> Path:
-    """Return the place of a context's CA that was given as data, not as a file."""
+    """Return the file that stores the CA of a context that was added with `--ca-data`."""
     return path().with_name(f"{name}.ca.pem")
 
 
@@ -136,7 +136,7 @@ def names() -> list[str]:
 
 
 def save(contexts: Contexts) -> None:
-    """Replace the file, at once; it and its folder are made if they are missing.
+    """Replace the file atomically, creating it and its directory if necessary.
 
     Raises:
         IdentityError: it can't be written.

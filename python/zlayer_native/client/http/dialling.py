@@ -26,7 +26,7 @@ class Dialler:
     def __init__(self, address: Address, tls: ssl.SSLContext | None) -> None:
         parts = urlsplit(address.url)
         self.host, self.port, self.tls = parts.hostname or "", parts.port or 0, tls
-        # A proxy for the outside has no business between a machine and itself.
+        # Loopback connections never go through a proxy.
         self.proxy = None if address.is_loopback else find_proxy(address.url)
         try:
             proxy = urlsplit(self.proxy or "")
@@ -37,7 +37,7 @@ class Dialler:
             expected = f"SCHEME://HOST:PORT, with one of {', '.join(_PROXY_PORTS)}"
             raise ConfigError(f"the proxy variable for {address.url}: expected {expected}")
         self._is_loopback = address.is_loopback
-        #: Dialled first, so that a command stays with one server while that answers.
+        #: This address is tried first, so that a command stays with one server while it responds.
         self._last_ip = ""
 
     @property
@@ -56,7 +56,7 @@ class Dialler:
             return self.tls.wrap_socket(plain, server_hostname=self.host.encode())
 
     def dial_plain(self, timeout: float) -> socket.socket:
-        """Do what `dial` does, but leave TLS to the caller. It is not for an HTTP proxy."""
+        """Like `dial`, but leave TLS to the caller. It does not support HTTP proxies."""
         if self.proxy:
             plain: socket.socket = self._over_socks(urlsplit(self.proxy), timeout)
         else:
@@ -67,12 +67,12 @@ class Dialler:
 
     def _choose(self, timeout: float) -> str:
         """Return the address of the host that answers first."""
-        if self._is_loopback:  # An unused one refuses at once.
+        if self._is_loopback:  # No race is needed: an unused loopback address fails immediately.
             return self.host
         found = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
         if len(found) == 1:
             return socket.getnameinfo(found[0][4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0]
-        import asyncio  # Most commands start without it.
+        import asyncio  # Imported late to keep the start of commands fast.
 
         from zlayer_native.system.network.address_race import first_of, ips_of
 

@@ -1,4 +1,4 @@
-"""The endpoints of a service whenever they change, also across restarts of the servers."""
+"""Follows the endpoints of a service, also across restarts of the servers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from zlayer_native.model.text import text
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import EndpointsShown
 
-#: Seconds until a stream that ended is opened again. Chosen: well below a usual `unready_first`.
+#: Seconds before reconnecting; well below a typical `unready_first`.
 _RETRY_SECS = 0.25
 
 
@@ -27,7 +27,7 @@ def follow_endpoints(api: Api, service: str, port: str | None) -> Iterator[Endpo
     While no server answers, nothing is yielded: the last endpoints are the best guess.
 
     Raises:
-        ApiError: the first request failed, or the server refuses for good.
+        ApiError: the first request failed, or a later error is permanent.
     """
     told = api.discovery_endpoints(service, port=port)
     yield told
@@ -43,7 +43,7 @@ def follow_endpoints(api: Api, service: str, port: str | None) -> Iterator[Endpo
         except ApiError as error:
             if not is_passing(error):
                 raise
-        # A plain request finds a server that reaches the leader, and tells of a wrong port.
+        # A normal request fails over to a server with a leader, and reports an invalid port.
         found = None
         while found is None:
             time.sleep(_RETRY_SECS)

@@ -22,15 +22,15 @@ LOST = "lost"
 _POSITION = "position"
 _ID = re.compile(r"([0-9]{1,20})(?:-([0-9a-f]{16}))?")
 
-#: Bytes of one line. Chosen: the largest value has less than 100 KiB.
+#: Maximum length of a line in bytes. The largest value takes less than 100 KiB.
 _LINE_BYTES_MAX = 1024 * 1024
-#: Seconds between two tries, first and longest.
+#: Initial and maximum delay before reconnecting, in seconds.
 _PAUSE_FIRST, _PAUSE_MAX = 0.1, 5.0
 
 
 @dataclass(frozen=True)
 class Frame:
-    """Event of the stream; after it the stream resumes at `revision`, in the history of `mark`."""
+    """A server-sent event. The stream resumes after `revision`; `mark` identifies the history."""
 
     kind: str
     revision: int
@@ -58,14 +58,14 @@ def follow(
         classes: only events of these classes; none for all.
         path: path of another stream than that of events.
         query: more parameters.
-        after_name: parameter with the revision to go on after.
+        after_name: name of the parameter that carries the revision to resume after.
         unfinished: kinds of frames that the stream is never resumed after.
         on_break: called with the error and the revision to resume after; once for each lost
             connection, not for each try.
         pause: sleeps for seconds.
 
     Raises:
-        ApiError: the first connection failed, or the server refuses for good.
+        ApiError: the first connection failed, or a later error is permanent.
     """
     opened, reported, wait, mark = False, False, _PAUSE_FIRST, ""
     while True:
@@ -101,7 +101,7 @@ def frames(pieces: Iterator[bytes]) -> Iterator[Frame]:
     for line in _lines(pieces):
         if line:
             name, _, value = line.partition(":")
-            if name:  # A line without a name is a comment: the server is alive.
+            if name:  # A line without a name is a keepalive comment.
                 fields[name] = value.removeprefix(" ")
         elif fields:
             yield _frame(fields)

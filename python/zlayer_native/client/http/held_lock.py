@@ -1,4 +1,4 @@
-"""A lock that a command holds over the HTTP API, and renews by itself."""
+"""A lock that a command acquires over the HTTP API, and renews in the background."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 #: The lock is renewed after this share of its TTL.
 _RENEW_SHARE = 1 / 3
-#: Its holder counts it as lost after this share of the TTL without a renewal: time to stop.
+#: Without a renewal, the holder considers the lock lost after this share of the TTL, and stops.
 _LOST_SHARE = 0.6
-#: Everything has stopped after this share, for clocks of different speed.
+#: The command is killed after this share of the TTL; the rest allows for clock drift.
 _END_SHARE = 0.9
-#: One request waits for the turn for this share of the TTL, and these seconds at most.
+#: One request waits in the queue for this share of the TTL, but at most this many seconds.
 _WAIT_SHARE, _WAIT_MAX = 1 / 6, 5.0
-#: A renewal goes on to the next server after this share of the TTL: two are tried in time.
+#: A renewal fails over after this share of the TTL, so that two servers can be tried in time.
 _ANSWER_SHARE = 0.1
 #: Seconds between two tries while no server answers.
 _RETRY_SECS = 0.2
@@ -31,30 +31,30 @@ _NOT_RENEWED = "it was not renewed in time: this process was suspended, or no se
 
 
 class LockTaken(Exception):
-    """Another process held the lock all the time."""
+    """Another process held the lock until the wait ended."""
 
 
 class Lease(NamedTuple):
     """How long a lock is safe without another renewal, in milliseconds of `CLOCK_BOOTTIME`."""
 
-    #: It counts as lost: time to stop.
+    #: When the lock counts as lost, and the command must stop.
     stop_at: int
-    #: Another process may hold it soon.
+    #: When the command must be killed, because another process may get the lock soon.
     kill_at: int
 
 
 def _now() -> float:
-    """Return seconds that go on while the machine is suspended, as the cluster's time does."""
+    """Return seconds from a clock that keeps running during a suspend, as the cluster's does."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class HeldLock:
-    """A lock that is held. A thread renews it, since the API may take its time to answer."""
+    """A held lock. A separate thread renews it, because requests may block."""
 
     def __init__(self, api: Api, name: str, fence: int, ttl: float, sent: float) -> None:
         self.name = name
         self.fence = fence
-        #: Why it was lost.
+        #: The reason to report if the lock is lost.
         self.why = _NOT_RENEWED
         self._api = api
         self._ttl = ttl
@@ -86,7 +86,7 @@ class HeldLock:
         return max(0.0, self._renewed + self._ttl * _RENEW_SHARE - _now())
 
     def lease(self) -> Lease:
-        """Return how long it is safe now."""
+        """Return the current deadlines of the lock."""
         if self._is_gone:
             return Lease(0, 0)
         renewed = self._renewed
@@ -96,7 +96,7 @@ class HeldLock:
         )
 
     def release(self) -> None:
-        """Release it; without a server it ends with its TTL."""
+        """Release the lock. If no server responds, it expires after its TTL."""
         self._ended.set()
         self._thread.join()
         with contextlib.suppress(ApiError):
@@ -132,7 +132,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
             raise LockTaken(str(error)) from None
         raise
     except BaseException:
-        # Told to end before the answer came: one that asks again is told of the place that it has.
+        # Interrupted before the response arrived. Repeating the request returns the same fence.
         with contextlib.suppress(ApiError):
             _leave(api, name, api.locks_acquire(name, body)["fence"])
         raise
@@ -152,7 +152,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
                     raise
                 time.sleep(_RETRY_SECS)
     except BaseException:
-        # Also when this process is told to end: its place would be granted, and hold up the others.
+        # Leave the queue on a signal too: otherwise the lock would be granted and block the others.
         with contextlib.suppress(ApiError):
             _leave(api, name, fence)
         raise

@@ -50,7 +50,7 @@ def check_listener(port: int, secret_file: Path) -> None:
 
 
 def listeners(port: int) -> Iterator[int]:
-    """Yield the user ids of the sockets that take loopback connections to a port."""
+    """Yield the user id of each socket that accepts loopback connections on a port."""
     for table in _TABLES:
         try:
             lines = table.read_text().splitlines()[1:]
@@ -64,7 +64,7 @@ def listeners(port: int) -> Iterator[int]:
 
 
 def _takes_loopback(text: str) -> bool:
-    """Whether an address of the kernel's table, 32-bit words in its own order, is reached so."""
+    """Whether an address from /proc/net/tcp (32-bit words in host order) covers loopback."""
     words = (int(text[at : at + 8], 16) for at in range(0, len(text), 8))
     address = ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))
     return address.is_loopback or address.is_unspecified

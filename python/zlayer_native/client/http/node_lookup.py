@@ -1,4 +1,4 @@
-"""Lookup of nodes and clients over the API: whole lists, and the one that an argument names."""
+"""Lists nodes and clients, and looks them up by id or name."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _Identity = TypeVar("_Identity", bound="Node | ClientView")
 
-#: Nodes that an error message lists.
+#: Maximum number of nodes that an error message lists.
 _LISTED_MAX = 10
 
 
@@ -50,7 +50,7 @@ def list_nodes(
         labels: only nodes that have all of them.
         states: only nodes in one of these; empty for all.
         limit: the most nodes; None for all pages.
-        fresh: wait until the asked server knows all that was acknowledged before.
+        fresh: make a linearizable read, which sees all acknowledged writes.
     """
 
     def read_page(after: int, size: int) -> NodesListed:
@@ -69,9 +69,9 @@ def list_nodes(
 
 
 def cluster_time_ms(api: Api) -> float:
-    """Return the cluster's time, which the times of nodes are of, in Unix milliseconds."""
+    """Return the cluster's time in Unix milliseconds; node timestamps use that clock."""
     clock = api.overview_status().get("clock")
-    # A server of an earlier release does not tell it.
+    # Older servers do not report it.
     return time.time() * 1000 if clock is None else float(clock["time_ms"])
 
 
@@ -86,10 +86,9 @@ def list_clients(api: Api) -> ClientsPage:
 
 
 class Directory:
-    """Finds nodes and clients by id or name. A whole list is read once, when a name needs it.
+    """Finds nodes and clients by id or name. Each list is read once, on the first lookup by name.
 
-    Its methods raise an `ApiError` where there is no such thing, or where several have the name:
-    the message lists them.
+    Its methods raise `ApiError` if nothing matches, or if the name is ambiguous.
     """
 
     def __init__(self, api: Api) -> None:

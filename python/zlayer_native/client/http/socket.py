@@ -19,21 +19,21 @@ from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.threads import in_thread
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds that a server may be silent: it says something every five.
+#: Read timeout in seconds. The server sends a keepalive every five.
 SILENCE_SECS = 30.0
-#: Bytes of a message. A part of the output stays below half of this.
+#: Maximum size of a message. A part of a log is less than half of this.
 MESSAGE_BYTES_MAX = 32 << 20
 
 
 class _Connect(connect):
     def process_redirect(self, exc: Exception) -> Exception:
-        return exc  # The secret goes to no other server.
+        return exc  # Never follow a redirect: it would send the secret to another server.
 
 
 class Socket(Stream):
-    """A WebSocket at the server that is called now.
+    """A WebSocket to the API's current server.
 
-    After an error that may pass, the API turns to the next server.
+    After a transient error, the API moves on to the next server.
     """
 
     def __init__(self, api: Api, path: str, query: Query) -> None:
@@ -45,7 +45,7 @@ class Socket(Stream):
         self._ending: ZLayerError | None = None
 
     async def connect(self) -> None:
-        """Open it.
+        """Open the connection.
 
         Raises:
             OSError: there is no connection.
@@ -55,7 +55,7 @@ class Socket(Stream):
         route: dict[str, Any] = {"proxy": dialler.proxy}
         with contextlib.ExitStack() as unless_open:
             if not dialler.has_http_proxy:
-                # As a request does: to the address of the host that answers, or through SOCKS.
+                # Dial as HTTP requests do: the first address that responds, or through SOCKS.
                 plain = await in_thread(
                     lambda: dialler.dial_plain(self._open_secs), lambda late: late.close()
                 )
@@ -97,11 +97,11 @@ class Socket(Stream):
         return part
 
     def close(self) -> None:  # noqa: D102 - see Stream
-        with contextlib.suppress(RuntimeError):  # It has ended with its event loop.
+        with contextlib.suppress(RuntimeError):  # Its event loop is already closed.
             self._connection.transport.abort()
 
     def end(self, error: ZLayerError) -> None:
-        """Close it under its users, who get this error."""
+        """Close the socket, and raise this error in the tasks that are using it."""
         self._ending = error
         self.close()
 

@@ -1,7 +1,7 @@
-"""Addresses of the servers that a command may call, and the API secret for them.
+"""Parses server addresses, and finds the API secret to send to them.
 
-A secret is sent over TLS or to this machine itself; the admin secret of this machine's server to
-this machine alone.
+A secret is sent only over TLS or loopback. The local server's admin secret is sent only over
+loopback.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from zlayer_native.system.files.token_file import bare_token
 SECRET_VARIABLE = "ZLAYER_TOKEN"  # noqa: S105 - its name, not its value.
 #: File of the local server's admin secret, in its data directory.
 ADMIN_FILE = "admin.token"
-#: Beside it in a data directory, and nowhere else.
+#: A file that exists only in a server's data directory, next to the admin secret.
 _TOKENS_FILE = "api-tokens.json"
 
 _DEFAULT_PORT = 3669
-#: A host name: labels that a resolver takes.
+#: One label of a host name, as resolvers accept it.
 _LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
 _NAME = re.compile(rf"{_LABEL}(?:\.{_LABEL})*\.?")
-#: What can be said in an Authorization header. Longer than any secret that a server takes.
+#: Characters that are valid in an Authorization header. The limit exceeds any real secret's length.
 _SECRET = re.compile(r"[!-~]{1,256}")
 
 
@@ -100,7 +100,7 @@ def _is_loopback(host: str) -> bool:
 
 
 def _no_address(text: str) -> ConfigError:
-    # A password may stand before the `@`.
+    # Text with an `@` may contain a password, so it is not quoted.
     shown = "" if "@" in text else f" {text!r}"
     return ConfigError(f"--addr{shown}: expected http://HOST:PORT or https://HOST:PORT, no more")
 
@@ -132,7 +132,7 @@ def find_secret(
 
 
 def check_secrecy(addresses: Sequence[Address]) -> None:
-    """Check that a secret on its way to these addresses can't be read by others.
+    """Check that the connection to each address is encrypted or local.
 
     Raises:
         ApiError: it would cross the network in the clear.
@@ -167,7 +167,7 @@ def _look(token_file: Path | None, addresses: Sequence[Address], value: str | No
 
 
 def _check_listeners(addresses: Sequence[Address], secret_file: Path) -> None:
-    """Look who listens, before a server's own secret goes there in the clear."""
+    """Check who owns each loopback port before sending it a server's admin secret without TLS."""
     for address in addresses:
         if not address.is_loopback or address.is_tls:
             continue
@@ -209,7 +209,7 @@ def secret_in(stream: BinaryIO, source: str) -> Secret:
 
 
 def checked_secret(value: str, source: str) -> Secret:
-    """Return a text as a secret.
+    """Validate the format of a secret.
 
     Raises:
         ApiError: it can't be one.

@@ -20,19 +20,19 @@ from zlayer_native.client.http.dialling import Dialler
 from zlayer_native.system.network.errors import reason_of
 from zlayer_native.system.readiness import is_readable
 
-#: Longest time for a connection, seconds. Chosen: it needs no leader, and the next server waits.
+#: Maximum connect timeout in seconds. Connecting needs no leader, and other servers remain to try.
 _CONNECT_SECS_MAX = 10.0
-#: Seconds for which an unused connection is taken again. Chosen: less than servers keep one open.
+#: Seconds for which an idle connection is reused; less than the server's keep-alive timeout.
 _IDLE_SECS = 4.0
-#: Unused connections that are kept.
+#: Maximum number of idle connections.
 _IDLE_MAX = 20
 _PIECE_BYTES = 256 << 10
-#: What stays as it is in a path. Callers have quoted the names in it.
+#: Characters that are not escaped in a path. Callers have already escaped the names in it.
 _OF_PATHS = "%/:@!$&'()*+,;=?"
 
 
 class TransportError(Exception):
-    """A request got no whole answer.
+    """A request did not get a complete response.
 
     Attributes:
         is_connected: there was a connection, so the server may have got the request.
@@ -69,7 +69,7 @@ class Response:
         return "" if self._headers is None else self._headers.get(name, "")
 
     def iter_bytes(self) -> Iterator[bytes]:
-        """Yield the pieces of the body as they arrive; raises `TransportError`."""
+        """Yield the chunks of the body as they arrive; raises `TransportError`."""
         return iter(self._pieces)
 
 
@@ -123,7 +123,7 @@ class Transport:
                 except TimeoutError:
                     raise
                 except OSError:
-                    pass  # A server that refuses a body closes early; its answer says why.
+                    pass  # A server that rejects a body closes early; its response says why.
                 own.settimeout(read_timeout or timeout)
                 response = connection.getresponse()
             with response:
@@ -151,7 +151,7 @@ class Transport:
             self._idle.append((own, time.monotonic()))
 
     def _unused(self) -> socket.socket | None:
-        """Take a kept connection that the server has not closed."""
+        """Take an idle connection that the server has not closed."""
         with contextlib.suppress(IndexError):
             while True:
                 own, since = self._idle.pop()

@@ -95,7 +95,7 @@ class HttpVolumes:
             tasks = sending, reading = start(send(stream)), start(_change(name, stream, tell))
             try:
                 await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-                # If the server has ended the stream, its last message says why.
+                # If the server closed the stream, its last message gives the reason.
                 if sending.done() and not isinstance(sending.exception(), Unreachable):
                     sending.result()
                 return await reading

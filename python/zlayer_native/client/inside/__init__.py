@@ -1,1 +1,1 @@
-"""The caller's end of commands, copies and ports in replicas, and of outputs. It loads no core."""
+"""The client side of `exec`, `cp`, `port-forward`, `top` and job outputs. It loads no core."""

@@ -1,4 +1,4 @@
-"""A command in a replica, as its caller sees it."""
+"""The client side of a command that runs in a replica."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from zlayer_native.system.supervision import start
 
 
 def exec_request(argv: list[str], user: str | None) -> Head:
-    """Return the first frame. With a user, an older worker finds no command in it to run."""
+    """Return the first frame. With a user, it has no `argv`, so older workers run nothing."""
     return {"argv": argv} if user is None else {"as": {"user": user, "argv": argv}}
 
 
@@ -29,7 +29,7 @@ class Command:
         self.code = -1
 
     async def output(self) -> AsyncGenerator[tuple[int, bytes]]:
-        """Run it; yield what it writes, with 1 for standard output and 2 for standard error."""
+        """Run the command, and yield its output with the descriptor: 1 for stdout, 2 for stderr."""
         await self._stream.send(self._request)
         if "as" in self._request and "as" not in (await self._stream.receive())[0]:
             why = "another user needs a worker of 0.3.0 or later: upgrade it; nothing was run"
@@ -41,7 +41,7 @@ class Command:
             self.code = frame[0]["exit"]
         except Unreachable:
             if sending.done():
-                sending.result()  # Its error has closed the stream.
+                sending.result()  # Raise the input's error, which closed the stream.
             raise
         finally:
             sending.cancel()

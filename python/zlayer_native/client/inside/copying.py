@@ -1,4 +1,4 @@
-"""Copies of files and folders to and from replicas. A copy that is cut leaves nothing."""
+"""Copies files and directories to and from replicas. An interrupted copy leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import start
 from zlayer_native.system.windows.names import why_not_here
 
-#: Takes the bytes that have been copied, and the whole if that is known.
+#: Receives the bytes copied so far, and the total if it is known.
 OnProgress: TypeAlias = Callable[[int, int | None], None]
 
-#: The code of the error of a copy that was made, but lacks something.
+#: Error code of a copy that finished without some files.
 INCOMPLETE = "incomplete"
-#: Bytes of a tool's errors that are read, and characters of one that are shown.
+#: Maximum bytes of a tool's stderr that are kept, and characters of one error that are shown.
 _ERRORS_MAX, _ERROR_MAX = 16 << 20, 1000
-#: What the replica's tools call a copy until it is complete.
+#: Matches the temporary name of an incomplete copy in the messages of the replica's tools.
 _STAGED = r"(?<=^tar: )data|[^\s'\u2018]*\.zlayer-\w+/data(?:/\.(?=/))?"
 
 
@@ -101,7 +101,7 @@ async def _data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
 
 
 async def _left_data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
-    """Do what `_data` does, for an ended task. A worker of 0.2.0 finds that request malformed."""
+    """Like `_data`, for a task that has ended. A worker of 0.2.0 rejects that request."""
     try:
         async with contextlib.aclosing(_data(command, errors)) as chunks:
             async for chunk in chunks:
@@ -150,7 +150,7 @@ async def _send(
         async def inputs() -> AsyncGenerator[bytes]:
             async for piece in inputs_of(chunks()):
                 yield piece
-                await asyncio.sleep(0)  # A fast link never makes it wait.
+                await asyncio.sleep(0)  # Let other tasks run: a fast connection never blocks.
 
         with await target.open(backend, "cp") as stream:
             # A folder may be given a new name that ends with a slash.
@@ -165,7 +165,7 @@ async def _send(
 
 
 def _last_entries(torn: Sequence[str]) -> bytes:
-    """Return the end of what is sent. A worker of 0.2.0 refuses a copy that ends with `partial`."""
+    """Return the archive's final entries. A 0.2.0 worker rejects one that ends with `partial`."""
     files = {f"torn/{at}": os.fsencode(name) for at, name in enumerate(torn)}
     packed = b""
     for name, data in (files | {"partial" if torn else "complete": b""}).items():
@@ -184,7 +184,7 @@ class _Fetch:
         self._excludes, self._on_progress = excludes, on_progress
 
     async def from_any(self, name: str, run: int | None) -> LeftOut:
-        """Copy from what runs under this name, or else from what its task has left."""
+        """Copy from the running replica with this name, or else from its ended task's files."""
         try:
             target = await targets.find(self._backend, name, run)
             return await self._from(target, {"from": self._path})
@@ -222,7 +222,7 @@ class _Fetch:
                 return await asyncio.shield(storing)
             finally:
                 stream.close()
-                await asyncio.wait([storing])  # It removes what it has written.
+                await asyncio.wait([storing])  # The thread removes its partial files.
                 await chunks.aclose()
 
     def _store(self, file: IO[bytes], final: Path, far: tuple[str, Command, bytearray]) -> LeftOut:
@@ -234,7 +234,7 @@ class _Fetch:
                 if command.code > 0:
                     raise _failure(label, command.code, errors) from None
                 raise
-            while file.read(1 << 16):  # Up to the exit code.
+            while file.read(1 << 16):  # Drain the stream to get the exit code.
                 pass
             code = 0 if command.code == packing.LISTED_EXIT_CODE else command.code
             if code > tar_messages.EXIT_CODE_MAX or len(errors) >= _ERRORS_MAX:
@@ -277,7 +277,7 @@ def _only_entry(folder: Path, source: str, left_out: LeftOut) -> Path:
 
 
 class _Pulled(io.RawIOBase):
-    """A file for another thread, whose bytes come from the event loop."""
+    """A blocking file for another thread, fed by an async generator on the event loop."""
 
     def __init__(self, chunks: AsyncGenerator[bytes], on_progress: OnProgress) -> None:
         self._chunks, self._on_progress, self._done = chunks, on_progress, 0

@@ -24,12 +24,12 @@ from zlayer_native.system.supervision import all_of
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobShown
 
-#: Downloads at a time.
+#: Maximum number of concurrent downloads.
 _DOWNLOADS_MAX = 4
 
 
 class Fetched(NamedTuple):
-    """A job, the tasks whose outputs were written, and warnings about what is not there."""
+    """A job, the tasks whose outputs were written, and warnings about missing files."""
 
     job: JobShown
     tasks: list[int]
@@ -54,11 +54,12 @@ def _more(paths: list[Path]) -> str:
 
 
 class _Remarks:
-    """What a person would not expect of the outputs of a run."""
+    """Collects warnings about a run's outputs, such as patterns that matched no file."""
 
     def __init__(self, job: JobShown, key: Literal["checkpoint", "outputs"]) -> None:
         self._patterns: list[str] = job["spec"].get(key, [])
-        if run_of(job)["version"] != job["version"]:  # That run may have had others.
+        # An older version may have had other patterns.
+        if run_of(job)["version"] != job["version"]:
             self._patterns = []
         self._unmatched, self._unwritten = {*self._patterns}, set[str]()
         self._kept: list[Path] = []
@@ -67,7 +68,7 @@ class _Remarks:
         self.written: list[Path] = []
 
     def review(self, files: Path, unpacked: archives.Unpacked, folder: Path) -> None:
-        """Note a task's files. One that it did not change replaces none, which may be newer."""
+        """Record a task's files. Drop unchanged inputs that would overwrite newer local files."""
         unchanged, left_out = unpacked
         self._left_out |= {str(folder / name): why for name, why in left_out.items()}
         self._unwritten |= {*map(posixpath.normpath, self._patterns)}.intersection(unchanged)
@@ -154,7 +155,7 @@ async def fetch(
     if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
         warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{_more(stale)}")
     if len(wanted) == len(stored) and job["spec"].get("keep_results_for"):
-        # A token that may only read can't say so. The run is then kept for longer.
+        # A read-only token can't record this. The run is then retained for longer.
         with contextlib.suppress(ZLayerError):
             await backend.note_fetched(name, run_of(job)["run"])
     return Fetched(job, wanted, warnings)

@@ -1,4 +1,4 @@
-"""A port of a replica on this machine's loopback address."""
+"""Forwards a local loopback port to a port of a replica."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class PortForward:
 
     def close(self) -> None:
         """Close the port and its connections. Any thread may call this."""
-        with contextlib.suppress(RuntimeError):  # They have ended with their event loop.
+        with contextlib.suppress(RuntimeError):  # The event loop is already closed.
             self._loop.call_soon_threadsafe(lambda: [task.cancel() for task in self._tasks])
 
     def __enter__(self) -> Self:
@@ -72,7 +72,7 @@ class PortForward:
                     await stream.send({"port": self._far})
                     await stream.receive()
                     await tunnel(stream, reader, writer)
-                    await stream.receive()  # Closing earlier would drop what is still on its way.
+                    await stream.receive()  # Closing earlier would drop data in flight.
             except ZLayerError as error:
                 self._backend.note(f"a connection to port {self.port} failed: {error}")
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from zlayer_native.errors import ConfigError
 
-#: Files that are searched for declarations, and the size of one. Chosen: results are no slower.
+#: Maximum number and size of the files searched for declarations, to keep downloads fast.
 _FILES_MAX, _BYTES_MAX = 200, 1 << 20
 _EXTENSIONS = (".yaml", ".yml", ".json")
 
@@ -19,7 +19,7 @@ _EXTENSIONS = (".yaml", ".yml", ".json")
 def warning(
     written: Collection[Path], to: Path, spec: Mapping[str, Any], artifact: Path | None
 ) -> str | None:
-    """Return the warning for files that an artifact's folder has gained, and does not ignore.
+    """Return a warning if downloaded files are inside an artifact's directory and not ignored.
 
     The cluster does not know where an artifact came from. Unless the caller does, the folders are
     those that the job files nearby name, and the current one if it has the job's script.
@@ -65,7 +65,7 @@ def _with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
 
 
 def _declared(to: Path) -> Iterator[Path]:
-    """Yield the artifacts of the declarations in and above a folder, and in and below this one."""
+    """Yield the artifacts that files declare in `to`, its parents, or near the working folder."""
     here = Path.cwd()
     folders = [
         to,
@@ -83,7 +83,7 @@ def _declared(to: Path) -> Iterator[Path]:
 
 
 def _entries(folder: Path) -> Iterator[Path]:
-    """Yield the first entries of a folder: one that is full of data has no declarations."""
+    """Yield the first entries of a directory. A very large one holds data, not declarations."""
     with contextlib.suppress(OSError), os.scandir(folder) as found:
         for _, one in zip(range(_FILES_MAX), found, strict=False):
             if not one.name.startswith("."):

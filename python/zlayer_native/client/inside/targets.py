@@ -1,4 +1,4 @@
-"""From a name such as `web`, `web.3` or `sweep.7` to a replica on a node."""
+"""Resolves a target such as `web`, `web.3` or `sweep.7` to a replica on a node."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ _RUNNING = ("healthy", "starting", "unhealthy")
 class Target(NamedTuple):
     """A replica of a service, or the lane of a task."""
 
-    #: As people call it.
+    #: The name shown to users, such as `web.3`.
     label: str
     node_id: int
-    #: As its worker calls it: `NAME.SLOT.FENCE`.
+    #: The name that the worker uses: `NAME.SLOT.FENCE`.
     replica: str
 
     @classmethod
@@ -47,7 +47,7 @@ class Target(NamedTuple):
 
 
 class EndedTask(NamedTuple):
-    """A task that does not run, and where it may have left files."""
+    """A task that is not running, and the nodes where it may have left files."""
 
     task: int
     #: Its job, with its run.
@@ -61,7 +61,7 @@ class EndedTask(NamedTuple):
         return bool(run_of(self.job)["count"] == 1)
 
     def lacks(self, error: ZLayerError) -> Refused:
-        """Return the error for a task of which no node has files; `error` is that of a worker."""
+        """Return the error for a task whose files no node has; `error` is one worker's response."""
         name, run, spec = self.job["name"], run_of(self.job), self.job["spec"]
         why = f"{name}.{self.task} is not running, and {error}"
         if spec.get("workdir") and not spec.get("image"):
@@ -123,7 +123,7 @@ async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTas
 
 
 def _readings(target: str) -> list[tuple[str, int | None]]:
-    """Return the names and numbers that a target may stand for, the exact name first."""
+    """Return the possible (name, index) interpretations of a target, the exact name first."""
     choices: list[tuple[str, int | None]] = [(target, None)]
     name, _, number = target.rpartition(".")
     if number.isascii() and number.isdigit() and len(number) < 10:

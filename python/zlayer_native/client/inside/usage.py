@@ -1,4 +1,4 @@
-"""What replicas and tasks use now, beside what they asked for. Their workers are asked."""
+"""Asks workers for the current resource usage of replicas and tasks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
 
-#: Most services and running jobs of one request, and most nodes.
+#: Maximum number of services and running jobs, and of nodes, in one request.
 WORKLOADS_MAX, NODES_MAX = 500, 500
 _PAGE, _ASKED_MAX, _ANSWER_SECS = 1000, 32, 10.0
 

@@ -1,4 +1,4 @@
-"""What the classes of the library need of their way to a cluster, beside following."""
+"""The backend protocol that the library's classes need."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class ClusterBackend(ApplyBackend, Protocol):
 
     @property
     def state(self) -> str:
-        """`open` or `closed`, for people."""
+        """`open` or `closed`, for `repr`."""
 
     async def now(self) -> float:
         """Return the cluster's time, as well as it is known here, in Unix seconds."""
@@ -38,7 +38,7 @@ class ClusterBackend(ApplyBackend, Protocol):
         """Return a backend for one call that ignores a chosen project."""
 
     def locate(self, *names: str) -> tuple[ClusterBackend, Sequence[str]]:
-        """Return the backend for names such as `vision/web`, and the names as it takes them."""
+        """Return the backend for names such as `vision/web`, and the names without the project."""
 
     def advising(self) -> AbstractContextManager[None]:
         """Return a context that adds the project to the commands that an error suggests."""
@@ -52,7 +52,7 @@ class ClusterBackend(ApplyBackend, Protocol):
     async def put_secret(
         self, name: str, value: bytes | None, *, for_job: bool = False
     ) -> SecretStored:
-        """Store a secret, or with None remove it. One `for_job` serves only the caller's jobs."""
+        """Store a secret; None removes it. With `for_job`, only the caller's jobs may use it."""
 
     async def put_secrets(self, values: Mapping[str, bytes]) -> SecretsStored:
         """Store several secrets in one step."""
@@ -67,10 +67,10 @@ class ClusterBackend(ApplyBackend, Protocol):
         """Set a node's `cordon`, `drain`, `labels` or `name`, or `choose` its machine."""
 
     async def preview_drain(self, **query: Any) -> DrainPreview:
-        """Return the replicas that a drain finds no other place for."""
+        """Return the replicas that a drain could not move to another node."""
 
     async def events(self, after: int, limit: int) -> EventsAnswer:
-        """Return a page of the events, with all that were acknowledged."""
+        """Return a page of events; the read is linearizable."""
 
     def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
         """Yield the events above a revision as they happen."""

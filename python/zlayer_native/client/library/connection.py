@@ -1,4 +1,4 @@
-"""What a program can do with a cluster, whether it is one of its servers or connects to them."""
+"""`Connection`: the methods that a server's `Cluster` and a remote connection share."""
 
 from __future__ import annotations
 
@@ -294,7 +294,7 @@ class Connection(ProcessBound):
     async def preview_drain(
         self, *nodes: int | str, force: bool = False, keep_serving: bool = False
     ) -> Sequence[StrandedReplica]:
-        """Return the replicas that a drain finds no other place for, and change nothing.
+        """Return the replicas that a drain could not move to another node. Nothing is changed.
 
         At most 1,000 are listed, beginning with those that will be down. After a drain, these are
         the ones that it has left down. Needs servers of 0.4.0 or later, and raises as `cordon`.
@@ -504,12 +504,12 @@ class Connection(ProcessBound):
     async def accounting(
         self, since: float = 7 * 86_400, *, all_projects: bool = False
     ) -> list[OwnerUsage]:
-        """The earlier name of `usage_report`."""
+        """Former name of `usage_report`."""
         return await self.usage_report(since, all_projects=all_projects)
 
     @undocumented
     async def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
-        """The earlier name of `top`."""
+        """Former name of `top`."""
         return await self.top(*names, all_projects=all_projects)
 
 

@@ -52,7 +52,7 @@ def endpoints_of(service: ServiceState, port: str | None) -> tuple[Endpoint, ...
 
 
 def chosen_port(service: ServiceState, port: str | None) -> str | None:
-    """Return the name of the port that is meant: `port`, or the only one; None if none is known.
+    """Return `port`, or by default the service's only port; None if no port is known.
 
     Raises:
         InvalidRequest: the replicas have no such port, or have several and none was named.
@@ -69,10 +69,10 @@ def chosen_port(service: ServiceState, port: str | None) -> str | None:
 
 
 async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceState]:
-    """Return the services as they are at the start of a watch, and close it.
+    """Return the services from the start of a watch, and close the watch.
 
     Raises:
-        NoLeader: no leader has told of them in time.
+        NoLeader: no leader sent the services in time.
     """
 
     async def listing() -> AsyncIterator[ServicesNews]:
@@ -89,7 +89,7 @@ async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceStat
 
 
 async def read_service(parts: AsyncGenerator[ServicesNews], name: str) -> ServiceState:
-    """Return the service that a watch is of, for its endpoints; raises as `read_services`.
+    """Return the single service of a watch; raises as `read_services`.
 
     Raises:
         ServiceNotFound: the service does not exist.
@@ -117,9 +117,10 @@ async def read_endpoints(
 async def follow_endpoints(
     parts: AsyncGenerator[ServicesNews], port: str | None
 ) -> AsyncGenerator[tuple[Endpoint, ...]]:
-    """Yield the endpoints of the service that a watch is of, and again whenever they change.
+    """Yield the endpoints of a watched service, and again whenever they change.
 
-    The port is settled with the first replicas, so that a version with other ports ends no watch.
+    The port is chosen once, from the first replicas, so a version with other ports does not end the
+    watch.
 
     Raises:
         InvalidRequest: as `chosen_port`.

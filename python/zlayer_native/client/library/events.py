@@ -1,4 +1,4 @@
-"""Events of nodes, as a stream without gaps, or with an `EventsCompacted` in place of each gap."""
+"""Node events, as a stream in which an `EventsCompacted` marks each gap."""
 
 from __future__ import annotations
 
@@ -135,9 +135,9 @@ class EventsPart(TypedDict):
 
     #: By revision; `node` is the node as it is now, None if it is gone or the event is about none.
     items: Sequence[Mapping[str, Any]]
-    #: Revision up to which all events are known with these.
+    #: The revision up to which all events have been delivered.
     revision: int
-    #: Events before them that are kept no more.
+    #: Number of earlier events that are no longer retained.
     lost: int
 
 
@@ -147,11 +147,11 @@ async def follow(
     selects: Callable[[Node], bool | Awaitable[bool]],
     selected: Iterable[int] = (),
 ) -> AsyncIterator[NodeEvent | EventsCompacted]:
-    """Yield the events of nodes, for as long as there are more.
+    """Yield the node events in a stream of events.
 
     Args:
         parts: all events, in order.
-        selects: whether a node is one of those that are asked for.
+        selects: returns whether a node matches the caller's selector.
         selected: ids of the nodes that were selected until then. The event with which a node ceases
             to be one is yielded, too.
     """

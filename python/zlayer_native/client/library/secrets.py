@@ -75,7 +75,7 @@ async def _wait(
     done: SecretStored | SecretsStored,
     timeout: float | None,
 ) -> None:
-    """Wait for all users, also if this call has changed nothing: it may be a repeat."""
+    """Wait for all services that use the secrets, even if unchanged: the call may be a retry."""
     for user in users_of(await backend.secrets(), names)[0]:
         if found := await find_service(backend, user):
             await wait_for_version(

@@ -1,4 +1,4 @@
-"""Which nodes a selector selects. The core decides: the one installed here, or a server's."""
+"""Evaluates node selectors, with the local core if it is installed, or else on a server."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class NodeSelector:
             page = await self._backend.nodes(self._text, found[-1].id, _PAGE, stale=stale)
 
     async def selects(self, node: Node) -> bool:
-        """Whether it selects this node."""
+        """Whether the selector matches this node."""
         if self._local is not None:
             return bool(self._local.matches(dict(node.labels)))
         if not self._text:

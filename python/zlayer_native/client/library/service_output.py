@@ -1,4 +1,4 @@
-"""Output of a service's replicas as lines, for as long as somebody reads."""
+"""Yields the output of replicas and tasks as lines."""
 
 from __future__ import annotations
 

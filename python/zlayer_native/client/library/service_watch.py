@@ -44,7 +44,7 @@ class ServiceState:
 
 
 async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[ServiceState]:
-    """Yield each service that the parts tell of, and again whenever it is another one."""
+    """Yield the state of each service in a watch, and again whenever it changes."""
     told: dict[str, ServiceState] = {}
     items: dict[str, dict[int, ItemOfService]] = {}
     changed: set[str] = set()

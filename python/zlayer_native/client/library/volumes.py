@@ -72,7 +72,7 @@ class VolumeCopy:
 @public
 @dataclass(frozen=True, slots=True)
 class VolumeAdoption:
-    """What became of a found volume.
+    """The result of adopting a found volume.
 
     Attributes:
         name: `SERVICE.SLOT.VOLUME`.
@@ -101,7 +101,7 @@ def _copy(done: VolumeCopied) -> VolumeCopy:
 class ClusterVolumes(ProcessBound):
     """The named volumes of a cluster. A node is given by its id or its name.
 
-    An import or a move that is cut or cancelled leaves either all the old data in use, or all the
+    An interrupted or cancelled import or move leaves either all the old data in use, or all the
     new. `on_progress` gets the bytes copied so far, and an estimate of the whole or None.
 
     Every method raises `NoLeader` while there is no leader, and `VolumeNotFound` for an unknown
@@ -136,7 +136,7 @@ class ClusterVolumes(ProcessBound):
         stop: bool = False,
         on_progress: Callable[[int, int | None], None] | None = None,
     ) -> VolumeCopy:
-        """Write a volume as a tar archive, to an open file or to a path that it gets once whole.
+        """Write a volume as a tar archive to an open file, or atomically to a path.
 
         The copy of a volume in use may be inconsistent; `stop` stops its replica meanwhile.
         """
@@ -163,7 +163,7 @@ class ClusterVolumes(ProcessBound):
         `node` is for a volume that does not exist yet, or whose node is lost.
 
         Raises:
-            InvalidRequest: the archive is cut or can't be used; nothing was changed.
+            InvalidRequest: the archive is truncated or can't be used; nothing was changed.
             LimitReached: the node has no room for it; nothing was changed.
         """
         backend, (own,) = self._backend.locate(name)
@@ -192,7 +192,7 @@ class ClusterVolumes(ProcessBound):
         return _copy(await backend.volumes.move(own, logged(on_progress), to=to))
 
     async def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
-        """Make data that was found on a node the volume's own. It needs the scope `admin`.
+        """Use data that was found on a node as the volume's data. It needs the scope `admin`.
 
         Raises:
             Refused: several nodes have such data, or the volume has its own.
@@ -202,7 +202,7 @@ class ClusterVolumes(ProcessBound):
         return VolumeAdoption(done["name"], done["project"], done["node"], "")
 
     async def adopt_all(self) -> tuple[VolumeAdoption, ...]:
-        """Adopt the found volumes of all projects, but for those that `adopt` has to name."""
+        """Adopt the found volumes of all projects, except ambiguous ones, which need `adopt`."""
         done = await self._backend.volumes.adopt_all()
         adopted = (VolumeAdoption(v["name"], v["project"], v["node"], "") for v in done["adopted"])
         skipped = (VolumeAdoption(v["name"], v["project"], None, v["why"]) for v in done["skipped"])

@@ -1,4 +1,4 @@
-"""What services and jobs share in the library: applying one of them, and listing them."""
+"""Applying and listing, as shared by the library's services and jobs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a connection over HTTP can do beyond a `Cluster`: the verbs of an administrator."""
+"""The administrative methods that an HTTP connection has in addition to those of `Cluster`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _log = get_logger("zlayer_native.cluster.nodes")
 @public
 @dataclass(frozen=True)
 class ServerClock:
-    """A server's wall clock, beside the time on which a majority of the servers agree.
+    """A server's wall clock, compared with the time on which a majority of the servers agree.
 
     Attributes:
         id: id of the server.
@@ -51,7 +51,7 @@ class ServerClock:
 
 
 class Administration(Connection):
-    """The part of `RemoteConnection` that `blocking` passes calls on to."""
+    """The methods of `RemoteConnection` that the `blocking` module wraps."""
 
     def __init__(self, api: Api) -> None:
         self._remote = remote = RemoteBackend(api)
@@ -76,7 +76,7 @@ class Administration(Connection):
             NodeNotFound: there is no such node.
             Refused: it needs `force`.
         """
-        # By id too: a client is removed at the same path.
+        # Also look up an id: the same route removes clients, which this method must not do.
         found = await self._remote.find_node(str(node_id))
         await self._ask(Api.nodes_remove, found, force=force)
 
@@ -113,12 +113,12 @@ class Administration(Connection):
         return removed
 
     async def grant(self, node_id: int | str, *grants: str) -> None:
-        """Give a worker or a client further permissions, such as `lock:jobs/`."""
+        """Give a worker or a client additional permissions, such as `lock:jobs/`."""
         identity = await self._id_of(node_id, True)
         await self._remote.send(Api.nodes_grant, int(identity), {"add": [*grants]})
 
     async def ungrant(self, node_id: int | str, *grants: str) -> None:
-        """Take permissions from a worker or a client, and end the access that they allowed."""
+        """Revoke permissions of a worker or a client, and end the access that they allowed."""
         identity = await self._id_of(node_id, True)
         await self._remote.send(Api.nodes_grant, int(identity), {"remove": [*grants]})
 

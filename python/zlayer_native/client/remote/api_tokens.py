@@ -25,7 +25,7 @@ class ApiToken:
     Attributes:
         name: its name, as the audit log shows it.
         scope: `none`, `monitor`, `read`, `operate` or `admin`.
-        grants: its permissions beside the scope.
+        grants: its permissions in addition to the scope.
         created_ms: when it was created.
         expires_ms: when its secret expires; None for never.
         previous_expires_ms: when the secret from before a rotation expires; None if there is none.
@@ -80,10 +80,10 @@ class ClusterApiTokens(Group):
         Args:
             name: its name.
             scope: what it may do; each scope includes those before it.
-            allow: grants beside the scope, such as `kv:rw:app/`.
+            allow: grants in addition to the scope, such as `kv:rw:app/`.
             project: limit it to this project; by default to that of the connection, if any.
             user: run its work as this account, in place of the project's.
-            ttl: how long the secret is valid: seconds, or text such as `90d`. None is for ever.
+            ttl: how long the secret is valid: seconds, or text such as `90d`. None never expires.
 
         Raises:
             InvalidRequest: it has neither a scope nor a grant, or an argument can't be used.
@@ -94,7 +94,7 @@ class ClusterApiTokens(Group):
         wanted: documents.NewApiToken = {"name": name, "scope": scope, "grants": as_list(allow)}
         if ttl is not None:
             wanted["ttl_secs"] = whole_seconds(ttl, "ttl")
-        # An empty name is refused: it must not stand for the whole cluster.
+        # An empty name is sent and rejected, so that it never grants access to the whole cluster.
         if (
             limit := (self._backend.api.project or None) if project is None else project
         ) is not None:
@@ -122,7 +122,7 @@ class ClusterApiTokens(Group):
         return made_of(NewApiToken, made)
 
     async def revoke(self, name: str) -> Sequence[str]:
-        """Revoke a token; return the first of its services and jobs, which go on running.
+        """Revoke a token. Return the first few of its services and jobs, which keep running.
 
         Raises:
             TokenNotFound: there is no such token.

@@ -1,4 +1,4 @@
-"""The way to a cluster over HTTP, for the command line and for `connect`."""
+"""The `ClusterBackend` over HTTP, used by the CLI and by `connect`."""
 
 # ruff: noqa: D102 - see ClusterBackend
 
@@ -70,7 +70,7 @@ _NODE_CHANGES: dict[str, Callable[..., object]] = {
     "name": Api.nodes_rename,
     "choose": Api.nodes_choose_machine,
 }
-#: The errors of the codes that are no refusals.
+#: The error class for each code that is not a refusal.
 _ERRORS: dict[str, type[errors.ZLayerError]] = {
     "no_leader": errors.NoLeader,
     "not_leader": errors.NoLeader,
@@ -81,7 +81,7 @@ _ERRORS: dict[str, type[errors.ZLayerError]] = {
 
 
 def _translated(error: errors.ApiError) -> errors.ZLayerError:
-    """Return the error that `Cluster` would raise; the same if it has none like it."""
+    """Return the error that `Cluster` would raise, or the original if there is no equivalent."""
     code = "invalid" if error.code in ("invalid_request", "body_too_large") else error.code
     if code == "revision_mismatch":
         return errors.RevisionMismatch(str(error), revision=error.revision)
@@ -116,7 +116,7 @@ class RemoteBackend(HttpBackend):
 
     Args:
         api: the API.
-        note: is told when the servers are away, and back.
+        note: receives a message when the servers are lost, and when they are back.
         translates: raise the errors that a `Cluster` would. The command line wants the API's own,
             which have its hints and decide its exit codes.
     """

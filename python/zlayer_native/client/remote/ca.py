@@ -73,7 +73,7 @@ class ClusterCa(Group):
 
     async def status(self) -> CaStatus:
         """Return the trusted CAs, and what a rotation is waiting for."""
-        # To a server that lags, a rotation that has just begun looks like one that has ended.
+        # On a lagging server, a rotation that has just started looks finished.
         return _status(await self._ask(Api.ca_show, consistency="linearizable"))
 
     async def rotate(self, *, spread: Duration = "10m") -> CaStatus:
@@ -113,7 +113,7 @@ class ClusterCa(Group):
         return _status(await self._ask(Api.ca_cancel))
 
     async def certificates(self, limit: int = 20) -> Sequence[Certificate]:
-        """Return those of the CA and the servers, and the `limit` others that expire first."""
+        """Return the CA's and servers' certificates, and the `limit` others that expire first."""
         page = await self._ask(Api.certificates_index, limit=limit)
         return [made_of(Certificate, one) for one in page["items"]]
 

@@ -81,14 +81,14 @@ def connect(
         token: secret of an API token.
         token_file: file with that secret.
         ca: file with the only CA certificate to trust.
-        timeout: seconds that a server has for an answer.
+        timeout: seconds that each server has to respond.
 
     Raises:
         ConfigError: an address, the context or the CA file can't be used.
         ApiError: there is no secret, or it may not be sent to that address.
         ProjectNotFound: there is no such project.
     """
-    if token:  # The HTTP client's own error would quote it.
+    if token:  # Check it here: the error of `http.client` would quote the secret.
         checked_secret(token.strip(), "the argument `token`")
     given = {"addr": addr, "token_file": token_file, "ca": ca}
     variables = {"addr": "ZLAYER_ADDR", "token_file": "ZLAYER_TOKEN_FILE", "ca": "ZLAYER_CACERT"}

@@ -1,4 +1,4 @@
-"""What the administrative classes of a connection share."""
+"""The base class and helpers of a connection's administrative classes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _T = TypeVar("_T")
 
 
 class Group(ProcessBound):
-    """The methods for one verb of `zlayerd` that concerns the whole cluster."""
+    """Base class for the methods of one cluster-wide command, such as `zlayerd raft`."""
 
     def __init__(self, backend: RemoteBackend) -> None:
         self._backend = backend
@@ -28,7 +28,7 @@ class Group(ProcessBound):
     async def _ask(
         self, request: Callable[Concatenate[Api, _P], _T], /, *given: _P.args, **named: _P.kwargs
     ) -> _T:
-        """Make requests that name no project."""
+        """Call a function of `Api` in a thread, without a project."""
         return await self._backend.call(request, self._backend.api.everywhere(), *given, **named)
 
 
@@ -38,7 +38,7 @@ def as_list(items: Sequence[str]) -> list[str]:
 
 
 def made_of(cls: type[_T], document: Mapping[str, Any]) -> _T:
-    """Fill a dataclass from an answer, with tuples for lists. An older server omits defaults."""
+    """Build a dataclass from a response. Lists become tuples, and omitted fields get defaults."""
     kind: Any = cls
     names = (
         one.name
@@ -52,5 +52,5 @@ def made_of(cls: type[_T], document: Mapping[str, Any]) -> _T:
 
 
 def whole_seconds(value: Duration, what: str) -> int:
-    """Return a duration in seconds, rounded up; raise `ValueError` if it is none."""
+    """Return a duration in seconds, rounded up; raise `ValueError` if it is invalid."""
     return math.ceil(seconds(value, what))

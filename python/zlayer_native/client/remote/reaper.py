@@ -1,4 +1,4 @@
-"""Removal of the jobs and the secret that a process made for itself, even if it is killed."""
+"""Removes the jobs and the secret that a process created, even if that process is killed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from zlayer_native.errors import JobNotFound, SecretInUse, SecretNotFound
 
 #: Seconds for the jobs to stop: the default stop timeout, twice.
 _STOP_SECS = 60.0
-if sys.platform == "win32":  # It has no sessions, and Ctrl-C goes to all that share a console.
+if sys.platform == "win32":  # Windows has no sessions; Ctrl-C reaches a whole console.
     _OWN_CONSOLE = subprocess.CREATE_NO_WINDOW
 else:
     _OWN_CONSOLE = 0
@@ -37,13 +37,13 @@ async def remove(cluster: Connection, name: str) -> None:
                 await cluster.jobs.remove(job)
         removed |= jobs
         await asyncio.sleep(0.2)
-    # A job on a lost node keeps it for now.
+    # A job on a lost node may still be using the secret.
     with contextlib.suppress(SecretNotFound, SecretInUse):
         await cluster.secrets.remove(name)
 
 
 class Reaper:
-    """A child process that calls `remove` if this one ends before `dismiss`.
+    """A child process that calls `remove` if this process exits without calling `dismiss`.
 
     Args:
         name: as for `remove`.
@@ -71,13 +71,13 @@ class Reaper:
 
 
 async def _outlive(parent: int, name: str, where: Mapping[str, Any]) -> None:
-    connection = connect(**where)  # Now: the current context may change.
+    connection = connect(**where)  # Resolve it now, because the current context may change.
     if sys.platform == "win32":  # There, a process keeps the id of a parent that has ended.
         from zlayer_native.system.windows.calls import wait_for_process
 
         await asyncio.to_thread(wait_for_process, parent)
     else:
-        # The end of a pipe would not do: the parent's forks keep it open.
+        # Waiting for EOF on a pipe would fail, because the parent's forks keep it open.
         while os.getppid() == parent:  # noqa: ASYNC110
             await asyncio.sleep(0.5)
     async with connection as cluster:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class RemoteValues:
-    """What `KV` needs: `Values`, whose reads are never stale, and a `Lifetime`, which refuses."""
+    """Implements `Values`, with linearizable reads, and a `Lifetime` that rejects bound values."""
 
     def __init__(self, backend: RemoteBackend) -> None:
         self._backend = backend

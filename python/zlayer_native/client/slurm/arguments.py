@@ -10,7 +10,7 @@ from typing import NamedTuple
 from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, Option
 from zlayer_native.errors import ConfigError
 
-#: Options of which a later source replaces all others.
+#: Groups of alternatives: setting one in a later source removes the others.
 _ALTERNATIVES = (
     {"mem", "mem-per-cpu", "mem-per-gpu"},
     {"cpus-per-task", "cpus-per-gpu"},
@@ -21,12 +21,12 @@ _ALTERNATIVES = (
 )
 #: Options that undo each other, even within one source.
 _OPPOSITES = {"requeue": "no-requeue", "no-requeue": "requeue"}
-#: Characters of a user's word that a message quotes.
+#: Maximum length of user input that an error message quotes.
 _QUOTED_MAX = 60
 
 
 class Given(NamedTuple):
-    """An option with its value, and its place: a script's line, a variable, or empty."""
+    """An option with its value and its origin: a script's line, a variable, or empty."""
 
     option: Option
     value: str
@@ -56,7 +56,7 @@ class CommandLine(NamedTuple):
 
 
 def quoted(word: str) -> str:
-    """Return a user's word for a message."""
+    """Quote user input for an error message, truncating it if necessary."""
     return repr(word if len(word) <= _QUOTED_MAX else f"{word[:_QUOTED_MAX]}…")
 
 
@@ -65,7 +65,7 @@ def _at(place: str, text: str) -> str:
 
 
 def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ()) -> CommandLine:
-    """Read options up to the first other word. A long one may be cut short while it is unique.
+    """Parse options up to the first argument. A long option may be abbreviated if unambiguous.
 
     Args:
         words: of a command line or a directive.

@@ -1,4 +1,4 @@
-"""What `squeue` and `sacct` show of a script. It is in the job's `env`, as the plan is sealed."""
+"""Job metadata for `squeue` and `sacct`. It is stored in `env`, because the plan is a secret."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import getpass
 import re
 from collections.abc import Mapping
 
-#: How the names of these variables begin.
+#: Prefix of the variables that hold the metadata.
 PREFIX = "SBATCH_JOB_"
-#: Most characters of an array's indices, and of any other fact. Together they fit into `env`.
+#: Maximum length of an array's indices, and of any other value, so that all fit into `env`.
 ARRAY_CHARS_MAX, _CHARS_MAX = 16_000, 1_000
 #: What `env` would expand or refuse, and the backslash that escapes it.
 _SPECIAL = re.compile(r"[\\$\x00-\x1f\ud800-\udfff]")

@@ -1,4 +1,4 @@
-"""The client's side of the launcher: its archive, a job's key, and the ways to reach it."""
+"""The client side of the launcher: its archive, a job's TLS key, and commands sent to it."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def launcher_archive() -> bytes:
 
 
 def new_job_key() -> str:
-    """Return the certificate and key by which the nodes of one job know each other."""
+    """Return the certificate and key with which the nodes of one job authenticate each other."""
     try:
         from zlayer_native.system.shared_key import new_shared_key
     except ImportError:
@@ -60,7 +60,8 @@ def run_in_job(name: str, words: Sequence[str]) -> int | None:
     """Run one of Slurm's commands if it needs no server; otherwise return None."""
     own = os.environ.get(environment.FOLDER)
     is_step = own and name == "srun" and [*words] not in (["--version"], ["-V"])
-    if is_step and os.access(path := f"{own}/bin/srun", os.X_OK):  # It has its launcher's version.
+    # That `srun` matches the job's launcher.
+    if is_step and os.access(path := f"{own}/bin/srun", os.X_OK):
         os.execve(path, [path, *words], environment.read_variables())  # noqa: S606
     return commands.run_locally(name, [*words], own)
 

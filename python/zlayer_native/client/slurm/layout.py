@@ -11,7 +11,7 @@ from zlayer_native.client.slurm.launcher.hostlists import counts_text
 
 GPU_OPTIONS = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
 MEMORY_OPTIONS = ("mem", "mem-per-cpu", "mem-per-gpu")
-#: Most nodes of a script: the tasks of a gang.
+#: Maximum number of nodes of a script, which is the size limit of a gang.
 NODES_MAX = 2_000
 
 
@@ -23,7 +23,7 @@ class Size(NamedTuple):
     mebibytes: int
 
     def holds(self, needed: Size) -> bool:
-        """Return whether it has at least as much of everything."""
+        """Return whether this size covers `needed` in cores, GPUs and memory."""
         return all(has >= needs for has, needs in zip(self, needed, strict=True))
 
 
@@ -35,7 +35,7 @@ class Layout(NamedTuple):
     variables: dict[str, str]
 
     def keys(self) -> dict[str, Any]:
-        """Return its keys of the job file."""
+        """Return the job file's keys for this layout."""
         cores, gpus, mebibytes = self.size
         resources: dict[str, Any] = {"cpu": cores, "devices": {"gpu": gpus} if gpus else {}}
         if mebibytes:
@@ -71,7 +71,7 @@ class Demand:
         self.node_counts = self._node_counts()
 
     def layout(self, nodes: int, node: Size | None = None) -> Layout:
-        """Divide the job among so many nodes. `node` is their size, if it asks for whole ones."""
+        """Divide the job among `nodes` nodes. `node` is their size, if it wants whole nodes."""
         gpus = max(self._gpus.get("gres", 0), self._gpus.get("gpus-per-node", 0))
         asked = self._tasks or nodes * (self._per_node or self._per_gpu * gpus)
         each, rest = divmod(asked or nodes, nodes)
@@ -169,7 +169,7 @@ class Demand:
         if self._memory and self._mebibytes:
             unit = self._memory.option.name.partition("-per-")[2].upper()
             total = self._mebibytes * _times(self._memory, cores if unit else 1, gpus)
-            if node:  # So much for each of all its cores may be more than it has.
+            if node:  # Memory per core, times all cores, may exceed the node's memory.
                 total = min(total, node.mebibytes)
             return total, {f"SLURM_MEM_PER_{unit or 'NODE'}": self._mebibytes}
         if self._memory and node:
@@ -183,7 +183,7 @@ def _divided(amount: int, parts: int) -> int:
 
 
 def _times(given: Given, usual: int, gpus: int) -> int:
-    """Return how often an amount is needed: for each GPU if its option says so."""
+    """Return the multiplier of an option: `gpus` for `--*-per-gpu`, otherwise `usual`."""
     if not given.option.name.endswith("-per-gpu"):
         return usual
     if not gpus:

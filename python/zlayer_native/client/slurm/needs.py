@@ -15,7 +15,7 @@ from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.only import only_text
 
-#: The newest jobs of its name that a singleton waits for. Those wait for the older ones.
+#: A singleton waits for this many of the newest jobs of its name; those wait for the older ones.
 _NAMESAKES_MAX = 32
 #: `SLURM_JOB_ID` of an array's task is its job's number times this, plus its index.
 _TASK_ID_FACTOR = 10**7
@@ -28,7 +28,7 @@ def needs(api: Api, request: Request, owner: str) -> dict[str, Any]:
         ConfigError: a job or a task does not exist.
     """
     ends: dict[str, str] = {}
-    indices: dict[str, list[str]] = {}  # An empty one stands for the whole job.
+    indices: dict[str, list[str]] = {}  # An empty index means the whole job.
     jobs = _Jobs(api)
     for job_id, end in request.dependencies.ends.items():
         given = request.given["dependency"]

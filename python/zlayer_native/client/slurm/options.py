@@ -1,4 +1,4 @@
-"""The options of Slurm's `sbatch`, and what becomes of each. The manual's table is made of them."""
+"""The options of Slurm's `sbatch`, and how each is treated. The manual's table comes from here."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ class Option(NamedTuple):
 
 
 def _group(treatment: Treatment, forms: str, text: str) -> list[Option]:
-    """Make options of forms such as `time,t=TIMELIMIT`, `wait,W!WAIT` and `nice?`.
+    """Build options from specifications such as `time,t=TIMELIMIT`, `wait,W!WAIT` and `nice?`.
 
-    `=` marks a required value, `?` an optional one and `!` none. The end of its variable follows.
+    `=` marks a required value, `?` an optional one and `!` none. The text after the mark is the
+    option's environment variable, without `SBATCH_`.
     """
     options = []
     for form in forms.split():

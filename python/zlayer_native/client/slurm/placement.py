@@ -21,7 +21,7 @@ _PARTITION = "partition"
 DEFAULT_PARTITION = "default-partition"
 #: Labels that name a node's GPUs: the one that the cluster sets, and the one that people do.
 _GPU_LABELS = ("zlayer.io/gpu-model", "gpu")
-#: Values that a message lists.
+#: Maximum number of values that an error message lists.
 _LISTED_MAX = 10
 _ALTERNATIVES = r"[\w.-]+(?:\|[\w.-]+)*"
 
@@ -130,7 +130,7 @@ def _listed(words: Iterable[str]) -> str:
 
 def _partition(given: Given, label_values: set[str]) -> _Rule:
     wanted = given.value.split(",")
-    # So a partition's own name may have dots too.
+    # Matching between dots also finds a partition whose name contains dots.
     found = [one for one in label_values if any(f".{name}." in f".{one}." for name in wanted)]
     if not found:
         known = _listed({name for one in label_values for name in partitions_of({_PARTITION: one})})
@@ -229,7 +229,7 @@ def _smallest_layout(demand: Demand, sizes: Counter[Size]) -> Layout:
 
 
 def _alike(whole: Given, layout: Layout, nodes: Nodes, sizes: Mapping[int, Size]) -> list[Node]:
-    """Return nodes with equal cores and GPUs, since a job reserves the same on any of them."""
+    """Return nodes with equal cores and GPUs, because a job reserves the same on every node."""
     groups: dict[tuple[int, int], list[Node]] = {}
     for node in nodes:
         if (size := sizes.get(node["id"])) and size.holds(layout.size):

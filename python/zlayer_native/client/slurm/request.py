@@ -24,7 +24,7 @@ from zlayer_native.client.slurm.workdir import absolute
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 
-#: Most characters of a job's name, which is stored as its version's message.
+#: Maximum length of a job's name, which is stored as its version's message.
 _NAME_CHARS_MAX = 200
 #: Variables that a shell changes between two submissions.
 _OF_EACH_CALL = ("PWD", "OLDPWD", "SHLVL", "_")
@@ -63,7 +63,8 @@ _AS_WRITTEN = {
     "gpus-per-task": "SLURM_GPUS_PER_TASK",
 }
 _NULL = "/dev/null"
-#: Seconds after which steps get a signal that is due from the start, as at Slurm's next check.
+#: Delay of a `--signal` for steps that is already due at the start; Slurm sends it at its next
+#: check.
 _OVERDUE_SIGNAL_SECS = 30
 
 
@@ -77,7 +78,7 @@ class Caller:
     environment: Mapping[str, str]
     user: str = ""
     limits: Mapping[str, int] = field(default_factory=dict)
-    #: Whether it has called an installed command, and so expects Slurm's values over 0.3.0's.
+    #: Whether the installed `sbatch` was called, which uses Slurm's values where 0.3.0 differed.
     as_slurm: bool = False
 
     @classmethod
@@ -93,7 +94,7 @@ class Caller:
 
 
 class Request:
-    """A checked submission, before any server is asked.
+    """A validated submission. Building it contacts no server.
 
     Args:
         given: the options by name.
@@ -205,7 +206,7 @@ class Request:
         return packed
 
     def packed_parts(self) -> dict[str, bytes]:
-        """Return the same as two files, so that the caller's jobs can share `variables`."""
+        """Return the plan as two files, so that the caller's jobs can share `variables`."""
         own = {
             name: value for name, value in self._variables.items() if name not in self._inherited
         }

@@ -1,4 +1,4 @@
-"""A batch script: its text, its directives, and what will not work in it."""
+"""Parses a batch script's directives, and warns of commands that will not work."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from zlayer_native.client.slurm.arguments import Given, quoted, read_words
 from zlayer_native.errors import ConfigError
 
-#: Most bytes of a script, as under Slurm. It must also fit into a secret when it is compressed.
+#: Maximum size of a script, as under Slurm. Compressed, it must also fit into a secret.
 SCRIPT_BYTES_MAX = 4 << 20
 _DIRECTIVE = "#SBATCH"
 #: One piece of a directive: an escaped character, a quoted text, or any other character.
@@ -24,7 +24,7 @@ _CHOOSES_GPUS = re.compile(r"""\bCUDA_VISIBLE_DEVICES=["']?[0-9]|\bunset CUDA_VI
 
 @dataclass
 class Script:
-    """A script as it will run.
+    """A parsed batch script.
 
     Attributes:
         text: with undecodable bytes as surrogates.
@@ -62,7 +62,7 @@ def read_script(content: bytes, name: str) -> Script:
         script.notes.append(f"{name}: runs with line feeds in place of its carriage returns")
     if not re.match(r"#![ \t]*[^\s]", script.text):
         raise ConfigError(f"{name}:1: the first line must name the interpreter, as in #!/bin/bash")
-    remarks: dict[str, str] = {}  # The first place of each.
+    remarks: dict[str, str] = {}  # Each remark, with the first line that causes it.
     is_head = True
     for number, line in enumerate(script.text.split("\n"), 1):
         place, bare = f"{name}:{number}", line.strip()

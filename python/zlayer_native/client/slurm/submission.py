@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 #: How long a job and its variables are kept: over a weekend, unless its caller has seen it end.
 _KEEP_FOR, _KEEP_AWAITED_FOR = "3d", "1h"
-#: Numbers that are tried while other jobs have them as their names.
+#: Maximum job numbers to try, if existing jobs already have them as names.
 _TRIES_MAX = 100
 #: The key whose revisions are the numbers of jobs.
 _COUNTER = "sbatch.last-job"
@@ -34,7 +34,7 @@ _KEYS_OF_0_4 = ("place.exclude", "place.nodes", "needs_tasks")
 
 
 class Submission:
-    """One request on its way to a cluster.
+    """Submits one batch script to a cluster.
 
     Raises:
         ConfigError: the cluster lacks what an option names.
@@ -51,7 +51,7 @@ class Submission:
         self._job: dict[str, Any] = {
             # The last word is only for people who read the queue or a list of processes.
             "exec": [*SBATCH_LAUNCHER, label],
-            "files": {"sbatch": {"text": ""}},  # Until the files are sealed.
+            "files": {"sbatch": {"text": ""}},  # A placeholder until the secrets are stored.
             "env": written_facts(request.facts),
             "requeue_on": [launching.REQUEUE_CODE],
             "temporary": True,
@@ -102,7 +102,7 @@ class Submission:
         return [*list_nodes(self._api)["items"]] if is_needed else []
 
     def _seal_files(self) -> None:
-        """Give the job its files. The launcher is no secret, but as one it is stored only once."""
+        """Store the job's files as secrets. That includes the launcher, to deduplicate it."""
         files = {"sbatch": launching.launcher_archive(), **self._request.packed_parts()}
         try:
             sealed = {name: self._seal(value, deduplicate=True) for name, value in files.items()}

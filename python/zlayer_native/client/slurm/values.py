@@ -12,12 +12,12 @@ from zlayer_native.errors import ConfigError
 
 #: Highest index of an array, as under Slurm.
 INDEX_MAX = 4_000_000
-#: Most tasks of an array. Chosen: their indices are sorted in memory.
+#: Maximum number of tasks in an array; their indices are sorted in memory.
 TASKS_MAX = 1_000_000
-#: Most jobs that one can depend on, as in the core.
+#: Maximum number of jobs that a job can depend on, as in the core.
 DEPENDENCIES_MAX = 1_000
 _NUMBER = "[0-9]{1,9}"
-#: Their numbers on Linux, which are not those of every client.
+#: Signal numbers on Linux. The client's own system may use others.
 _SIGNALS = {
     "HUP": 1, "INT": 2, "QUIT": 3, "ABRT": 6, "KILL": 9, "USR1": 10, "USR2": 12, "PIPE": 13,
     "ALRM": 14, "TERM": 15, "CONT": 18, "STOP": 19, "TSTP": 20, "TTIN": 21, "TTOU": 22, "URG": 23,
@@ -35,14 +35,14 @@ def expected(given: Given, what: str) -> ConfigError:
 
 
 def count(given: Given) -> int:
-    """Read a number from 1."""
+    """Parse a positive integer."""
     if not re.fullmatch(_NUMBER, given.value) or not int(given.value):
         raise expected(given, "a whole number from 1")
     return int(given.value)
 
 
 def whole(given: Given) -> int:
-    """Read a number that may be negative."""
+    """Parse an integer, which may be negative."""
     if not re.fullmatch(f"[-+]?{_NUMBER}", given.value):
         raise expected(given, "a whole number")
     return int(given.value)
@@ -69,7 +69,7 @@ def mebibytes(given: Given) -> int:
 
 
 def node_range(given: Given) -> tuple[int, int]:
-    """Read the least and the most nodes."""
+    """Parse the minimum and maximum number of nodes."""
     found = re.fullmatch(f"({_NUMBER})(?:-({_NUMBER}))?", given.value)
     if found is None or not 0 < int(found[1]) <= int(found[2] or found[1]):
         raise expected(given, "a number of nodes from 1, or a range such as 2-4")
@@ -115,7 +115,7 @@ def gpus(given: Given) -> tuple[str, int]:
 
 
 class Array(NamedTuple):
-    """The indices of an array in rising order, and the most tasks at a time; 0 is no limit."""
+    """An array's indices in ascending order, and its limit of concurrent tasks; 0 is no limit."""
 
     ranges: list[range]
     step: int
@@ -210,7 +210,7 @@ def dependencies(given: Given) -> Dependencies:
 
 
 class EarlySignal(NamedTuple):
-    """A signal that comes so many seconds before the time limit."""
+    """A signal that is sent a number of seconds before the time limit."""
 
     number: int
     seconds: int

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from zlayer_native.client.slurm.arguments import Given, quoted
 from zlayer_native.client.slurm.launcher.environment import FOLDER
 
-#: Beginnings of the variables that lead to a cluster, or describe the caller's own replica.
+#: Prefixes of variables that give access to a cluster, or describe the caller's own replica.
 _OURS = ("ZLAYER_", "ZLAYERD_", "REPLICA_")
 #: An API token, a browser's session or a join token, under whatever name it is kept.
 _TOKEN = re.compile(r"zla[ts]_[\w.-]{32}|zlt1[\w+/-]{64}")
-#: What Slurm, MPI's launchers and a worker set for one job or task.
+#: Variables that Slurm, MPI launchers and workers set for one job or task.
 _OF_ONE_JOB = re.compile(
     r"(SLURMD?|PMIX?|OMPI_COMM_WORLD)_.*|SRUN_DEBUG|HOSTNAME|ENVIRONMENT"
     r"|(CUDA|ROCR)_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL"

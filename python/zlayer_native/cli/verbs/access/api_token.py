@@ -1,4 +1,4 @@
-"""`zlayerd api-token`: who may do what through the HTTP API, at every server of the cluster."""
+"""`zlayerd api-token`: manages the tokens of the HTTP API, which all servers accept."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def create(
         zlayerd api-token create ada --scope operate --project vision --user ada
     """
     source = context.get_parameter_source("name_option")
-    if name and source is not None and source.name == "COMMANDLINE":  # A variable gives way.
+    if name and source is not None and source.name == "COMMANDLINE":  # NAME overrides a variable.
         raise typer.BadParameter("expected NAME or --name, but not both")
     if not (name := name or name_option):
         raise typer.BadParameter("the token has no name: expected NAME or --name")
@@ -242,7 +242,7 @@ def _owned(one: OwnedItem, chosen: str) -> str:
 def _hand_over(
     made: ApiTokenMade, sink: Callable[[str], None], form: Format, *, is_printed: bool
 ) -> None:
-    """Show a new secret once; an answer in another form has it only if no file does."""
+    """Output a new secret once. If it is written to a file, the printed document omits it."""
     if is_printed:
         output.outcome(form, made, made["name"], made["secret"])
         return

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 app = options.new_app("Show and replace the CA. Nodes do not have to enrol again.", group=True)
 
-#: Seconds between two looks at a rotation. Chosen: servers look at it as often.
+#: Poll interval in seconds. The servers check a rotation as often.
 _LOOK_SECS = 1.0
 
 _STAGES = {
@@ -89,7 +89,7 @@ def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]
     trouble, end = Trouble(output.note), time.monotonic() + limit
     last, told = begun, ""
     while True:
-        # To a server that lags, a rotation that has just begun looks like one that has ended.
+        # On a lagging server, a rotation that has just started looks finished.
         found = trouble.attempt(
             lambda: api.within(end - time.monotonic()).ca_show(consistency="linearizable")
         )

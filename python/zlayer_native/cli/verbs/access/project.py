@@ -1,4 +1,4 @@
-"""`zlayerd project`: the parts of a cluster that teams get."""
+"""`zlayerd project`: manages the projects that share a cluster."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _Quota = Annotated[
     list[str] | None,
     typer.Option(
         metavar="LIMITS",
-        help="The most that it may reserve at a time, such as gpu=4,cpu=64,memory=256GiB;"
+        help="Maximum resources that it may reserve, such as gpu=4,cpu=64,memory=256GiB;"
         " repeatable.",
     ),
 ]
@@ -84,7 +84,7 @@ _OwnerQuota = Annotated[
     list[str] | None,
     typer.Option(
         metavar="LIMITS",
-        help="The most that each owner may reserve at a time, such as gpu=2; repeatable.",
+        help="Maximum resources that each owner may reserve, such as gpu=2; repeatable.",
     ),
 ]
 _Services = Annotated[
@@ -204,7 +204,7 @@ def _limits(given: list[str] | None, option: str) -> dict[str, object]:
 
 
 def _number(word: str) -> object:
-    """Return a number as one; the server reads other text, or says what is wrong with it."""
+    """Convert numeric text to a number. The server parses or rejects any other text."""
     with contextlib.suppress(ValueError):
         if len(word) < 20 and "e" not in word.lower():
             return float(word) if "." in word else int(word)

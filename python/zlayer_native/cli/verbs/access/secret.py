@@ -153,7 +153,7 @@ def _show(form: Format, done: SecretStored | SecretsStored, jobs: Collection[str
 
 
 def _wait(api: Api, services: list[str], restarted: list[str], timeout: float) -> None:
-    """Wait for all users, also if this command has changed nothing: it may be a repeat."""
+    """Wait for all services that use the secrets, even if unchanged: the command may be a retry."""
     has_failed = False
     for name in services:
         try:

@@ -137,12 +137,12 @@ def create(
     output.show(form, made, [made["jti"]], lambda _: _print_new(made))
 
 
-#: As many machines of a role as a cluster takes, or as are replaced in its life.
+#: The uses of a `--reusable` token: as many machines of each role as a cluster will ever enrol.
 _USES_MAX = {"worker": 100_000, "client": 100_000, "server": 16}
 
 
 def _warn(made: TokenMade) -> None:
-    """Say what it means that a token has no narrow limit."""
+    """Warn that a token is reusable or long-lived."""
     output.note(
         f"warning: whoever reads this token can enrol {made['uses_max']} machines until "
         f"{text.local_time(made['expires_ms'])}: treat it like a password, and revoke it with "
@@ -159,7 +159,7 @@ _CLIENT = "zlayer_native.Client(servers={servers!r}, token_file='FILE')"
 
 
 def _print_new(made: TokenMade) -> None:
-    # Quoted: what a server answers is pasted into shells.
+    # Quote the addresses: they come from the server, and are pasted into a shell.
     addresses, role = [str(each) for each in made["join_addresses"]], made["role"]
     dialled = " ".join(f"--server {shlex.quote(address)}" for address in addresses)
     if role == "client":
@@ -205,7 +205,7 @@ def _print_new(made: TokenMade) -> None:
 def _fingerprints(line: str) -> list[str]:
     try:
         return list(read_offline(line)["ca_fingerprints"])
-    except TokenInvalid:  # Of a newer version; the machines that join will tell.
+    except TokenInvalid:  # A newer format; the joining machines will verify it.
         return ["unknown to this version"]
 
 

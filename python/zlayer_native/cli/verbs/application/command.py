@@ -47,14 +47,14 @@ def command(
         typer.Option(
             "--app",
             metavar="NAME",
-            help="Make this a release of an application: if one service fails, all return.",
+            help="Apply as a release of an application: if one service fails, all are rolled back.",
         ),
     ] = None,
     prune: Annotated[
         bool,
         typer.Option(
             "--prune",
-            help="With --app: once the release has succeeded, remove what has left the files.",
+            help="With --app: once the release has succeeded, remove what is no longer declared.",
         ),
     ] = False,
     dry_run: Annotated[
@@ -84,8 +84,8 @@ def command(
     --wait. An unchanged job runs again if its last run did not succeed, or if a job that it needs
     has run since. New versions record the git commit of their files.
 
-    With --app, all is one numbered release. If one of its services fails, all return to the release
-    before, with or without --wait. Jobs are not run again, and nothing is undone in a volume.
+    With --app, all is one numbered release. If one of its services fails, all are rolled back to
+    the previous release, with or without --wait. Jobs are not run again, and volumes are unchanged.
 
     With --wait, the exit code is 0 when all is done, 3 if a run or an update failed, and 1 on
     timeout.

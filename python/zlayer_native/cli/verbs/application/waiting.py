@@ -59,13 +59,14 @@ def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None) -> Non
 
 
 def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -> None:
-    """Wait until a release has succeeded; otherwise wait for its return, say why, and exit."""
+    """Wait for a release. If it fails, wait for its rollback, print the reason, and exit."""
     name = begun["name"]
     number = cast("int", begun["release"])  # It is None only after a removal.
     backend = backend_of(api)
     changed = [part for part in begun["parts"] if part["action"] != "unchanged"]
     if limit is None and all(part["run"] is None for part in changed):
-        limit = _SERVICE_SECS * (len(changed) + 1)  # One after another, and then their return.
+        # The services update in turn, and may then roll back.
+        limit = _SERVICE_SECS * (len(changed) + 1)
     said, next_line = "", time.monotonic() + _PROGRESS_SECS
     states = each(application_states(backend, backend.applications, name, limit))
     try:

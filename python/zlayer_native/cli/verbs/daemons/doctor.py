@@ -1,4 +1,4 @@
-"""`zlayerd doctor`: what this machine can run, what it can't, and the command that mends it."""
+"""`zlayerd doctor`: checks what this machine can run, and suggests fixes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def doctor(
     ] = None,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Check this machine's daemons, and print the command that mends each defect.
+    """Check this machine's daemons, and print the command that fixes each problem.
 
     As root, the checks run with the account and the variables of each daemon's systemd unit. They
     start a test container, and change nothing. The exit code is 3 if a check has failed; a warning

@@ -222,7 +222,7 @@ def _run(config: Config, live: LiveConfig[Config]) -> None:
             notify.ready()
             await process.wait(stopping)
         except Exception:
-            keeping.set()  # As if it were killed. One that was removed stops them all the same.
+            keeping.set()  # Keep replicas, as after a kill. A removed server still stops them.
             raise
         finally:
             notify.stopping()

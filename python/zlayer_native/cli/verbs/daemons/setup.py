@@ -102,7 +102,7 @@ def server(
     remove: _Remove = False,
     yes: options.Yes = False,
 ) -> None:
-    """Make this machine a server: the first of a new cluster, or with a token a further one.
+    """Make this machine a server: the first of a new cluster, or with a token an additional one.
 
     It creates the account, the data folder, /etc/zlayer/server.yaml and zlayerd.service, starts
     the server, and prints the commands for workers, further servers and a laptop.

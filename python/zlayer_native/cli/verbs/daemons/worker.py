@@ -1,6 +1,6 @@
-"""`zlayerd worker` as the other commands are, for manual pages and for shells that complete words.
+"""Declares `zlayerd worker` to typer, for manual pages and shell completion only.
 
-It is run without typer.
+The command itself runs without typer.
 """
 
 from __future__ import annotations

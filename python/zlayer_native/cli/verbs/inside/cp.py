@@ -25,13 +25,14 @@ def command(
         typer.Argument(metavar="SOURCE", help="A local path, or TARGET:PATH such as web.0:a.csv."),
     ],
     destination: Annotated[
-        str, typer.Argument(metavar="DESTINATION", help="The other of the two.")
+        str,
+        typer.Argument(
+            metavar="DESTINATION", help="TARGET:PATH if SOURCE is local, else a local path."
+        ),
     ],
     exclude: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="PATTERN", help="Leave out what has this name, at any depth; repeatable."
-        ),
+        typer.Option(metavar="PATTERN", help="Skip files that match, at any depth; repeatable."),
     ] = None,
     run: Annotated[
         int | None,
@@ -44,7 +45,7 @@ def command(
     """Copy a file or folder to or from a replica or a task, as `cp -r` does.
 
     A relative PATH begins in the replica's working directory. The copy has the rights of the
-    replica's account. A copy that is cut leaves nothing under the final name. After a task has
+    replica's account. An interrupted copy leaves nothing under the final name. After a task has
     ended, the files that it has left can still be copied from it.
 
     The exit code is 3 if the copy was made without something that it names: a link that leads

@@ -37,7 +37,7 @@ def command(
         ),
     ] = None,
 ) -> None:
-    """Run a command in a replica or beside a task, with its account, folder and variables.
+    """Run a command in a replica or a running task, with its account, folder and variables.
 
     The exit code is the command's: 128+N after signal N, 127 if it could not be started. The
     command is stopped when its replica stops, or when this process ends.
@@ -56,7 +56,7 @@ def command(
     """
     from zlayer_native.cli.verbs.inside.terminal import converse
 
-    if sys.argv[-len(words) :] != words:  # The parser has taken some, as the -i of `sed -i`.
+    if sys.argv[-len(words) :] != words:  # The parser consumed some, such as the -i of `sed -i`.
         why = f"put -- before the command: `zlayerd exec {target} -- {words[0]} …`"
         raise typer.BadParameter(suggested.completed(why))
     has_input, signals = passes_input(interactive, terminal), Signals()

@@ -29,8 +29,8 @@ Terminal = Annotated[
 
 
 def passes_input(interactive: bool, terminal: bool) -> bool:
-    """Whether standard input goes to the command: a terminal without keys is of no use."""
+    """Whether to forward standard input. On a terminal, `-t` implies `-i`."""
     if interactive and terminal and not os.isatty(0):
         note("standard input is not a terminal, so the command may miss its end: leave out -t")
-    # Where it is closed, descriptor 0 will be a connection.
+    # If standard input is closed, descriptor 0 will be reused for a connection.
     return sys.stdin is not None and (interactive or (terminal and os.isatty(0)))

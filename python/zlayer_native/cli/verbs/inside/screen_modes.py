@@ -1,4 +1,4 @@
-"""The modes of a terminal's screen that a program which is cut off leaves behind."""
+"""Restores the terminal modes that an interrupted remote program has left changed."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ _USUAL |= {b"7": b"h", b"25": b"h"}
 
 
 class ScreenModes:
-    """The modes that are not as usual."""
+    """Tracks which modes differ from their defaults."""
 
     def __init__(self) -> None:
         self._changed: set[bytes] = set()
         self._last = b""
 
     def note(self, output: bytes) -> None:
-        """Take what is written to the terminal. A sequence may be split between two calls."""
+        """Scan output to the terminal for mode changes. A sequence may be split between calls."""
         output = self._last + output
         for numbers, state in _SWITCH.findall(output):
             for mode in _USUAL.keys() & numbers.split(b";"):
@@ -27,6 +27,6 @@ class ScreenModes:
         self._last = output[-44:]
 
     def reset(self) -> bytes:
-        """Return what undoes them, and the colours and the keypad's mode that go with them."""
+        """Return the escape sequences that reset the changed modes, the colours and the keypad."""
         undone = b"".join(b"\x1b[?" + mode + _USUAL[mode] for mode in sorted(self._changed))
         return undone and undone + b"\x1b[m\x1b>"

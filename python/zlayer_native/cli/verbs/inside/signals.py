@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 from zlayer_native.system.processes.stop_signals import STOP_SIGNALS
 
-#: Seconds in which another signal is an echo: `timeout` and wrappers send the same one twice.
+#: A second signal within this many seconds is a duplicate, as `timeout` and wrappers send.
 _ECHO_SECS = 0.5
-#: Its number on Linux and macOS. Windows has no such signal.
+#: SIGPIPE on Linux and macOS. Windows has no such signal.
 _SIGPIPE = 13
 
 

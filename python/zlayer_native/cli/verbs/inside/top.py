@@ -62,7 +62,7 @@ def command(
     watch: options.Watch = False,
     form: options.Output = Format.TABLE,
 ) -> None:
-    """Show the cores and the memory that replicas and tasks use now, beside what they asked for.
+    """Show the cores and the memory that replicas and tasks use, next to what they reserved.
 
     Examples:
         zlayerd top --watch

@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobShown, RunSummary
     from zlayer_native.model.output.run_part import RunOutput
 
-#: Seconds that a run may wait before the reason is shown. Chosen: a normal start prints nothing.
+#: Seconds before the reason for waiting is shown, so that a normal start prints nothing.
 _QUIET_SECS = 1.0
-#: Seconds for which an ended run's output is asked for again: its worker may be restarting.
+#: Seconds to keep retrying the output of an ended run, whose worker may be restarting.
 _PATIENCE_SECS = 15.0
 #: Seconds for the cancellation of an interactive run whose stream has ended.
 _CANCEL_SECS = 3.0
@@ -192,7 +192,7 @@ class AttachedRun:
         return f"{block['task']}: " if self._label and "task" in block else ""
 
     def _wait_for_unread(self, last: RunOutput) -> None:
-        """Go on reading for a while if a worker does not answer; then its output counts as lost."""
+        """Retry for a while if a worker does not respond; after that, its output counts as lost."""
         # The last attempt of a single task has written all of its output anew.
         lanes = last["replicas"][-1:] if self._is_single else last["replicas"]
         if any(lane["failed"] and not lane["gap"] for lane in lanes):
@@ -205,7 +205,7 @@ class AttachedRun:
                 self._reader.has_gap = True
 
     def _tell_wait(self, run: RunSummary) -> None:
-        """Say why nothing runs; while tasks run, the server may keep requests for longer."""
+        """Print why the run is waiting, and poll more often while no task runs."""
         is_waiting = not run["running"] and not runs.has_ended(run)
         if is_waiting:
             self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
@@ -246,7 +246,7 @@ def _may_split(line: Piece) -> bool:
 
 
 class InteractiveRun(AttachedRun):
-    """A run whose one task has this process's input and output, maybe through a terminal."""
+    """A run whose single task is connected to this process's streams, or its terminal."""
 
     _outlives_caller = False
 

@@ -112,7 +112,7 @@ def _body(run: int | None, now: bool) -> RunToCancel:
 
 
 def _awaited(api: Api, name: str, run: int | None, limit: float) -> str:
-    """Wait for the end of a run, and describe it. A job that is being removed goes with it."""
+    """Wait for a run to end, and describe the result. The job may be removed meanwhile."""
     try:
         ended = run_of(waiting.wait_for_end(api, name, run, limit))
     except ApiError as error:

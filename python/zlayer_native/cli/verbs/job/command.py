@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
 
-#: More than a run has.
+#: Above the maximum number of lanes in a run.
 _ALL_LANES = 10_000
 
 

@@ -74,7 +74,7 @@ def print_run_blocks(
 
 
 def _labelled(block: Piece, form: Format) -> Piece:
-    """Name the node, for people, in what belongs to a lane and to none of its tasks."""
+    """Add the node's name to output that belongs to a lane rather than to a task."""
     is_missing = block["stream"] == MISSING
     is_for_people = is_missing or not (output.is_document(form) or form is Format.NAME)
     if "task" in block or not is_for_people:
@@ -85,7 +85,7 @@ def _labelled(block: Piece, form: Format) -> Piece:
 
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:
-    """Yield each part that the reader asks for; with `follow`, also while servers are away."""
+    """Yield the parts of a run's output; with `follow`, retry while no server is reachable."""
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.output import run_output
 

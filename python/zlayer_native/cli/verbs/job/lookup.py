@@ -1,4 +1,4 @@
-"""Paths of jobs in the API, and the arguments that the verbs of jobs share."""
+"""The arguments and lookups that the job commands share."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Names = Annotated[
     typer.Argument(metavar="[NAME]...", autocompletion=suggestions.jobs, help="Names of the jobs."),
 ]
 Force = Annotated[
-    bool, typer.Option("--force", help="Also if this affects the runs of other owners.")
+    bool, typer.Option("--force", help="Proceed even if this affects the runs of other owners.")
 ]
 Run = Annotated[
     int | None,

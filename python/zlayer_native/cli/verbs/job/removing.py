@@ -20,7 +20,7 @@ from zlayer_native.model.jobs.removal import OVERTAKEN, removals
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobSummary
 
-#: Jobs that the question names.
+#: Maximum number of jobs that the confirmation prompt lists.
 _NAMED_MAX = 5
 
 

@@ -1,4 +1,4 @@
-"""What `run`, `job wait` and `job ps` say of a run's results: where they are, and until when."""
+"""Reports where a run's results are and how long they are retained."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _files(left: LeftView) -> str:
 
 
 def note_short_life(api: Api, name: str) -> None:
-    """Say so if the servers do not keep the results of a new run for `--keep-for`."""
+    """Warn if the servers ignore `--keep-for` for a new run."""
     with contextlib.suppress(ApiError):
         spec = api.jobs_show(name, max_lanes=0)["spec"]
         if not spec.get("keep_results_for"):

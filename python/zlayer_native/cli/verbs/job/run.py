@@ -296,7 +296,7 @@ def run(
     if hard_limits:
         job["resources"]["limit"] = "hard"
     if requirements and artifact is None and isinstance(job["requirements"], str):
-        artifact = Path(requirements)  # No list can hold it.
+        artifact = Path(requirements)  # The file can't be expressed as a list, so upload it.
     chosen = name or f"run-{os.urandom(5).hex()}"
     has_input = passes_input(interactive, terminal)
     local_files.note_directives(command or ())

@@ -25,7 +25,7 @@ _KEPT_SECS = (3600, 86_400)
 
 
 def keeping(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
-    """Return the keys that say when the job goes."""
+    """Return the keys that set how long the job is retained."""
     wanted = None if keep_for is None else options.seconds(keep_for, "--keep-for")
     plain = "1d" if is_detached else "1h"
     if wanted is not None and wanted < _KEPT_SECS[is_detached]:
@@ -34,7 +34,7 @@ def keeping(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
 
 
 def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -> None:
-    """Add what `--node` and `--like` stand for. Other options win over the service's keys."""
+    """Resolve `--node` and `--like` into job keys. Other options override the service's keys."""
     if node is not None:
         job["place"]["node"] = Directory(api).node(node)["id"]
     if like is not None:
@@ -51,7 +51,8 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
             for key, value in service.items()
             if key in _OF_SERVICE and value and not job.get(key)
         }
-        # For their addresses. Not its jobs: a failed migration is a reason to open a shell.
+        # Copy the needed services for their addresses. Skip needed jobs, so that a shell still
+        # opens after a failed migration.
         if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
             job["needs"] = [*job.get("needs", ()), *needed]
         if "image" not in job:

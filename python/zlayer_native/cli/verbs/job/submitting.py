@@ -85,7 +85,7 @@ def submit(
 def _put(
     api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool
 ) -> JobChanged:
-    """Send the job; while it is refused as invalid, again with one optional key less."""
+    """Send the job. While the server rejects it as invalid, retry without one more optional key."""
     optional = [key for key in _OPTIONAL if key in job]
     while True:
         body = cast("Job", job)  # The server validates the keys.
@@ -101,7 +101,7 @@ def _put(
 
 
 def _as_usage_error(error: ApiError, job: dict[str, Any]) -> typer.BadParameter:
-    """Word the refusal for this command: where it begins with a key, that becomes its option."""
+    """Convert a validation error into a usage error that names the option instead of the key."""
     key, problem = key_of(error)
     if (top := key.partition(".")[0]) not in job:
         return typer.BadParameter(suggested.completed(str(error)))

@@ -26,7 +26,7 @@ from zlayer_native.system.processes import exits
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobShown, RunSummary
 
-#: Seconds between two lines of progress where there is no terminal. Chosen: a short CI log.
+#: Seconds between progress lines without a terminal, to keep CI logs short.
 _LINE_SECS = 10.0
 
 
@@ -50,7 +50,7 @@ def wait_for_end(
 ) -> JobShown:
     """Wait until a run, by default the newest, has ended; return the job.
 
-    It prints the notes of the run, but for those that are `known` to the user.
+    It prints the notes of the run, except those in `known`.
 
     Raises:
         ApiError: it takes longer than `timeout` seconds, or the job has had no run.
@@ -96,7 +96,7 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
     """
     try:
         with contextlib.closing(states(api, name, None, timeout)) as jobs:
-            next(job for job in jobs if not job["removing"])  # A new job has its name.
+            next(job for job in jobs if not job["removing"])  # A new job has taken the name.
     except ApiError as error:
         if error.code != "job_not_found":
             raise

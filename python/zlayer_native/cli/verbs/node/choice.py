@@ -1,7 +1,7 @@
-"""Which nodes a verb acts on, and what came of each: the same for every verb of `zlayerd node`.
+"""Selects the nodes of a `zlayerd node` command, and reports the result for each.
 
-Nodes are named, or selected by labels and states. One that can't be changed is told with its
-reason, and the others are changed all the same.
+Nodes are given by name, or selected by labels and states. If one node can't be changed, its error
+is printed and the others are still changed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _Identity = TypeVar("_Identity", bound="Node | ClientView")
 
 #: Refusals that are not about one node.
 _COMMON = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS)
-#: Nodes that a line names.
+#: Maximum number of nodes that a message lists.
 _NAMED_MAX = 10
 
 Nodes = Annotated[
@@ -93,12 +93,12 @@ def states_of(values: Iterable[str] | None) -> list[str]:
 
 @dataclass
 class Found(Generic[_Identity]):
-    """Nodes that a verb acts on, and the errors of those that it can't act on.
+    """The nodes that a command acts on, and the errors for those that it can't act on.
 
     Attributes:
         nodes: documents of the API.
         is_one: whether a single node was named: its error is the command's.
-        errors: each was told on standard error when it happened.
+        errors: each was printed to standard error when it happened.
     """
 
     is_one: bool
@@ -106,10 +106,10 @@ class Found(Generic[_Identity]):
     errors: list[ApiError] = field(default_factory=list)
 
     def fail(self, error: ApiError, node: _Identity | None = None) -> None:
-        """Tell that a node is left out, and go on with the others.
+        """Print the error for one node, so that the command can continue with the others.
 
         Raises:
-            ApiError: there are no others, or the error is theirs as well.
+            ApiError: there are no other nodes, or the error affects all nodes.
         """
         if self.is_one or _is_common(error):
             raise error
@@ -156,11 +156,11 @@ class NodeChoice:
             )
 
     def find(self, api: Api, *, fresh: bool = True) -> Found[Node]:
-        """Find the nodes, each once; tell which of the named ones are not there.
+        """Find the nodes without duplicates, and print an error for each unknown name.
 
         Args:
             api: the API.
-            fresh: select among all that was acknowledged; it needs a leader, as a change does.
+            fresh: make a linearizable read, which needs a leader.
 
         Raises:
             ApiError: a single one was named and is not there, or no server can say it.
@@ -198,12 +198,12 @@ def change_each(
     verb: str = "change",
     as_list: bool = False,
 ) -> Found[_Identity]:
-    """Change the nodes one after the other, and print what came of each.
+    """Change the nodes one at a time, and print each result.
 
     Args:
         found: the nodes. Errors of the search stay with the result.
         form: the wanted format.
-        change: changes a node; returns the API's answer and what people are told.
+        change: changes a node; returns the API's response and a message.
         verb: what is done, for the remark that there is no node.
         as_list: the document has the list `items` also where a single node was named.
 
@@ -248,12 +248,12 @@ def id_and_name(node: Node | ClientView) -> str:
 
 
 def named(nodes: Sequence[_Identity], name: Callable[[_Identity], str] = id_and_name) -> str:
-    """Name nodes in a message, the first ones of many."""
+    """Format a list of nodes for a message, truncated if it is long."""
     more = [f"and {len(nodes) - _NAMED_MAX} more"] if len(nodes) > _NAMED_MAX else []
     return ", ".join([*map(name, nodes[:_NAMED_MAX]), *more])
 
 
 def _is_common(error: ApiError) -> bool:
-    """Whether every node would have the same error: no server, no leader, no right."""
+    """Whether the error would affect every node: no server, no leader, or no permission."""
     is_refusal = HTTPStatus.BAD_REQUEST <= error.status < HTTPStatus.INTERNAL_SERVER_ERROR
     return not is_refusal or error.status in _COMMON

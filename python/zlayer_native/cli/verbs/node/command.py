@@ -88,7 +88,7 @@ def _drain(drain: Drain) -> str:
 
 
 def _cause(node: Node) -> str:
-    """Say why a node is in its state; or why it is degraded, where the state does not show that."""
+    """Return the reason for a node's state, or for degraded health that the state does not show."""
     verdict = node.get("verdict")
     if verdict and verdict["health"] == "degraded" and node["state"] in ("Ready", "Draining"):
         return str(verdict["reason"])
@@ -268,7 +268,7 @@ _CONNECTED = {True: "yes", False: "no", None: None}
 
 
 def _reason(node: Node, now_ms: float) -> str:
-    """Say why a node is in its state; of one that was lost also how long it had been silent."""
+    """Return the reason for a node's state; for a lost node, also how long it had been silent."""
     reason, beat_ago_ms = str(node["reason"]), node["last_beat_ago_ms"]
     if node.get("detail"):  # Not there before feature level 3.
         return f"{reason}: {node['detail']}"

@@ -1,4 +1,4 @@
-"""What `zlayerd node drain` says of the replicas that have no other place."""
+"""The preview of `zlayerd node drain`: replicas that can't move to another node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What workers and clients may ask the cluster for: `zlayerd node grant` and `ungrant`."""
+"""`zlayerd node grant` and `ungrant`: the permissions of workers and clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is placed on nodes: `zlayerd node drain`, `cordon`, `label` and their opposites."""
+"""`zlayerd node drain`, `cordon`, `label`, and the commands that undo them."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def drain(
     choice = NodeChoice(nodes, selector, state)
     if force and keep_serving:
         raise typer.BadParameter("--keep-serving can't be combined with --force")
-    # What is not asked for is left out: a server of an earlier version does not know it.
+    # Omit the options that were not given, because older servers reject unknown fields.
     body: Draining = {"draining": True}
     if force:
         body["force"] = True
@@ -140,7 +140,7 @@ def _note_volumes(api: Api, node: Node, *, force: bool) -> None:
 
 
 def _note_pinned(api: Api, node: Node) -> None:
-    """Warn of the outages that a server before 0.4.0 can tell."""
+    """Warn of outages of pinned services, for servers before 0.4.0 that have no preview."""
     for service in map(api.shown, node.get("pinned_services", ())):
         output.note(
             f"warning: {service} is pinned to {named([node])}: its replicas there stop"

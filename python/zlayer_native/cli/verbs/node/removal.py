@@ -150,7 +150,7 @@ def _remove(
     *,
     force: bool = False,
 ) -> None:
-    """Ask, and remove the nodes, of those chosen by state the ones that still have it."""
+    """Confirm, then remove the nodes. Nodes selected by state are kept if it has changed."""
     _warn_of_replicas(found.nodes, force=force)
     if dry_run:
         _show(found.nodes, form)
@@ -176,7 +176,7 @@ def _remove(
 
 
 def _warn_of_replicas(nodes: list[Node], *, force: bool) -> None:
-    """Say which nodes lose replicas that nobody has seen end."""
+    """Warn of nodes on which replicas may still be running."""
     unseen = [
         one for one in nodes if pruning.is_lost_with_replicas(one) or (force and one["replicas"])
     ]

@@ -1,4 +1,4 @@
-"""`zlayerd raft feature-level`: what the servers of several versions may use, and the way back."""
+"""`zlayerd raft feature-level`: shows, holds and releases the cluster's feature level."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recovery of a cluster that has lost its majority, or all servers, on one that is stopped."""
+"""Recovers a cluster that has lost its quorum or all its servers, from one stopped server."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = Fals
 
 
 def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
-    """Let the cluster of a backup go on, on the server whose `cluster/` folder is there.
+    """Restore a backup as the same cluster, on a server that has the old `cluster/` directory.
 
     Args:
         file: the backup.
@@ -102,7 +102,7 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
     _check_authority(folder, cluster_id, header, trust["cas"])
     if not insists:
         servers = {int(server_id): addrs for server_id, addrs in trust["servers"].items()}
-        # One that was always alone may have no record of itself.
+        # A server that was always the only one may have no record of itself.
         _check_stopped(servers or {own: []})
     resume_backup(file, control, own)
     return own
@@ -133,7 +133,7 @@ def _check_authority(folder: Path, cluster_id: str, header: BackupHeader, cas: l
 
 
 def _check_stopped(servers: Mapping[int, Sequence[str]]) -> None:
-    """Refuse to go on while a server, given with its addresses, runs or may run."""
+    """Raise if any of these servers is running, or may be running."""
     untold = []
     for server_id, addrs in servers.items():
         answers = [_answers(addr) for addr in addrs]
@@ -162,9 +162,9 @@ def _reachable(servers: Mapping[int, str]) -> str:
 
 
 def _answers(addr: str) -> bool | None:
-    """Whether something accepts connections there; None if nothing does and that proves nothing.
+    """Whether an address accepts connections; None if it does not, but that proves nothing.
 
-    On another machine a loopback address, or a name that leads to one, is another place.
+    A loopback address, or a name that resolves to one, may have meant another machine.
     """
     host, port = split(addr)
     try:

@@ -23,7 +23,7 @@ class RestoredSecrets:
         backup: the backup's file.
         keys: the old cluster's keys file, or a copy of its `cluster/` folder.
         ca: where the passphrase of sealed keys comes from.
-        may_lose: go on without the keys.
+        may_lose: continue without the keys.
 
     Raises:
         ConfigError: the keys are needed and missing, or are not those of the secrets.
@@ -49,7 +49,7 @@ class RestoredSecrets:
             )
 
     def under(self, key: SecretKey) -> list[SecretRecord]:
-        """Return the secrets, encrypted with the new cluster's key as far as they can be read."""
+        """Return the secrets, with each readable one re-encrypted under the new cluster's key."""
 
         def resealed(record: SecretRecord, value: SealedSecret) -> SealedSecret:
             if self._key is None or not self._opens(record, value):

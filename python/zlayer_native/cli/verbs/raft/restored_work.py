@@ -10,7 +10,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
 
-#: Services or jobs that a message names; the others are counted.
+#: Maximum number of services or jobs that a message lists by name.
 _NAMED_MAX = 10
 
 #: What happens when the server of a cluster that was taken back to an earlier state starts.

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def checked(file: Path, api: Api) -> BackupHeader:
-    """Return the backup's header. One of a newer server is kept if it has arrived whole.
+    """Verify a backup and return its header. For a newer server's, the checksum is enough.
 
     Raises:
         CoreError: the file is damaged, or is no backup.

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 app = options.new_app("Save, inspect and restore backups.", group=True)
 
 _STANDARD_OUTPUT = ("-", "/dev/stdout")
-#: Bytes of a backup that are copied from a pipe: at a time, and in all.
+#: Chunk size, and maximum total size, for copying a backup from a pipe.
 _PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30
 
 _File = Annotated[
@@ -39,7 +39,7 @@ _File = Annotated[
 ]
 #: Seconds for a server to write a backup and send it.
 _SAVE_SECS = 60.0
-#: Names that a refusal lists at most.
+#: Maximum number of files that an error message lists.
 _NAMED_MAX = 5
 
 
@@ -121,7 +121,7 @@ def _plain_file(file: Path) -> Iterator[Path]:
         with opened(file) as content, copy.open("wb") as target:
             start = content.read(len(backup_frame.MAGIC))
             target.write(start)
-            # What begins otherwise is refused by the core, and may be endless.
+            # Without the magic number, the core rejects the input anyway, and it may be endless.
             while start == backup_frame.MAGIC and (piece := content.read(_PIECE_BYTES)):
                 if target.tell() + len(piece) > _STREAM_BYTES_MAX:
                     raise ConfigError(

@@ -1,4 +1,4 @@
-"""Where a server that does not run keeps its state, for the verbs that work on its files."""
+"""Locates the state of a stopped server, for the commands that work on its files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`zlayerd service scale`, `restart` and their kin: changes of a service that is declared."""
+"""`zlayerd service scale`, `restart` and the other changes of an existing service."""
 
 from __future__ import annotations
 
@@ -210,7 +210,7 @@ def remove(
     ] = "5m",
     form: options.Output = Format.TABLE,
     force: Annotated[
-        bool, typer.Option("--force", help="Also if runs of other owners wait for it.")
+        bool, typer.Option("--force", help="Even if other owners' runs wait for it.")
     ] = False,
 ) -> None:
     """Stop all replicas of a service, then delete the service and its versions.

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 _Ended = TypeVar("_Ended", "FormerReplica", "LaneView")
 
-#: Ended replicas that a line names.
+#: Maximum number of ended replicas that a line lists.
 _ENDS_NAMED = 3
 
 _STYLES = {
@@ -56,7 +56,7 @@ _STYLES = {
 
 
 def state(service: ServiceSummary) -> Cell:
-    """Make the cell of a service's state: its intent or phase, which scripts read. No verdict."""
+    """Return the cell for a service's intent or phase (not its health). Scripts read it."""
     if service["intent"] == "remove":
         word = "removing"
     elif service["intent"] == "stop":
@@ -243,7 +243,7 @@ def version_note(version: VersionView | RunSummary) -> str:
 
 
 def superseded(lost: SupersededShown | None) -> str | None:
-    """Say what a part of a cut network had declared, if that does not count."""
+    """Describe a change that was made during a network partition, and then discarded."""
     if lost is None:
         return None
     what = "removed it" if lost["spec"] is None else "declared something else"

@@ -22,9 +22,9 @@ from zlayer_native.errors import ZLayerError
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import EndpointsShown
 
-#: Seconds until a command that failed is run again, first and longest. Chosen.
+#: Initial and maximum delay before a failed command is retried, in seconds.
 _RETRY_FIRST, _RETRY_MAX = 1.0, 30.0
-#: Nodes whose warnings are printed. Chosen: a fleet behind one NAT has as many as nodes.
+#: Maximum number of warnings to print. A fleet behind one NAT has one for each node.
 _NOTES_MAX = 3
 
 
@@ -151,7 +151,7 @@ def _run_at_each_change(command: str, form: Format, changes: Iterator[EndpointsS
 def _latest(
     news: queue.SimpleQueue[EndpointsShown | Exception], secs: float | None
 ) -> EndpointsShown | None:
-    """Wait for news, and return the latest; None after `secs`. Raises what the reader met."""
+    """Wait for updates, and return the latest; None after `secs`. Re-raises the reader's error."""
     try:
         found = news.get(timeout=secs)
     except queue.Empty:

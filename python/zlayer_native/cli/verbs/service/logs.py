@@ -145,5 +145,5 @@ def print_waiting(
 
 
 def writer_of(block: Piece) -> Hashable:
-    """Return what tells a block's lines from those of other replicas and streams."""
+    """Return a key that identifies the replica and the stream that wrote a block."""
     return block.get("fence", block["replica"]), block["stream"]

@@ -1,4 +1,4 @@
-"""Paths of services in the API, and the wait for the end of a rollout."""
+"""The arguments that the service commands share, and the wait for a rollout."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
         with closing(_states(api, name, timeout)) as states:
             next(
                 found for found in states if found["intent"] != "remove"
-            )  # A new one has its name.
+            )  # A new service has taken the name.
     except ApiError as error:
         if error.code != "service_not_found":
             raise
@@ -142,7 +142,7 @@ def _progress(service: ServiceShown) -> str:
 
 
 def _late(name: str, timeout: float, found: ServiceShown | None, trouble: str) -> ApiError:
-    """Make the error of a wait that was too short."""
+    """Return the error for a wait that timed out."""
     span = text.span(timeout * 1000)
     if found is None:
         message = f"timed out after {span} waiting for {name}, whose status is unknown: {trouble}"

@@ -1,4 +1,4 @@
-"""Why replicas do not become ready, and what they wrote last: what `--wait` shows on the way."""
+"""During `--wait`, shows why replicas are not ready, with their last lines of output."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
         ServiceShown,
     )
 
-#: Different causes that one wait shows, and the lines of output for each. Chosen: a screenful.
+#: Maximum number of distinct causes to show, and of output lines for each; about one screen.
 _CAUSES_MAX, _LINES_MAX = 5, 10
 _LINE_CHARACTERS_MAX = 400
 #: Milliseconds for which a failing probe is a normal part of a start.

@@ -38,9 +38,9 @@ _PASSED_ON = (
     signal.SIGUSR2,
     signal.SIGALRM,
 )
-#: Seconds between two looks at the lease. Chosen.
+#: Seconds between checks of the lease.
 _LOOK_SECS = 0.05
-#: Seconds for which processes may outlive the main one before that is mentioned. Chosen.
+#: Seconds for which child processes may outlive the main one before a note is printed.
 _QUIET_SECS = 1.0
 #: Reports after which the guard ends.
 _LAST = ("ended", "not_started", "supervisor_killed")
@@ -118,7 +118,7 @@ class GuardedCommand:
             os.close(descriptor)
 
     def _follow(self, guard: subprocess.Popen[bytes]) -> dict[str, Any]:
-        """Tell the guard of each renewal, and the user of its reports; return the last one."""
+        """Send each renewal to the guard, and print its reports; return the last report."""
         mention_at = None
         while True:
             if (lease := self._held.lease()) != self._lease:

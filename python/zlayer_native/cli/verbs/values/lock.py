@@ -111,7 +111,7 @@ def _run(
 
 @contextlib.contextmanager
 def _ended_by_signals() -> Iterator[None]:
-    """Let signals that would end this process at once raise `SystemExit` meanwhile."""
+    """Within the block, make SIGTERM and SIGHUP raise `SystemExit`, so that cleanup runs."""
 
     def end(number: int, frame: object) -> None:
         sys.exit(128 + number)

@@ -1,4 +1,4 @@
-"""Changes of values from the HTTP stream, each once, over any break."""
+"""Follows changes of values over the HTTP stream, without duplicates across reconnects."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ def follow_values(api: Api, prefix: str, after: int) -> Iterator[ValueChange]:
     Where the server lists all values again, only what differs is yielded, deletions included.
 
     Raises:
-        ApiError: the first connection failed, or the server refuses for good.
+        ApiError: the first connection failed, or a later error is permanent.
     """
     known = KnownValues()
     listed: set[str] | None = None  # The keys of a listing, while it lasts.
-    held: list[ValueChange] = []  # Changes before their `revision`; after a break they come again.
+    held: list[ValueChange] = []  # Buffered until the `revision` frame; resent after a reconnect.
 
     def is_news(change: ValueChange) -> bool:
         value = None if change["value"] is None else change["value"]["value"]

@@ -22,13 +22,13 @@ _NAMED_WIDTH = "20"
 
 @dataclass(frozen=True)
 class Field(Generic[_Row]):
-    """What a column can show.
+    """A value that a column can show.
 
     Attributes:
         letter: its name in `--format`; empty if it has none.
         name: its name in `--Format`; empty if it has none.
         order: its sort key, if that is not its value.
-        is_cut: whether a value is cut to its column. Slurm lets durations overflow.
+        is_cut: whether a value is truncated to the column. Slurm lets durations overflow.
     """
 
     letter: str
@@ -40,7 +40,7 @@ class Field(Generic[_Row]):
 
 
 def escaped(value: object, separator: str = "") -> str:
-    """Return a value as text that can start neither a new line nor a new field."""
+    """Format a value, escaping line breaks and the field separator."""
     text = plain(value)
     if separator and separator in text:
         return text.replace(separator, "".join(f"\\x{byte:02x}" for byte in separator.encode()))

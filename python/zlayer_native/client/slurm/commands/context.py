@@ -1,4 +1,4 @@
-"""What a command gets from the process that runs it."""
+"""The dependencies that the CLI passes to each Slurm command."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from zlayer_native.client.http.client import Api
 
 
 class Context(NamedTuple):
-    """The surroundings of one command.
+    """The API client, the user and the callbacks of one command.
 
     Attributes:
         api: returns the client of the cluster, which is made on first use.

@@ -59,7 +59,7 @@ class Node:
 
     @property
     def reason(self) -> str:
-        """Why it takes no jobs."""
+        """Why the node accepts no jobs."""
         if drain := self.view["drain"]:
             return str(drain["reason"] or "drained")
         return "Not responding" if self.is_down else "cordoned" if self.is_closed else "none"

@@ -15,7 +15,7 @@ Record = Sequence[Mapping[str, object]]
 
 
 def lines_of(record: Record, *, is_one_line: bool) -> list[str]:
-    """Format a record. A value such as a job's name can't pass for one of its keys."""
+    """Format a record. `Key=` inside a value, such as a job's name, is escaped."""
     keys = re.compile(f"({'|'.join(key for line in record for key in line)})=")
 
     def pair(key: str, value: object) -> str:

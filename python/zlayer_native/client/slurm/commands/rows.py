@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 NO_PARTITION = "none"
 #: The `SLURM_JOB_ID` of an array's task is the job's number and its index in this many digits.
 INDEX_DIGITS = 7
-#: Which of their states a row has if it stands for tasks that differ.
+#: Precedence of states, for a row that represents tasks in different states.
 _PRECEDENCE = ("running", "pending", "failed", "cancelled", "succeeded")
 
 
@@ -92,7 +92,7 @@ class Job:
         return [task for task, index in places if index in self.indices[task : task + 1]]
 
     def rows(self, states: Collection[str], only: Sequence[int] | None = None) -> Iterator[Row]:
-        """Yield the rows in these states; of an array, `only` for these rising task numbers.
+        """Yield the rows in these states. `only` limits an array to these ascending task numbers.
 
         The tasks of an array that wait share a row, and so do those that were cancelled waiting.
         """
@@ -184,7 +184,7 @@ class Row:
 
     @property
     def started_ms(self) -> int | None:
-        """When it started. The ended tasks of a large array have only the times of the whole."""
+        """The start time. Ended tasks of a large array have only the run's times."""
         if self.state == "PENDING" or not self.span:
             return None
         return self.span.get("started_ms") or self.job.run["started_ms"]
@@ -204,7 +204,7 @@ class Row:
 
     @property
     def elapsed_secs(self) -> int:
-        """For how long it has run."""
+        """Seconds for which it has run."""
         end = self.ended_ms or self.job.now_ms
         return max(0, end // 1000 - (self.started_ms or end) // 1000)
 

@@ -30,7 +30,7 @@ _BRIEF = "JobID,State,ExitCode"
 
 
 class _Size(NamedTuple):
-    """Bytes, and their unit unless `--units` names one."""
+    """A number of bytes, and the unit to show it in unless `--units` is given."""
 
     amount: int
     unit: str
@@ -89,7 +89,7 @@ def _of_job(name: str, width: int, value: Callable[[Row], object]) -> _Column:
     return _Column(name, width, value, is_of_steps=False)
 
 
-#: In alphabetical order: a name that is cut short means the first that it fits.
+#: In alphabetical order, because an abbreviation selects the first match.
 _COLUMNS = (
     _Column("Account", 10, lambda row: row.job.facts.get("account", "")),
     _Column("AllocCPUS", 10, lambda row: row.job.cpus),

@@ -30,7 +30,7 @@ _COMMANDS = (
     "show job [ID], show node [NODES], show partition [NAME], show config, show hostnames [NODES],"
     " show hostlist NODES, requeue ID..."
 )
-#: What `show` takes. A word may be cut short, and then means the first that it fits.
+#: The subjects of `show`. An abbreviation selects the first match.
 _SUBJECTS = ("jobs", "jobid", "nodes", "partitions", "config", "hostnames", "hostlist")
 _CONFIG = {
     "ClusterName": CLUSTER,

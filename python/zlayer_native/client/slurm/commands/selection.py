@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 MIN_JOB_AGE_SECS = 300
 #: Slurm's words for an unknown job, which tools search for.
 INVALID_ID = "Invalid job id specified"
-#: Most names in one request, as in the API.
+#: The API's limit on names in one request.
 _NAMES_MAX = 200
 _ID = re.compile(r"0*([0-9]{1,27})(?:_(?:\*|([0-9]+|\[.+\])))?(?:\.([0-9]+|batch|extern))?")
 
@@ -38,7 +38,7 @@ class JobId(NamedTuple):
     step: str
 
     def as_task(self) -> JobId:
-        """Return what it means if its number is the `SLURM_JOB_ID` of an array's task."""
+        """Reinterpret the number as the `SLURM_JOB_ID` of an array task."""
         if self.indices is not None or len(self.number) <= INDEX_DIGITS:
             return self
         number, index = self.number[:-INDEX_DIGITS], self.number[-INDEX_DIGITS:]

@@ -59,7 +59,7 @@ def _of_node(
     return Field(letter, name, title, lambda group: value(group.nodes[0]))
 
 
-#: Fields that sum up the nodes of a line. Nodes share a line if they agree in all others.
+#: Fields that aggregate the nodes of a line. Nodes share a line if all other fields are equal.
 _SUMS: tuple[Field[Partition], ...] = (
     Field("N", "NodeList", "NODELIST", _names, lambda group: host_order(group.nodes[0].name)),
     Field("D", "Nodes", "NODES", lambda group: len(group.nodes)),

@@ -11,7 +11,7 @@ from zlayer_native.errors import ConfigError
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import TaskRow
 
-#: The short form of each. No job here has those after OUT_OF_MEMORY, but filters name them.
+#: Each state's abbreviation. Those after OUT_OF_MEMORY never occur here, but filters may name them.
 SHORT = {
     "COMPLETING": "CG", "PENDING": "PD", "RUNNING": "R", "COMPLETED": "CD", "CANCELLED": "CA",
     "FAILED": "F", "TIMEOUT": "TO", "OUT_OF_MEMORY": "OOM", "BOOT_FAIL": "BF", "CONFIGURING": "CF",

@@ -59,7 +59,7 @@ def split_list(text: str) -> list[str]:
 
 
 class Syntax(NamedTuple):
-    """What a command takes.
+    """The options and help text of a command.
 
     Attributes:
         usage: its name, followed by its arguments if it takes any.

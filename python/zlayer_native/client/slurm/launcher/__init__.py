@@ -1,8 +1,8 @@
-"""What runs inside the job of a batch script: its parent process, and `srun`.
+"""The launcher, which runs inside a batch job as the script's parent process, and `srun`.
 
-The folder is sent with the job as one zip file, so that workers of any version can run it. It
-imports only the standard library, and keeps to what Python 3.9 has.
+This directory is sent with the job as one zip file, so that workers of any version can run it. It
+imports only the standard library, and must run on Python 3.9.
 
-Each node has one launcher. `srun` talks to that of the first node, over a Unix socket. That one
-places the step, and passes its messages to and from the others, which have connected to it.
+Each node has one launcher. `srun` talks to the first node's launcher over a Unix socket. That
+launcher places the step, and relays messages to and from the launchers of the other nodes.
 """

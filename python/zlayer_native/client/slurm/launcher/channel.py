@@ -19,14 +19,15 @@ Message = dict[str, Any]
 CHUNK_BYTES = 1 << 16
 #: The lengths of the object and of the data.
 _HEADER = struct.Struct("!II")
-#: Most bytes of a message. Linux allows a command and its variables 6 MiB, which JSON may expand.
+#: Maximum size of a message. Linux allows 6 MiB for a command and its variables, and JSON adds
+#: more.
 _MESSAGE_BYTES_MAX = 64 << 20
 
 
 class Channel:
-    """One connection. Its end, for whatever reason, arrives as a message of the kind `closed`."""
+    """A connection. When it closes for any reason, the receiver gets a `closed` message."""
 
-    #: The errors that ask for another try.
+    #: The errors that mean that the socket is not ready yet.
     not_ready: tuple[type[OSError], ...] = (BlockingIOError,)
 
     def __init__(
@@ -60,7 +61,7 @@ class Channel:
                 del self._outgoing[: self._socket.send(self._outgoing[:CHUNK_BYTES])]
         except self.not_ready:
             self._loop.writers[self._socket.fileno()] = self._write
-        except OSError:  # Reading finds the end, after the peer's last messages.
+        except OSError:  # `_read` detects the close, after the peer's last messages.
             self._outgoing.clear()
 
     def _read(self) -> None:
@@ -93,7 +94,7 @@ class Channel:
 def accept_all(
     loop: Loop, listener: socket.socket, take: Callable[[socket.socket], object]
 ) -> None:
-    """Pass on each connection that a listener gets."""
+    """Call `on_connection` with each connection that a listener accepts."""
 
     def watch() -> None:
         if listener.fileno() >= 0:

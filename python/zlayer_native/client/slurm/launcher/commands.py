@@ -1,4 +1,4 @@
-"""Slurm's commands inside a job. What concerns the job itself needs neither server nor token."""
+"""Slurm's commands inside a job. Requests about the job itself need no server or token."""
 
 from __future__ import annotations
 
@@ -57,7 +57,8 @@ def _show_hostnames(lists: list[str]) -> int:
         raise Refusal(str(error)) from None
     if not names:
         raise Refusal("name a list of nodes, such as gpu[1-4]")
-    sys.stdout.write("".join(f"{name}\n" for name in names))  # At once: `head` may not wait.
+    # One write, because `head` may exit early.
+    sys.stdout.write("".join(f"{name}\n" for name in names))
     return 0
 
 
@@ -84,7 +85,8 @@ def _ask(folder: str, request: dict[str, Any]) -> int | None:
     from zlayer_native.client.slurm.launcher.channel import Channel
     from zlayer_native.client.slurm.launcher.loop import Loop
 
-    # The signal that it asks for may reach this process too, and its caller checks the exit code.
+    # Block signals: the requested one may reach this process too, and the caller checks the exit
+    # code.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     loop, answers = Loop(), list[dict[str, Any]]()
     channel = Channel(loop, open_socket(folder), lambda _, answer: answers.append(answer))

@@ -7,7 +7,7 @@ import os
 from zlayer_native.client.slurm.launcher.layout import Host
 from zlayer_native.client.slurm.launcher.plan import Plan, Refusal
 
-#: Names the launcher's folder on this node.
+#: The variable that holds the path of the launcher's directory on this node.
 FOLDER = "ZLAYER_SBATCH_DIR"
 VISIBLE_GPUS, GPU_NUMBERS = "CUDA_VISIBLE_DEVICES", "ZLAYER_DEVICES_GPU_INDICES"
 #: The worker's variables that Slurm does not set, and that a script may use for itself.
@@ -96,7 +96,7 @@ def step_variables(exported: dict[str, str], node: dict[str, str]) -> dict[str, 
 
 def _on_node(variables: dict[str, str], node: dict[str, str]) -> dict[str, str]:
     found = {**variables, **{name: one for name, one in node.items() if name.startswith(_OF_NODE)}}
-    if not os.access(found.get("TMPDIR", ""), os.W_OK):  # It is of another machine.
+    if not os.access(found.get("TMPDIR", ""), os.W_OK):  # The path belongs to another machine.
         found["TMPDIR"] = node["TMPDIR"]
     return found
 

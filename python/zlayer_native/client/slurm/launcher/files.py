@@ -7,7 +7,7 @@ import re
 
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
-#: What Slurm has for `%a` outside an array.
+#: Slurm's value of `%a` outside an array.
 _NO_INDEX = "4294967294"
 
 

@@ -19,7 +19,7 @@ _OF_KEYBOARD = (signal.SIGINT, signal.SIGQUIT)
 
 
 class FirstNode:
-    """Runs the script with these resource limits, once all nodes are there."""
+    """Runs the script with these resource limits, once all nodes have joined."""
 
     def __init__(self, node: Node, limits: dict[str, int]) -> None:
         self._node, self._plan, self._limits = node, node.plan, limits
@@ -46,13 +46,14 @@ class FirstNode:
                 self._tell(f"sbatch: error: {refusal}")
             raise
         node.loop.run_until(lambda: not self._script)
-        if not node.is_stopping:  # The worker stops what else the script has left.
+        if not node.is_stopping:  # The worker stops any other processes that the script has left.
             self._stop_nodes(only_steps=True)
             self._kill_later()
         node.loop.run_until(
             lambda: self._has_killed or (node.has_stopped() and not self._steps.running), CHECK_SECS
         )
-        if self._reason == TIME_LIMIT:  # If this node ended before its own, it would seem to fail.
+        # Exiting before the worker's own time limit would count as a failure.
+        if self._reason == TIME_LIMIT:
             node.loop.run_until(lambda: self._is_terminated)
         return self._exit_code()
 
@@ -84,7 +85,8 @@ class FirstNode:
             return
         node.slurm.update(environment.host_variables(self._hosts))
         requests.serve(node, self._act)
-        # As the kernel reads it, which would refuse a script on a file system with `noexec`.
+        # Parse the shebang as the kernel does, so that the script also runs from a `noexec` file
+        # system.
         interpreter = plan["script"].partition("\n")[0][2:].strip().split(None, 1)
         script = [*interpreter, f"{node.folder}/slurm_script", *plan["arguments"]]
         command, env = plan.get("command", script), {**env, **node.slurm}
@@ -178,7 +180,7 @@ class FirstNode:
         return [pid for pid in processes.descendants(self._script) if not processes.is_srun(pid)]
 
     def _stop(self, reason: str, *, requeues: bool = False) -> None:
-        """End the job before its script has. Tools search the output for this line of Slurm."""
+        """Stop the job while its script runs, and print Slurm's line, which tools search for."""
         if self._node.is_stopping:
             return
         self._reason, self._wants_requeue = reason, requeues
@@ -193,7 +195,7 @@ class FirstNode:
             self._order(rank, {"kind": "stop", "only_steps": only_steps})
 
     def _kill_later(self) -> None:
-        """Kill in time: at its time limit, a job that has ended or was requeued would fail."""
+        """Schedule SIGKILL before the time limit, at which an ended or requeued job would fail."""
         left, usual = self._node.seconds_left(), processes.KILL_AFTER_SECS
         self._node.loop.after(left if 0 < left < usual else usual, self._kill)
 

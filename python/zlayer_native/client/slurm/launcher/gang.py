@@ -20,7 +20,7 @@ from zlayer_native.client.slurm.launcher.plan import Refusal
 
 #: Seconds for all nodes to join, and for one connection to show the key.
 _JOIN_SECS, _HANDSHAKE_SECS = 300, 30
-#: Most connections that have yet to show the key, beyond one for each node.
+#: Maximum number of unauthenticated connections, in addition to one for each node.
 _STRANGERS_MAX = 64
 #: An idle connection whose peer is silent ends after two minutes.
 _TCP_OPTIONS = {
@@ -77,7 +77,7 @@ def join(node: Node, receive: _Receiver) -> Channel:
 
 
 def gather(node: Node, links: dict[int, Channel], receive: _Receiver) -> list[Host]:
-    """Add each other node to `links`, unless the job is stopped first; return all that are here."""
+    """Wait for the other nodes to join, unless the job stops. Fill `links`; return the hosts."""
     count, port = int(node.task["WORLD_SIZE"]), int(node.task["MASTER_PORT"])
     context, hosts = _context(node), {0: node.host()}
     strangers: list[Channel] = []

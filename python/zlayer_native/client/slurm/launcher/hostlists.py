@@ -6,7 +6,7 @@ import itertools
 import re
 from collections.abc import Iterable
 
-#: Most names that a list may stand for.
+#: Maximum number of names that a list may expand to.
 NAMES_MAX = 65_536
 _ITEM = re.compile(r"(?:[^\s,\[\]]|\[[^\[\]]*\])+")
 _TOO_MANY = f"a list can have at most {NAMES_MAX:,} nodes"

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
-#: Most tasks of a step on one node, as under Slurm.
+#: Maximum number of a step's tasks on one node, as under Slurm.
 TASKS_PER_NODE_MAX = 512
 
 
@@ -28,7 +28,7 @@ class Demand(NamedTuple):
     nodes: int = 0
     tasks_per_node: int = 0
     cpus_per_task: int = 0
-    #: The same three of the job, which hold where the step says nothing else.
+    #: The job's own values, which are the defaults of the step.
     job_tasks: int = 0
     job_tasks_per_node: int = 0
     job_cpus_per_task: int = 0
@@ -41,7 +41,7 @@ class Demand(NamedTuple):
     first_node: int = 0
     is_cyclic: bool = False
     overcommits: bool = False
-    #: It waits for no other step, and none waits for it.
+    #: The step shares resources: it neither waits for other steps nor blocks them.
     overlaps: bool = False
 
 
@@ -55,7 +55,7 @@ class Share(NamedTuple):
 
 
 def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
-    """Fill in the numbers that are open; raise `Refusal` if the step could never run."""
+    """Fill in the unspecified numbers; raise `Refusal` if the step could never run."""
     usable, required = _usable(demand, hosts), _positions(demand.required, hosts)
     for name in demand.required:
         if not _positions([name], hosts) & set(usable):
@@ -88,7 +88,7 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
 
 
 def place(demand: Demand, hosts: Sequence[Host], taken: Iterable[Share]) -> list[Share]:
-    """Return the shares of a settled demand beside those that are taken; none if it must wait."""
+    """Place a settled demand next to the shares in use; return no shares if it must wait."""
     cpus, gpus = [host.cpus for host in hosts], [[*range(host.gpus)] for host in hosts]
     for share in () if demand.overlaps else taken:
         cpus[share.node] -= share.cpus

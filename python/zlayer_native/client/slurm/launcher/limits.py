@@ -8,7 +8,7 @@ _NAMES = ("AS", "CORE", "CPU", "DATA", "FSIZE", "MEMLOCK", "NOFILE", "NPROC", "R
 
 
 def caller_limits() -> dict[str, int]:
-    """Return this process's soft limits. Those of another system mean nothing on a node."""
+    """Return this process's soft limits; none outside Linux, where they would not apply."""
     if sys.platform != "linux":
         return {}
     import resource
@@ -17,7 +17,7 @@ def caller_limits() -> dict[str, int]:
 
 
 def set_limits(limits: dict[str, int]) -> None:
-    """Set soft limits, each at most to its hard limit; -1 asks for that."""
+    """Set soft limits, capped at the hard limits; -1 selects the hard limit."""
     import resource
 
     for name, soft in limits.items():

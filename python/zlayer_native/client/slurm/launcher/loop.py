@@ -31,7 +31,7 @@ class Loop:
             signal.signal(number, lambda *_: None)
 
     def after(self, seconds: float, call: Callable[[], object]) -> None:
-        """Make a call later."""
+        """Schedule a call after a delay."""
         self._timers.append((time.monotonic() + seconds, call))
         self._timers.sort(key=lambda timer: timer[0])
 

@@ -57,7 +57,7 @@ class Node:
         return Host(name, name, address, cpus, len(gpus.split(",")) if gpus else 0)
 
     def seconds_left(self) -> float:
-        """Return for how long the job is sure to stay within its time limit."""
+        """Return a lower bound on the seconds until the job's time limit."""
         limit = self.plan.get("time_limit") or float("inf")
         return limit - _LIMIT_MARGIN_SECS - processes.own_age()
 
@@ -91,7 +91,7 @@ class Node:
             tasks.abandon()
 
     def stop(self, *, only_steps: bool = False) -> None:
-        """Ask the job's processes to end, once: many take a second signal as an order to quit."""
+        """Send SIGTERM to the job's processes, only once: a second one kills many of them."""
         if self.is_stopping:
             return
         self.is_stopping = True

@@ -11,7 +11,7 @@ from zlayer_native.client.slurm.launcher.plan import Refusal
 
 
 class OtherNode:
-    """Ends with its connection to the first node, and leaves the job's result to that one."""
+    """Runs until its connection to the first node closes. That node decides the job's result."""
 
     def __init__(self, node: Node) -> None:
         self._node, self._code = node, 0
@@ -36,7 +36,7 @@ class OtherNode:
 
     def _stop(self, number: int) -> None:
         self._code = -number
-        # This goes first, or the script would take the end of its tasks for their own failure.
+        # Send this first, or the script would treat the end of its tasks as their failure.
         self._link.send({"kind": "stopping", "reason": self._node.stop_reason()})
         self._node.stop()
 

@@ -1,4 +1,4 @@
-"""The plan: what `sbatch` tells the launcher. Both travel together, so it has no version."""
+"""The plan: what `sbatch` passes to the launcher. Both are sent together, so it has no version."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ REQUEUE_CODE = 217
 
 
 class Refusal(Exception):
-    """Something can't be done; the message is for the user."""
+    """A request can't be carried out; the message is shown to the user."""
 
 
 class Plan(TypedDict, total=False):

@@ -12,7 +12,7 @@ from typing import NamedTuple, NoReturn
 from zlayer_native.client.slurm.launcher.limits import set_limits
 from zlayer_native.client.slurm.launcher.loop import Loop
 
-#: Seconds from SIGTERM to SIGKILL where the worker does not see to it. Slurm's `KillWait`.
+#: Seconds from SIGTERM to SIGKILL when the launcher stops processes itself; Slurm's `KillWait`.
 KILL_AFTER_SECS = 30.0
 _PR_SET_NAME, _PR_SET_CHILD_SUBREAPER = 15, 36
 #: Positions in /proc/PID/stat, after the name.
@@ -102,7 +102,7 @@ def _status(pid: int | str) -> list[bytes]:
 
 
 def is_running(pid: int) -> bool:
-    """Return whether a process has yet to end."""
+    """Return whether a process exists and is not a zombie."""
     return bool(status := _status(pid)) and status[_STATE] != b"Z"
 
 
@@ -144,7 +144,7 @@ def send_signal(pids: Iterable[int], number: int) -> bool:
 
 
 def terminate(pids: Collection[int]) -> None:
-    """Ask processes to end, as Slurm does."""
+    """Send SIGCONT and SIGTERM to processes, as Slurm does."""
     send_signal(pids, signal.SIGCONT)
     send_signal(pids, signal.SIGTERM)
 

@@ -117,7 +117,8 @@ class _Step:
         self._output = Output(given, tasks)
         self._number = placed["step"]
         self._loop.on_signals(self._signal, *_PASSED_ON)
-        # If the whole job ends, the tasks get time to save. That news comes before the answer.
+        # On a signal, ping the launcher. If the whole job is stopping, `aborted` arrives before the
+        # `pong`, and the tasks get time to save their work.
         self._loop.on_signals(lambda _: self._channel.send({"kind": "ping"}), *_ENDING)
         for order in orders:
             self._nodes[order["node"]] = order

@@ -22,7 +22,7 @@ OF_BOTH = (
     " gpus-per-node= gpus-per-task= ntasks-per-gpu= time,t= chdir,D= export= exclusive? jobid="
     " job-name,J="
 )
-#: The same, but inside a job they have no effect.
+#: Options of `sbatch` that have no effect inside a job.
 OF_JOB = (
     "partition,p= account,A= qos,q= constraint,C= reservation= comment= nice? mem="
     " mem-per-cpu= mem-per-gpu= cpus-per-gpu= dependency,d= mail-type= mail-user="
@@ -47,7 +47,7 @@ _VARIABLES = {
     "SLURM_OVERLAP": "overlap",
     "SLURM_WAIT": "wait",
 }
-#: The same, for a step that does not ask for GPUs itself.
+#: Variables that apply only if the step does not request GPUs itself.
 _GPU_VARIABLES = {"SLURM_GPUS_PER_TASK": "gpus-per-task", "SLURM_NTASKS_PER_GPU": "ntasks-per-gpu"}
 _GPU_OPTIONS = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
 _NUMBER = "([0-9]{1,9})"
@@ -141,7 +141,8 @@ class Options:
         """Return what the step needs."""
         given = self.given
         gpus_per_node = self.number("gres" if "gres" in given else "gpus-per-node")
-        # These would wait for ever for the step that has called them, or that they are to serve.
+        # Nested steps and external launchers must overlap, or they would deadlock with the outer
+        # step.
         is_helper = "SLURM_STEP_ID" in self._env or "external-launcher" in given
         return Demand(
             tasks=self.number("ntasks") or 0,

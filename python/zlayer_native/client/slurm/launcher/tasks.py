@@ -18,16 +18,16 @@ from zlayer_native.client.slurm.launcher.environment import (
 )
 from zlayer_native.client.slurm.launcher.loop import Loop
 
-#: Bytes of output that may be on their way to `srun`.
+#: Maximum bytes of unacknowledged output in flight to `srun`.
 _WINDOW_BYTES = 8 * CHUNK_BYTES
-#: The most that a pipe holds.
+#: Maximum capacity of a pipe.
 _PIPE_BYTES = 1 << 20
 #: Seconds for which a process that outlives the tasks, such as `tee`, may still write.
 _LINGER_SECS = 1.0
 
 
 class Tasks:
-    """Reports `output`, each task's `exit`, that input was `taken`, and at last `done`.
+    """Runs a step's tasks, and reports `output`, each `exit`, `taken` input, and finally `done`.
 
     Attributes:
         leaders: the IDs of the tasks that run, or whose process group does.
@@ -77,7 +77,7 @@ class Tasks:
             processes.send_signal(self._running.values(), number)
 
     def feed(self, data: bytes) -> None:
-        """Give input to the tasks that read it. No data is its end."""
+        """Send input to the tasks that read it. Empty data means EOF."""
         self._inputs = dict.fromkeys(self._inputs, data)
         for pipe in [*self._inputs]:
             if data:
@@ -94,7 +94,7 @@ class Tasks:
                 self._loop.readers[pipe] = partial(self._read_if_room, pipe)
 
     def abandon(self) -> None:
-        """Go on without `srun`: until the tasks end if they were asked to, otherwise not at all."""
+        """Handle the loss of `srun`: let stopping tasks finish, and kill the tasks otherwise."""
         if self.is_stopping:
             self.feed(b"")
             self.acknowledge(sys.maxsize)
