@@ -29,10 +29,10 @@ class App:
     @classmethod
     def of_verb(cls, module: str) -> App:
         """Import a module below `verbs`, and return its `app`. A folder has it in `command.py`."""
-        found = importlib.import_module(f"zlayer_native.cli.verbs.{module}")
-        if hasattr(found, "__path__"):
-            found = importlib.import_module(f"{found.__name__}.command")
-        app: App = found.app
+        verb_module = importlib.import_module(f"zlayer_native.cli.verbs.{module}")
+        if hasattr(verb_module, "__path__"):
+            verb_module = importlib.import_module(f"{verb_module.__name__}.command")
+        app: App = verb_module.app
         return app
 
     @property

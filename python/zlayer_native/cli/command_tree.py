@@ -67,7 +67,8 @@ def name_variables(command: Command, verb: str) -> None:
             variable = option_variable(names, flag)
             known.add(variable)
             if option.envvar is None:
-                option.envvar, option.show_envvar = variable, variable in os.environ
+                option.envvar = variable
+                option.show_envvar = variable in os.environ
     if unknown := unknown_variable(verb, known, os.environ):
         raise typer.BadParameter(UNKNOWN, param_hint=unknown)
 
@@ -93,12 +94,12 @@ def check_repeats(command: Command, args: Sequence[str], parent: Any) -> None:
 
 def _add_connection_options(app: typer.Typer) -> None:
     """Give the connection options to each command whose function takes `remote`."""
-    for each in app.registered_commands:
-        if each.callback and "remote" in inspect.signature(each.callback).parameters:
+    for command in app.registered_commands:
+        if command.callback and "remote" in inspect.signature(command.callback).parameters:
             # Loads the HTTP client, which `zlayerd --help` and the daemons do not need.
             from zlayer_native.cli.connection_options import with_connection_options
 
-            each.callback = with_connection_options(each.callback)
+            command.callback = with_connection_options(command.callback)
     for group in app.registered_groups:
         if group.typer_instance is not None:
             _add_connection_options(group.typer_instance)

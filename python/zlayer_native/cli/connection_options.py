@@ -62,14 +62,14 @@ _Ca = Annotated[
 def _timeout(value: str | float) -> float:
     """Read `2.5`, which is seconds, or a duration such as `2m`."""
     try:
-        found = float(value)
+        number = float(value)
     except ValueError:
-        found = seconds(str(value), "--timeout")
-    if not _TIMEOUT_MIN <= found < math.inf:
+        number = seconds(str(value), "--timeout")
+    if not _TIMEOUT_MIN <= number < math.inf:
         raise typer.BadParameter(
             f"{value} is not a valid timeout: expected at least {_TIMEOUT_MIN} seconds"
         )
-    return found
+    return number
 
 
 _Timeout = Annotated[
@@ -116,20 +116,20 @@ ChangingRemote = Annotated[Remote, DefaultTimeout(SERVICE_CHANGE_SECS)]
 
 def remote_of(command: typer.Context, timeout: float) -> Remote:
     """Read the options of a command that runs, or that a shell is completing."""
-    given = command.params
+    params = command.params
     token_file, ca = (
-        None if given.get(name) is None else Path(given[name]) for name in ("token_file", "ca")
+        None if params.get(name) is None else Path(params[name]) for name in ("token_file", "ca")
     )
-    sources = {name: command.get_parameter_source(name) for name in given}
+    sources = {name: command.get_parameter_source(name) for name in params}
     typed = frozenset(name for name, by in sources.items() if by and by.name == "COMMANDLINE")
     return Remote(
-        given.get("addr"),
+        params.get("addr"),
         token_file,
         ca,
         timeout,
-        given.get("context_name"),
+        params.get("context_name"),
         typed,
-        project=given.get("project"),
+        project=params.get("project"),
     )
 
 
@@ -139,9 +139,9 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
     A function that has a `timeout` of its own keeps it, and its requests get the default timeout.
     One that needs the `typer.Context` must name that parameter `context`.
     """
-    own = dict(inspect.signature(function, eval_str=True).parameters)
+    own_parameters = dict(inspect.signature(function, eval_str=True).parameters)
     (default,) = getattr(
-        own.pop("remote").annotation, "__metadata__", [DefaultTimeout(TIMEOUT_SECS)]
+        own_parameters.pop("remote").annotation, "__metadata__", [DefaultTimeout(TIMEOUT_SECS)]
     )
     shared = {
         "addr": (_Addr, None),
@@ -152,24 +152,26 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
         "project": (_Project, None),
         "context": (typer.Context, None),
     }
-    parameters = [*own.values()] + [
+    parameters = [*own_parameters.values()] + [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, annotation=kind, default=value)
         for name, (kind, value) in shared.items()
-        if name not in own
+        if name not in own_parameters
     ]
 
-    names = [name for name, each in own.items() if projects.is_in_project(each.annotation)]
+    names = [
+        name for name, item in own_parameters.items() if projects.is_in_project(item.annotation)
+    ]
     is_of_cluster = function.__module__.startswith(_OF_CLUSTER)
 
     @functools.wraps(function)
     def command(**given: Any) -> Any:
-        timeout = default.seconds if "timeout" in own else given["timeout"]
+        timeout = default.seconds if "timeout" in own_parameters else given["timeout"]
         remote = remote_of(given["context"], timeout)
         remote, local = projects.split_names(remote, {name: given[name] for name in names})
         remote, given = replace(remote, ignores_project=is_of_cluster), given | local
         suggested.begin(remote.typed_options(), remote.project, remote.is_default_implied)
-        return function(remote=remote, **{name: given[name] for name in own})
+        return function(remote=remote, **{name: given[name] for name in own_parameters})
 
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    command.__annotations__ = {each.name: each.annotation for each in parameters}
+    command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return command

@@ -81,15 +81,16 @@ def _command(app: App, words: list[str]) -> tuple[Function, dict[str, Any], list
 
 
 def _call(function: Function, words: list[str], *, in_order: bool) -> Call:
-    own = inspect.signature(function).parameters
-    if "remote" in own:
+    accepted = inspect.signature(function).parameters
+    if "remote" in accepted:
         from zlayer_native.cli.connection_options import with_connection_options
 
         function = with_connection_options(function)
-    call, declared = Call(function), dict(inspect.signature(function, eval_str=True).parameters)
-    call.takes_context = "context" not in own and declared.pop("context", None) is not None
-    parameters = [_Parameter(each) for each in declared.values()]
-    flags = {flag: each for each in parameters for flag in each.flags}
+    call = Call(function)
+    declared = dict(inspect.signature(function, eval_str=True).parameters)
+    call.takes_context = "context" not in accepted and declared.pop("context", None) is not None
+    parameters = [_Parameter(item) for item in declared.values()]
+    flags = {flag: parameter for parameter in parameters for flag in parameter.flags}
     plain: list[str] = []
     while words:
         if (word := words.pop(0)) == "--":
@@ -102,13 +103,16 @@ def _call(function: Function, words: list[str], *, in_order: bool) -> Call:
         if in_order:
             break
     plain += words
-    arguments = [each for each in parameters if not each.flags]
-    _require(not any(each.is_list for each in arguments[:-1]))
-    for each in arguments:
-        count = len(plain) if each.is_list else 1
-        call.typed[each.name], plain = plain[:count], plain[count:]
+    arguments = [parameter for parameter in parameters if not parameter.flags]
+    _require(not any(argument.is_list for argument in arguments[:-1]))
+    for argument in arguments:
+        count = len(plain) if argument.is_list else 1
+        call.typed[argument.name], plain = plain[:count], plain[count:]
     _require(not plain)
-    call.params = {each.name: each.value(call.typed.get(each.name, [])) for each in parameters}
+    call.params = {
+        parameter.name: parameter.value(call.typed.get(parameter.name, []))
+        for parameter in parameters
+    }
     return call
 
 
@@ -132,10 +136,12 @@ class _Parameter:
     def __init__(self, declared: inspect.Parameter) -> None:
         _require(len(getattr(declared.annotation, "__metadata__", ())) == 1)
         kind, info = get_args(declared.annotation)
-        self.name, self._default, self._info = declared.name, declared.default, info
+        self.name = declared.name
+        self._default = declared.default
+        self._info = info
         is_option = type(info) is type(typer.Option())
         usual = vars(typer.Option() if is_option else typer.Argument())
-        _require(all(key in _KNOWN or one == usual.get(key) for key, one in vars(info).items()))
+        _require(all(key in _KNOWN or value == usual.get(key) for key, value in vars(info).items()))
         if get_origin(kind) in (Union, types.UnionType):
             kind, *others = get_args(kind)
             _require(others == [types.NoneType])

@@ -45,8 +45,8 @@ class _Verbs(TyperGroup):
         return overview()
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if (ours := _VERBS_ELSEWHERE.get(args[0])) and not ctx.resilient_parsing:
-            ctx.fail(f"No such command {args[0]!r}. Did you mean `{PROGRAM} {ours}`?")
+        if (equivalent := _VERBS_ELSEWHERE.get(args[0])) and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}. Did you mean `{PROGRAM} {equivalent}`?")
         return super().resolve_command(ctx, args)
 
 
@@ -68,9 +68,9 @@ class _Verb(TyperCommand):
         try:
             return command.make_context(info_name, args, parent=parent, **extra)
         except Exception as error:  # Its class is click's or typer's, depending on the version.
-            ours = _RUN_OPTIONS_ELSEWHERE.get(getattr(error, "option_name", ""))
-            if ours and self.name == "run":
-                vars(error)["possibilities"] = [ours]
+            equivalent = _RUN_OPTIONS_ELSEWHERE.get(getattr(error, "option_name", ""))
+            if equivalent and self.name == "run":
+                vars(error)["possibilities"] = [equivalent]
             raise
 
 
@@ -113,14 +113,14 @@ def report(error: Exception) -> Any:
     if not isinstance(error, typer.BadParameter):
         raise error
     # Its message begins with the usage of the command.
-    found: Any = command()
-    context = found.context_class(found, info_name=PROGRAM, **found.context_settings)
+    result: Any = command()
+    context = result.context_class(result, info_name=PROGRAM, **result.context_settings)
     for word in sys.argv[1:]:
-        if not isinstance(found, TyperGroup):
+        if not isinstance(result, TyperGroup):
             break
-        below = found.commands[word]
-        found = load(below.module) if isinstance(below, _Verb) else below
-        context = found.context_class(found, info_name=word, parent=context)
-    error.ctx, error.cmd = context, found
+        below = result.commands[word]
+        result = load(below.module) if isinstance(below, _Verb) else below
+        context = result.context_class(result, info_name=word, parent=context)
+    error.ctx, error.cmd = context, result
     error.show()
     return error.exit_code

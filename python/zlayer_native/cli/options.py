@@ -80,14 +80,14 @@ def labels(values: Sequence[str] | None, option: str) -> dict[str, str]:
     Raises:
         typer.BadParameter: one is not of that form, or a key is given twice.
     """
-    found: dict[str, str] = {}
+    parsed: dict[str, str] = {}
     for value in values or ():
         key, equals, wanted = value.partition("=")
         if not (key and equals):
             raise typer.BadParameter(f"{value!r} is not key=value", param_hint=option)
-        if found.setdefault(key, wanted) != wanted:
+        if parsed.setdefault(key, wanted) != wanted:
             raise typer.BadParameter(f"{key} is given twice", param_hint=option)
-    return found
+    return parsed
 
 
 Pull = Annotated[

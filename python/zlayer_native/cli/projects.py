@@ -38,7 +38,7 @@ def in_project(suggests: _Suggests) -> _Suggests:
 def is_in_project(annotation: Any) -> bool:
     """Whether the argument with this annotation names something in a project."""
     declared = getattr(annotation, "__metadata__", ())
-    return any(getattr(one, "autocompletion", None) in _IN_PROJECT for one in declared)
+    return any(getattr(item, "autocompletion", None) in _IN_PROJECT for item in declared)
 
 
 def split_names(remote: Remote, given: Mapping[str, Any]) -> tuple[Remote, dict[str, Any]]:
@@ -63,8 +63,8 @@ def split_names(remote: Remote, given: Mapping[str, Any]) -> tuple[Remote, dict[
     if "project" in remote.typed:
         projects = (projects - {None}) | {remote.project}
     if len(projects) > 1:
-        found = " and ".join(sorted(one or "a name without a project" for one in projects))
-        raise typer.BadParameter(f"a command acts in one project, but this one names {found}")
+        listed = " and ".join(sorted(item or "a name without a project" for item in projects))
+        raise typer.BadParameter(f"a command acts in one project, but this one names {listed}")
     return replace(remote, project=projects.pop()), names
 
 

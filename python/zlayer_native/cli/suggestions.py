@@ -40,7 +40,7 @@ def states(incomplete: str) -> list[str]:
     from zlayer_native.client.http.node_lookup import State
 
     before, last = _list_end(incomplete)
-    return [f"{before}{one.lower() if last.islower() else one.value}" for one in State]
+    return [f"{before}{state.lower() if last.islower() else state.value}" for state in State]
 
 
 def clients(ctx: typer.Context, incomplete: str) -> list[_Word]:

@@ -14,7 +14,7 @@ from zlayer_native.errors import TokenInvalid
 _LINE_PREFIX = "zlt"
 
 
-def read_line(what: str) -> str | None:
+def read_line(description: str) -> str | None:
     """Return the token in the file that an argument names; None if the argument is a token id.
 
     Raises:
@@ -23,15 +23,15 @@ def read_line(what: str) -> str | None:
     """
     from zlayer_native.system.files.token_file import bare_token, read_token, read_token_file
 
-    if (line := bare_token(what)).startswith(_LINE_PREFIX):
+    if (line := bare_token(description)).startswith(_LINE_PREFIX):
         compat.warn_of_token_argument()
         return line
-    if ID_PREFIX.fullmatch(what):
+    if ID_PREFIX.fullmatch(description):
         return None
-    if what == "-":
+    if description == "-":
         return read_token(sys.stdin.buffer, "standard input")
     try:
-        is_there = Path(what).exists()
+        is_there = Path(description).exists()
     except (OSError, ValueError):  # Too long for a name, or with a NUL.
         is_there = False
     if not is_there:
@@ -39,7 +39,7 @@ def read_line(what: str) -> str | None:
             "this is neither a token id (hex digits) nor an existing file",
             code="token_invalid",
         )
-    return read_token_file(Path(what))
+    return read_token_file(Path(description))
 
 
 def read_offline(line: str) -> dict[str, Any]:

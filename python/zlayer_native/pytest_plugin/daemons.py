@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.http.target import Secret, parse_address
@@ -87,7 +87,7 @@ class Daemons:
                     return result
                 last_error = ""
             except ApiError as error:
-                if not is_passing(error) or not self.answering():
+                if not is_transient(error) or not self.answering():
                     raise
                 last_error = f": {error}"
         raise WaitTimeout.after(self.timeout, what + last_error)

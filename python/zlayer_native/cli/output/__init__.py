@@ -65,34 +65,36 @@ def state(name: object) -> Cell:
     return Cell(name, _STYLES.get(str(name), ""))
 
 
-def show(form: Format, content: Any, ids: Iterable[object], draw: Callable[[bool], None]) -> None:
+def show(
+    output_format: Format, content: Any, ids: Iterable[object], draw: Callable[[bool], None]
+) -> None:
     """Print a response in the selected format.
 
     Args:
-        form: the format.
+        output_format: the format.
         content: the document.
         ids: ids or names of what it is about.
         draw: prints it for people; its argument says whether all columns are wanted.
     """
-    if is_document(form):
-        document(form, content)
-    elif form is Format.NAME:
+    if is_document(output_format):
+        document(output_format, content)
+    elif output_format is Format.NAME:
         names(ids)
     else:
-        draw(form is Format.WIDE)
+        draw(output_format is Format.WIDE)
 
 
-def outcome(form: Format, content: Any, name: object, told: str) -> None:
+def outcome(output_format: Format, content: Any, name: object, message: str) -> None:
     """Print the result of a change: a one-line message, the document, or the changed name."""
-    show(form, content, [name], lambda _: plain_line(told))
+    show(output_format, content, [name], lambda _: plain_line(message))
 
 
-def item(form: Format, content: Any, name: object, draw: Callable[[], None]) -> None:
+def item(output_format: Format, content: Any, name: object, draw: Callable[[], None]) -> None:
     """Print one item of a stream. Like `show`, but each document is self-delimiting."""
-    if is_document(form):
-        line(form, content)
+    if is_document(output_format):
+        line(output_format, content)
     else:
-        show(form, content, [name], lambda _: draw())
+        show(output_format, content, [name], lambda _: draw())
 
 
 def names(ids: Iterable[object]) -> None:
@@ -101,14 +103,14 @@ def names(ids: Iterable[object]) -> None:
         _write(text.plain(item))
 
 
-def is_document(form: Format) -> bool:
+def is_document(output_format: Format) -> bool:
     """Whether the format is the API's document itself."""
-    return form.value in ("json", "yaml")
+    return output_format.value in ("json", "yaml")
 
 
-def document(form: Format, content: Any) -> None:
+def document(output_format: Format, content: Any) -> None:
     """Print a document as JSON or YAML."""
-    if form.value == "json":
+    if output_format.value == "json":
         _write(json.dumps(content, indent=2))
         return
     import yaml
@@ -116,13 +118,13 @@ def document(form: Format, content: Any) -> None:
     _write(yaml.safe_dump(content, sort_keys=False, default_flow_style=False).rstrip("\n"))
 
 
-def line(form: Format, content: Any) -> None:
+def line(output_format: Format, content: Any) -> None:
     """Print one document of a stream: a line of JSON, or a YAML document after `---`."""
-    if form.value == "json":
+    if output_format.value == "json":
         _write(json.dumps(content, separators=(",", ":")))
         return
     sys.stdout.write("---\n")
-    document(form, content)
+    document(output_format, content)
 
 
 def table(
@@ -137,9 +139,12 @@ def table(
             enough, the remaining columns are wrapped.
     """
     rows = [[Cell(header, "bold") for header in headers], *rows]
-    widths = [max(display_width(cell.text) for cell in one) for one in zip(*rows, strict=True)]
+    widths = [
+        max(display_width(cell.text) for cell in column) for column in zip(*rows, strict=True)
+    ]
     room = shutil.get_terminal_size().columns if on_terminal() else sys.maxsize
-    kept, left_out = list(range(len(headers))), []
+    kept = list(range(len(headers)))
+    left_out = []
 
     def fits() -> bool:
         return bool(sum(widths[index] + len(_GAP) for index in kept) - len(_GAP) <= room)
@@ -175,7 +180,8 @@ def _fold(rows: Sequence[Sequence[Cell]]) -> None:
 def _row(cells: Sequence[Cell], widths: Sequence[int]) -> str:
     parts = []
     for cell, width in zip(cells, widths, strict=True):
-        shown, style = cell.text, _SGR.get(cell.style)
+        shown = cell.text
+        style = _SGR.get(cell.style)
         spaces = " " * (width - display_width(shown))
         if style and shown and on_terminal() and (style < 30 or not os.environ.get("NO_COLOR")):
             shown = f"\x1b[{style}m{shown}\x1b[0m"

@@ -54,7 +54,8 @@ class LinePrinter:
             if self._open is None or self._has_returned:
                 start += self._shown(prefix)
             self._write(to, start + self._shown(frame))
-            self._open, self._has_returned = (writer, to), False
+            self._open = (writer, to)
+            self._has_returned = False
 
     def close(self) -> None:
         """End the open line, so that something else can be printed."""

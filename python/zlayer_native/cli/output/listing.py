@@ -41,10 +41,10 @@ class Listing(Generic[_Item]):
     optional: Sequence[str] = ()
     order: Callable[[_Item], Any] | None = None
 
-    def show(self, form: Format, page: Page[_Item]) -> None:
+    def show(self, output_format: Format, page: Page[_Item]) -> None:
         """Print a page of the API in the wanted format."""
         names = map(self.name, page["items"])
-        output.show(form, page, names, lambda wide: self.draw(page["items"], wide))
+        output.show(output_format, page, names, lambda wide: self.draw(page["items"], wide))
         if self.afterwards:
             self.afterwards()
 

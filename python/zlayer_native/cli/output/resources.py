@@ -15,13 +15,13 @@ def _amount(name: str, count: float) -> str:
 
 def listed(resources: Mapping[str, Any] | None) -> str | None:
     """Return `gpu=1,cpu=4`; None if there are none."""
-    found = amounts(resources) if resources else {}
-    return ",".join(f"{name}={_amount(name, count)}" for name, count in found.items()) or None
+    by_kind = amounts(resources) if resources else {}
+    return ",".join(f"{name}={_amount(name, count)}" for name, count in by_kind.items()) or None
 
 
-def in_use(held: Mapping[str, Any], most: Mapping[str, Any]) -> str:
+def in_use(reserved: Mapping[str, Any], most: Mapping[str, Any]) -> str:
     """Return `gpu 1 of 2, cpu 4 of 64`, for each resource that `most` has."""
-    used = amounts(held)
+    used = amounts(reserved)
     return ", ".join(
         f"{name} {_amount(name, used.get(name, 0))} of {_amount(name, count)}"
         for name, count in amounts(most, keeps_zero=True).items()

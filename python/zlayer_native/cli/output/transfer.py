@@ -34,9 +34,9 @@ def transfer_bar() -> Iterator[Callable[[str, int, int | None], None]]:
             )
             return stack.enter_context(bar), bar.add_task("", total=None)
 
-        def show(label: str, done: int, whole: int | None) -> None:
-            if is_terminal and (whole or done) >= _BAR_BYTES_MIN:
+        def show(label: str, done: int, total: int | None) -> None:
+            if is_terminal and (total or done) >= _BAR_BYTES_MIN:
                 bar, task = begun()
-                bar.update(task, completed=done, total=whole, description=label)
+                bar.update(task, completed=done, total=total, description=label)
 
         yield show

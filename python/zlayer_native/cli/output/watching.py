@@ -26,7 +26,7 @@ _UP, _CLEAR_LINE, _CLEAR_BELOW = "\x1b[{lines}A", "\x1b[K", "\x1b[J"
 def show(
     api: Api,
     watch: bool,
-    form: Format,
+    output_format: Format,
     fetch: Callable[[], _Found],
     draw: Callable[[_Found], None],
 ) -> None:
@@ -37,7 +37,7 @@ def show(
     Args:
         api: the API.
         watch: whether to keep polling.
-        form: the wanted format; while watching, each document is one of a stream.
+        output_format: the wanted format; while watching, each document is one of a stream.
         fetch: asks the server; returns the document.
         draw: prints it in the wanted format.
 
@@ -47,17 +47,18 @@ def show(
     if not watch:
         draw(fetch())
         return
-    trouble, screen = Trouble(output.note), _Screen()
-    found: _Found | None = fetch()
+    trouble = Trouble(output.note)
+    screen = _Screen()
+    document: _Found | None = fetch()
     while True:
-        if found is None:
+        if document is None:
             screen.leave()  # A warning was printed below the last frame.
-        elif output.is_document(form):
-            screen.show(functools.partial(output.line, form, found))
+        elif output.is_document(output_format):
+            screen.show(functools.partial(output.line, output_format, document))
         else:
-            screen.show(functools.partial(draw, found))
+            screen.show(functools.partial(draw, document))
         sleep(_PERIOD_SECS)
-        found = trouble.attempt(fetch)
+        document = trouble.attempt(fetch)
 
 
 class _Screen:
@@ -88,7 +89,8 @@ class _Screen:
             print(frame, end="", flush=True)
             print(remarks, end="", file=sys.stderr, flush=True)
             return
-        lines, room = frame.splitlines(), shutil.get_terminal_size().lines - 1
+        lines = frame.splitlines()
+        room = shutil.get_terminal_size().lines - 1
         if len(lines) > room:
             lines[room - 1 :] = [f"and {len(lines) - room + 1} more lines"]
         up = _UP.format(lines=self._lines) if self._lines else ""

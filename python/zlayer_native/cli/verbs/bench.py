@@ -66,7 +66,7 @@ def heartbeats(
             " languages use."
         ),
     ] = "compact",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
     """Measure heartbeats between a real server process and many workers.
@@ -100,7 +100,7 @@ def heartbeats(
             }
         )
         report["server"] = _server_view(cluster.get(STATUS), cluster.metrics())
-    _show(report, form, as_json, lambda: _text(report))
+    _show(report, output_format, as_json, lambda: _text(report))
 
 
 @app.command()
@@ -126,7 +126,7 @@ def raft(
         bool,
         typer.Option("--breakdown", help="Also show the time spent in each stage of a commit."),
     ] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
     """Measure durable Raft commits.
@@ -151,8 +151,8 @@ def raft(
         seconds=seconds,
         kills=kills,
     )
-    breakdown = breakdown or form is Format.WIDE
-    _show(report, form, as_json, lambda: bench_raft.text(report, breakdown=breakdown))
+    breakdown = breakdown or output_format is Format.WIDE
+    _show(report, output_format, as_json, lambda: bench_raft.text(report, breakdown=breakdown))
 
 
 @app.command()
@@ -161,7 +161,7 @@ def placement(
     repeats: Annotated[
         int, options.number("Number of runs of each scenario.", min=1, max=1000)
     ] = 5,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
     """Measure the placement of 100,000 replicas, then of single changes.
@@ -174,7 +174,7 @@ def placement(
     from zlayer_native._bridge.load import run_load
 
     report = run_load({"kind": "placement", "nodes": nodes, "repeats": repeats})
-    _show(report, form, as_json, lambda: _placement_text(report))
+    _show(report, output_format, as_json, lambda: _placement_text(report))
 
 
 @app.command()
@@ -203,7 +203,7 @@ def dispatch(
             "Number of real processes to start at once on one worker.", min=1, max=10_000
         ),
     ] = 1000,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     as_json: _Json = False,
 ) -> None:
     """Measure how fast assignments reach many workers, and how fast one worker starts processes.
@@ -219,7 +219,7 @@ def dispatch(
     report = bench_dispatch.measure(
         workers=workers, assignments=assignments, scales=scales, replicas=replicas
     )
-    _show(report, form, as_json, lambda: bench_dispatch.text(report))
+    _show(report, output_format, as_json, lambda: bench_dispatch.text(report))
 
 
 @app.command()
@@ -239,7 +239,7 @@ def watches(
     seconds: Annotated[
         float, typer.Option(min=1, max=100, help="Duration of the measurement.")
     ] = 60,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     as_json: _Json = False,
     as_clients: Annotated[
         bool,
@@ -259,7 +259,7 @@ def watches(
     report = bench_watches.measure(
         workers=workers, rate=rate, seconds=seconds, as_clients=as_clients
     )
-    _show(report, form, as_json, lambda: bench_watches.text(report))
+    _show(report, output_format, as_json, lambda: bench_watches.text(report))
 
 
 @app.command("raft-server", hidden=True)
@@ -272,12 +272,14 @@ def raft_server(
     run(file)
 
 
-def _show(report: dict[str, Any], form: Format, as_json: bool, text: Callable[[], str]) -> None:
+def _show(
+    report: dict[str, Any], output_format: Format, as_json: bool, text: Callable[[], str]
+) -> None:
     """Print a report; `-o name` prints its keys."""
     if as_json:
         output.line(Format.JSON, report)
     else:
-        output.show(form, report, report.keys(), lambda _: print(text()))
+        output.show(output_format, report, report.keys(), lambda _: print(text()))
 
 
 def _depths(text: str) -> list[int]:

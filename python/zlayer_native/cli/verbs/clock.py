@@ -15,7 +15,7 @@ _STYLES = {"right": "green", "wrong": "yellow", "unknown": "dim"}
 
 
 @app.command()
-def clock(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def clock(remote: Remote, output_format: options.Output = Format.TABLE) -> None:
     """Show each server's wall clock, its offset from cluster time, and how to fix a wrong clock.
 
     Cluster time is the time on which a majority of the servers' clocks agree. A clock that is off
@@ -25,14 +25,19 @@ def clock(remote: Remote, form: options.Output = Format.TABLE) -> None:
         zlayerd clock
     """
     with remote.connect() as api:
-        found = read_clocks(api)
-    output.show(form, found, (each["id"] for each in found["servers"]), lambda _: _print(found))
+        clocks = read_clocks(api)
+    output.show(
+        output_format,
+        clocks,
+        (server["id"] for server in clocks["servers"]),
+        lambda _: _print(clocks),
+    )
 
 
-def _print(found: Clocks) -> None:
-    output.table(_HEADERS, [_row(each) for each in found["servers"]])
-    output.note(f"the cluster's time is {text.local_time(found['time_ms'])}")
-    for line in found["advice"]:
+def _print(clocks: Clocks) -> None:
+    output.table(_HEADERS, [_row(server) for server in clocks["servers"]])
+    output.note(f"the cluster's time is {text.local_time(clocks['time_ms'])}")
+    for line in clocks["advice"]:
         output.note(line)
 
 

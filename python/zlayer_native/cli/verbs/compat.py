@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 
 from zlayer_native.cli import output
 from zlayer_native.client.admin.clocks import wrong_clocks
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.http.paging import list_jobs, list_services
@@ -34,18 +34,18 @@ _NAMED_MAX = 5
 _JOBS_LEVEL = 4
 
 
-def health_of_older(api: Api, found: Status, servers: ServerList) -> ClusterHealth:
+def health_of_older(api: Api, status: Status, servers: ServerList) -> ClusterHealth:
     """Return the part of `/api/v1/cluster/health` that `status` shows.
 
     Raises:
         ApiError: the server returned a permanent error.
     """
-    alarms = _of_cluster(found, servers)
+    alarms = _of_cluster(status, servers)
     if servers["items"] and servers["leader"] is None:
         health, alarms = "down", ["there is no leader", *alarms]
     else:
         alarms += _of_work("service", lambda: _service_problems(api))
-        if "feature_level" in found and found["feature_level"]["level"] >= _JOBS_LEVEL:
+        if "feature_level" in status and status["feature_level"]["level"] >= _JOBS_LEVEL:
             alarms += _of_work("job", lambda: _job_problems(api))
         health = "degraded" if alarms else "unknown"
     reason = ", ".join(alarms) or "a release before 0.2.0 leads; its own checks find nothing wrong"
@@ -53,7 +53,7 @@ def health_of_older(api: Api, found: Status, servers: ServerList) -> ClusterHeal
         "verdict": {"health": health, "reason": reason, "alarm": bool(alarms)},
         "alarms": alarms,
         "findings": [],
-        "servers": [{"id": one, "verdict": {"health": "down"}} for one in _silent(servers)],
+        "servers": [{"id": server, "verdict": {"health": "down"}} for server in _silent(servers)],
         "by_leader": False,
     }
     return cast("ClusterHealth", partial_health)
@@ -61,32 +61,32 @@ def health_of_older(api: Api, found: Status, servers: ServerList) -> ClusterHeal
 
 def _silent(servers: ServerList) -> list[int]:
     leader = servers["leader"]
-    others = [each for each in servers["items"] if leader not in (None, each["id"])]
+    others = [server for server in servers["items"] if leader not in (None, server["id"])]
     return [
-        each["id"]
-        for each in others
-        if each["silent_ms"] is None or each["silent_ms"] > _SILENT_MS or each.get("refused")
+        other["id"]
+        for other in others
+        if other["silent_ms"] is None or other["silent_ms"] > _SILENT_MS or other.get("refused")
     ]
 
 
-def _of_cluster(found: Status, servers: ServerList) -> list[str]:
-    workers = found["workers"]
+def _of_cluster(status: Status, servers: ServerList) -> list[str]:
+    workers = status["workers"]
     reasons = [f"{workers[name]} {name}" for name in ("Suspect", "Unreachable") if workers[name]]
-    if found["expiry_held"]:
+    if status["expiry_held"]:
         reasons.append("expiry is held: more leases came due at once than is plausible")
-    if found.get("other_leaders"):
+    if status.get("other_leaders"):
         listed = " and ".join(
-            map(str, sorted(filter(None, [servers["leader"], *found["other_leaders"]])))
+            map(str, sorted(filter(None, [servers["leader"], *status["other_leaders"]])))
         )
         reasons.append(f"the network is partitioned: nodes {listed} each lead a partition")
     if servers.get("peer_lists"):
         reasons.append("a change of cluster.peers is under way")
-    reasons += [f"server {one} does not answer" for one in _silent(servers)]
-    wrong = wrong_clocks(found["clock"]) if "clock" in found else []
-    reasons += [f"the clock of server {each['id']} is wrong" for each in wrong]
+    reasons += [f"server {server} does not answer" for server in _silent(servers)]
+    wrong = wrong_clocks(status["clock"]) if "clock" in status else []
+    reasons += [f"the clock of server {server['id']} is wrong" for server in wrong]
     return reasons + [
-        f"server {each['id']} has enrolled and is not reached at {each['raft_addr']}"
-        for each in servers.get("joining", ())
+        f"server {server['id']} has enrolled and is not reached at {server['raft_addr']}"
+        for server in servers.get("joining", ())
     ]
 
 
@@ -96,7 +96,7 @@ def _of_work(kind: str, read_problems: Callable[[], list[str]]) -> list[str]:
     except ApiError as error:
         if error.code == "not_allowed":
             output.note(f"{kind}s are not checked: this API token may not read them")
-        elif is_passing(error):
+        elif is_transient(error):
             return [f"{kind}s could not be checked: {error}"]
         elif not isinstance(error, OlderServer) and error.status != HTTPStatus.NOT_FOUND:
             raise

@@ -36,7 +36,7 @@ def bundle(
         list[str] | None,
         options.file("Log file to include, - for standard input; repeatable.", "--log"),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Write a support bundle with the state of the cluster, one server and this machine.
 
@@ -52,18 +52,18 @@ def bundle(
     from zlayer_native.cli.verbs.debug_bundle import Bundle
     from zlayer_native.system.files.new_file import NewFile
 
-    made = Bundle()
-    made.add_machine(config)
-    made.add_cluster(remote)  # First: the variables of its services are kept out of the logs.
+    collected = Bundle()
+    collected.add_machine(config)
+    collected.add_cluster(remote)  # First: the variables of its services are kept out of the logs.
     for log in logs or ():
-        made.add_log(log)
+        collected.add_log(log)
     target = file or Path(time.strftime("zlayerd-debug-%Y%m%dT%H%M%SZ.tar.gz", time.gmtime()))
     with NewFile(target) as new:
-        new.write(made.packed())
-    missing = f", {len(made.problems)} are missing" if made.problems else ""
-    told = f"{target}: {text.size(new.size)}, {len(made.files)} files{missing}"
-    found = {"file": str(target), "files": sorted(made.files), "problems": made.problems}
-    output.outcome(form, found, target, told)
-    if not output.is_document(form):
-        for name, problem in made.problems.items():
+        new.write(collected.packed())
+    missing = f", {len(collected.problems)} are missing" if collected.problems else ""
+    message = f"{target}: {text.size(new.size)}, {len(collected.files)} files{missing}"
+    report = {"file": str(target), "files": sorted(collected.files), "problems": collected.problems}
+    output.outcome(output_format, report, target, message)
+    if not output.is_document(output_format):
+        for name, problem in collected.problems.items():
             output.note(f"{name}: {problem}")

@@ -99,7 +99,7 @@ class Bundle:
 
     def _noted(self, services: dict[str, Any]) -> dict[str, Any]:
         """Remember these services' variables, so that later files are redacted."""
-        values = {one for one in env_values(services) if len(one) >= _VALUE_CHARACTERS_MIN}
+        values = {value for value in env_values(services) if len(value) >= _VALUE_CHARACTERS_MIN}
         self._values = sorted(values, key=len, reverse=True)
         return services
 
@@ -124,7 +124,9 @@ class Bundle:
             for name, content in sorted({**self.files, **missing}.items()):
                 encoded = content.encode(errors="backslashreplace")
                 entry = tarfile.TarInfo(f"{_FOLDER}/{name}")
-                entry.size, entry.mtime, entry.mode = len(encoded), int(time.time()), 0o600
+                entry.size = len(encoded)
+                entry.mtime = int(time.time())
+                entry.mode = 0o600
                 archive.addfile(entry, io.BytesIO(encoded))
         return packed.getvalue()
 
@@ -149,7 +151,7 @@ def _without_secrets(content: Any, values: Sequence[str], *, is_message: bool = 
 
 
 def _services(api: Api) -> dict[str, Any]:
-    names = [one["name"] for one in list_services(api)["items"]]
+    names = [service["name"] for service in list_services(api)["items"]]
     return {"items": [api.services_show(name, why=True) for name in names]}
 
 
@@ -192,13 +194,13 @@ def _listing(config: Path | None) -> str:
     paths = (Path(above, name) for above, *names in os.walk(folder) for name in chain(*names))
     for path in sorted(paths)[:_LISTED_MAX]:
         try:
-            found = path.lstat()
+            status = path.lstat()
         except FileNotFoundError:
             continue
-        when = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(found.st_mtime))
-        mode = stat.filemode(found.st_mode)
+        when = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(status.st_mtime))
+        mode = stat.filemode(status.st_mode)
         name = path.relative_to(folder)
-        lines.append(f"{mode} {found.st_uid}:{found.st_gid} {found.st_size:>12} {when} {name}\n")
+        lines.append(f"{mode} {status.st_uid}:{status.st_gid} {status.st_size:>12} {when} {name}\n")
     return "".join(lines)
 
 
@@ -209,7 +211,9 @@ def _end_of(file: str) -> str:
         with contextlib.suppress(OSError):  # A pipe is read from its start.
             skipped = max(0, os.fstat(log.fileno()).st_size - _LOG_BYTES_MAX - log.tell())
             log.seek(skipped, os.SEEK_CUR)
-        before, last, size = b"", b"", 0
+        before = b""
+        last = b""
+        size = 0
         while piece := log.read(_LOG_BYTES_MAX):
             before, last, size = last, piece, size + len(piece)
             if size > _STREAM_BYTES_MAX:

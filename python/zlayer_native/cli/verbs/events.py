@@ -206,7 +206,7 @@ def events(
         ),
     ] = None,
     all_projects: projects.AllProjects = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Print the newest events, or the events after a revision, oldest first.
 
@@ -225,12 +225,12 @@ def events(
     )
     with remote.connect(all_projects=all_projects) as api:
         if do_follow:
-            _follow(api, form, after, wanted, limit, all_projects)
+            _follow(api, output_format, after, wanted, limit, all_projects)
             return
         most = _LIMIT if limit is None else limit
         page = newest(api, wanted, most) if after is None else oldest(api, after, wanted, most)
     _print_gap(page["lost"])
-    _EVENTS.show(form, page)
+    _EVENTS.show(output_format, page)
     projects.note_limit(api, all_projects, unless_named=True)
 
 
@@ -282,7 +282,7 @@ def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> EventsAnswer
 
 def _follow(
     api: Api,
-    form: Format,
+    output_format: Format,
     after: int | None,
     wanted: EventFilter,
     limit: int | None,
@@ -299,19 +299,21 @@ def _follow(
         if api.project_query:
             newest(api, EventFilter(), 0)  # Its answer says whether there are other projects.
     projects.note_limit(api, all_projects, unless_named=True)
-    if form in (Format.TABLE, Format.WIDE):
+    if output_format in (Format.TABLE, Format.WIDE):
         output.fixed([Cell(header) for header in _EVENTS.headers], (*_WIDTHS, 0))
     for item in shown:
-        _print(form, item)
+        _print(output_format, item)
     for frame in follow(api, after, classes=wanted.classes, on_break=_print_reconnect):
         if frame.kind == LOST:
             _print_gap(cast("Lost", frame.document))
         elif wanted.takes(event := cast("Event", frame.document)):
-            _print(form, event)
+            _print(output_format, event)
 
 
-def _print(form: Format, item: Event) -> None:
-    output.item(form, item, item["revision"], lambda: output.fixed(_row(item), (*_WIDTHS, 0)))
+def _print(output_format: Format, item: Event) -> None:
+    output.item(
+        output_format, item, item["revision"], lambda: output.fixed(_row(item), (*_WIDTHS, 0))
+    )
 
 
 def _row(item: Event, _wide: bool = False) -> list[Cell]:
@@ -363,5 +365,5 @@ def _print_gap(lost: Lost | None) -> None:
 
 
 def _print_reconnect(error: ApiError | None, revision: int) -> None:
-    why = "the server ended the stream" if error is None else str(error)
-    output.note(f"{why}; resuming after revision {revision}")
+    reason = "the server ended the stream" if error is None else str(error)
+    output.note(f"{reason}; resuming after revision {revision}")

@@ -122,7 +122,7 @@ def _write_secrets(folder: Path, secrets: Sequence[Secret]) -> None:
 
 def _ask_for(secrets: Sequence[Secret], folder: Path | None) -> None:
     """Say which secrets the output needs, and how to store them."""
-    written = [one for one in secrets if folder is not None and one.value]
+    written = [item for item in secrets if folder is not None and item.value]
     if written:
         output.note(
             f"store these secrets with `zlayerd secret put --from-folder {folder}`,"
@@ -130,9 +130,9 @@ def _ask_for(secrets: Sequence[Secret], folder: Path | None) -> None:
         )
     for secret in written:
         output.note(f"  {secret.name}: {secret.origin}")
-    if others := [one for one in secrets if one not in written]:
-        can_write = any(one.value for one in others)
-        hint = ", or import with --secrets DIR to get them as files" * can_write
+    if others := [item for item in secrets if item not in written]:
+        can_write = any(other.value for other in others)
+        hint = ", or import with --secrets DIR to get them as files" if can_write else ""
         output.note(f"store each of these secrets with `zlayerd secret put NAME`{hint}:")
     for secret in others:
         output.note(f"  {secret.name}: {secret.origin}{'' if secret.value else ' (no value here)'}")

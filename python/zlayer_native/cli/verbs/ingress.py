@@ -98,7 +98,8 @@ def print_command(
     """
     from zlayer_native.model.services import Service
 
-    certs, keys = cert_secret or [], key_secret or []
+    certs = cert_secret or []
+    keys = key_secret or []
     if len(certs) != len(keys):
         raise typer.BadParameter("each --cert-secret needs one --key-secret")
     if acme is not None and not re.fullmatch(r"[\w.+%'-]+@[\w.-]+", acme):
@@ -107,7 +108,8 @@ def print_command(
         raise typer.BadParameter("--acme-server: expected an https URL, and --acme with it")
     if https_port is not None and not (acme or certs):
         raise typer.BadParameter("--https-port needs --acme or --cert-secret")
-    trusted, read_secs = _networks(trust or []), options.seconds(read_timeout, "--read-timeout")
+    trusted = _networks(trust or [])
+    read_secs = options.seconds(read_timeout, "--read-timeout")
     defined = {} if middlewares is None else read_middlewares(middlewares)
     servers, ca_pem, level = _servers(remote, server)
     ingress = Ingress(
@@ -151,8 +153,8 @@ def print_command(
 
 def _networks(given: list[str]) -> list[str]:
     try:
-        if not any("%" in one for one in given):  # Traefik takes no zone of IPv6.
-            return [str(ipaddress.ip_network(one)) for one in given]
+        if not any("%" in network for network in given):  # Traefik takes no zone of IPv6.
+            return [str(ipaddress.ip_network(network)) for network in given]
     except ValueError:
         pass
     raise typer.BadParameter("--trust: expected an address, or a network such as 10.0.0.0/24")
@@ -169,12 +171,12 @@ def _can_try(remote: Remote, select: str | None) -> bool:
 def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str, int]:
     """Return the URLs that Traefik polls, their CAs, and the feature level; 0 if unknown."""
     with remote.connect() as api:
-        found = api.traefik_servers()
-        addresses = parse_addresses(",".join(given or found["urls"] or [api.url]))
+        stored = api.traefik_servers()
+        addresses = parse_addresses(",".join(given or stored["urls"] or [api.url]))
     check_secrecy(addresses)
-    if all(one.is_loopback for one in addresses):
+    if all(address.is_loopback for address in addresses):
         output.note(
             "warning: the API is on loopback, so Traefik gets routes only on a server's machine;"
             " set http.bind, or pass --server"
         )
-    return [one.url for one in addresses], found["ca_pem"], found.get("feature_level", 0)
+    return [address.url for address in addresses], stored["ca_pem"], stored.get("feature_level", 0)

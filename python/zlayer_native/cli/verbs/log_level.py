@@ -23,7 +23,7 @@ def log_level(
             " such as info,zlayer_raft=debug."
         ),
     ],
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Change the log level of one server, until it restarts or receives SIGHUP.
 
@@ -32,4 +32,4 @@ def log_level(
     """
     with remote.connect() as api:
         changed = api.log_level_put({"level": level})
-    output.outcome(form, changed, changed["level"], f"log level: {changed['level']}")
+    output.outcome(output_format, changed, changed["level"], f"log level: {changed['level']}")

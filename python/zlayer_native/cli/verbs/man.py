@@ -39,10 +39,10 @@ def man(
     """
     if folder is None:
         name = f"zlayerd-{page}" if page and page != "conf" else f"zlayerd{'.conf' * bool(page)}"
-        made = next((make for path, make in pages().items() if path.stem == name), None)
-        if made is None:
+        make_page = next((make for path, make in pages().items() if path.stem == name), None)
+        if make_page is None:
             raise typer.BadParameter(f"there is no manual page {page!r}", param_hint="PAGE")
-        typer.echo(made(), nl=False)
+        typer.echo(make_page(), nl=False)
         return
     for path, make in pages().items():
         try:
@@ -75,5 +75,5 @@ def pages() -> dict[Path, Callable[[], str]]:
     return {
         Path(f"man1/{PROGRAM}.1"): partial(program_page, PROGRAM, SUMMARY, verbs, version),
         Path(f"man5/{PROGRAM}.conf.5"): configuration,
-        **{Path(f"man1/{PROGRAM}-{each[0]}.1"): partial(verb, *each) for each in VERBS},
+        **{Path(f"man1/{PROGRAM}-{item[0]}.1"): partial(verb, *item) for item in VERBS},
     }

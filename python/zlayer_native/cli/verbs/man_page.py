@@ -30,10 +30,12 @@ def verb_page(program: str, verb: str, summary: str, command: Command, version: 
         command: its command.
         version: version of the program.
     """
-    runs = [(" ".join((program, *names)), each) for names, each in leaves(command, verb)]
+    runs = [
+        (" ".join((program, *names)), subcommand) for names, subcommand in leaves(command, verb)
+    ]
     parts = [_head(f"{program}-{verb}", 1, version, summary), ".SH SYNOPSIS"]
-    for name, each in runs:
-        usage = " ".join(each.collect_usage_pieces(_context(each, name)))
+    for name, subcommand in runs:
+        usage = " ".join(subcommand.collect_usage_pieces(_context(subcommand, name)))
         parts += [_bold(name) + " " + _escaped(usage), ".br"]
     shared: dict[str, str] = {}
     if len(runs) == 1:
@@ -41,11 +43,15 @@ def verb_page(program: str, verb: str, summary: str, command: Command, version: 
         parts += [".SH OPTIONS", *_definitions(_options(*runs[0]))]
     else:
         parts += [".SH DESCRIPTION", *_prose(command.help or ""), ".SH COMMANDS"]
-        for name, each in runs:
-            options = _options(name, each)
+        for name, subcommand in runs:
+            options = _options(name, subcommand)
             shared |= {flags: text for flags, text in options if _is_shared(flags)}
-            own = [one for one in options if not _is_shared(one[0])]
-            parts += [f".SS {_escaped(name)}", *_prose(each.help or ""), *_definitions(own)]
+            own_options = [option for option in options if not _is_shared(option[0])]
+            parts += [
+                f".SS {_escaped(name)}",
+                *_prose(subcommand.help or ""),
+                *_definitions(own_options),
+            ]
     if shared:
         parts += [".SH SHARED OPTIONS", *_definitions(list(shared.items()))]
     return _joined([*parts, *_exit_status(), ".SH SEE ALSO", _reference_to(program, 1)])
@@ -88,14 +94,16 @@ def configuration_page(program: str, keys: Sequence[Key], version: str) -> str:
         kind = ", ".join(filter(None, (key.kind, key.values)))
         listed.append((key.key, f"{key.text}\n\n{kind}; {default}; since {key.since}{modes}"))
     summary = "configuration of servers and workers"
-    what = (
+    description = (
         f"A YAML, TOML or JSON file that `{program} server` and `{program} worker` take with "
         f"`--config`. A variable such as `{PREFIX}HTTP__BIND` overrides the file, and an option "
         f"overrides both. `{program} config validate` checks it.\n\n`[]` stands for an item of a "
         "list."
     )
     head = _head(f"{program}.conf", 5, version, summary)
-    return _joined([head, ".SH DESCRIPTION", *_prose(what), ".SH KEYS", *_definitions(listed)])
+    return _joined(
+        [head, ".SH DESCRIPTION", *_prose(description), ".SH KEYS", *_definitions(listed)]
+    )
 
 
 def _shown(value: object) -> str:
@@ -109,7 +117,7 @@ def _context(command: TyperCommand, name: str) -> Any:
 def _options(name: str, command: TyperCommand) -> list[tuple[str, str]]:
     """Return flags and text of each option, as the help has them."""
     context = _context(command, name)
-    records = (each.get_help_record(context) for each in command.get_params(context))
+    records = (parameter.get_help_record(context) for parameter in command.get_params(context))
     return [record for record in records if record is not None]
 
 

@@ -23,7 +23,9 @@ def _group() -> None:
 
 @app.command("ls")
 def list_command(
-    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+    remote: Remote,
+    all_projects: projects.AllProjects = False,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List routes, with their services and the number of replicas that get their requests.
 
@@ -39,7 +41,10 @@ def list_command(
     def row(item: RouteSummary, wide: bool) -> list[Cell]:
         name, missing = item["service"], item["missing_middlewares"]
         service = api.shown(qualify(item["project"], name)) if all_projects else name
-        middlewares = (f"{one} (missing)" if one in missing else one for one in item["middlewares"])
+        middlewares = (
+            f"{middleware} (missing)" if middleware in missing else middleware
+            for middleware in item["middlewares"]
+        )
         cells = [item["host"], item["path"], service, item["port"], str(item["endpoints"])]
         more = [", ".join(map(str, item["versions"]))] if wide else []
         return [*map(Cell, (*cells, ", ".join(middlewares) or "-", *more))]
@@ -51,5 +56,5 @@ def list_command(
         name=lambda route: route["host"] + route["path"],
         empty="no routes",
     )
-    listing.show(form, page)
+    listing.show(output_format, page)
     projects.note_limit(api, all_projects)

@@ -12,7 +12,7 @@ from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import advice_cell, verdict_cell
 from zlayer_native.cli.verbs.clock import signed_span
 from zlayer_native.client.admin.clocks import lacks_measurements, wrong_clocks
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.http.connection import Remote
@@ -71,7 +71,7 @@ def status(
     ] = None,
     all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show a summary of the cluster's status.
 
@@ -88,17 +88,17 @@ def status(
         limit = options.seconds(wait, "--wait")
         _wait_until_ready(remote, limit)
 
-    def show(found: _Report) -> None:
-        output.show(form, found, [found["cluster_id"]], lambda _: _print(found))
+    def show(report: _Report) -> None:
+        output.show(output_format, report, [report["cluster_id"]], lambda _: _print(report))
         projects.note_limit(api, all_projects, unless_named=True)
 
     with remote.connect(all_projects=all_projects) as api:
         if watch:
-            watching.show(api, watch, form, lambda: _fetch(api), show)
-        found = _fetch(api)
-    show(found)
-    leader, health = found["servers"]["leader"], found["health"]
-    if check and not health["by_leader"] and found["expiry_held"] is None and leader is not None:
+            watching.show(api, watch, output_format, lambda: _fetch(api), show)
+        report = _fetch(api)
+    show(report)
+    leader, health = report["servers"]["leader"], report["health"]
+    if check and not health["by_leader"] and report["expiry_held"] is None and leader is not None:
         output.note(f"not checked: whether lease expiry is held; ask the leader, server {leader}")
     if check and health["verdict"]["alarm"]:
         output.note(verdict_text(health["verdict"]))
@@ -120,7 +120,7 @@ def _wait_until_ready(remote: Remote, limit: int) -> None:
                 if api.is_ready() and (time.monotonic() >= end or _leader_answers(api)):
                     return
         except ApiError as error:
-            if not is_passing(error) and error.code != _NO_SECRET:
+            if not is_transient(error) and error.code != _NO_SECRET:
                 raise
             trouble = error
         if time.monotonic() >= end:
@@ -134,31 +134,32 @@ def _leader_answers(api: Api) -> bool:
     try:
         api.services_index(limit=1)
     except ApiError as error:
-        return not is_passing(error)
+        return not is_transient(error)
     return True
 
 
 def _fetch(api: Api) -> _Report:
     """Read the status, the servers and the cluster's health, as one document."""
-    found, servers = api.overview_status(), api.servers_index()
+    status = api.overview_status()
+    servers = api.servers_index()
     if (health := _health(api)) is None:
         from zlayer_native.cli.verbs.compat import health_of_older
 
-        health = health_of_older(api, found, servers)
+        health = health_of_older(api, status, servers)
     further = []
-    if not health["alarms"] and _out_of_contact(found):
+    if not health["alarms"] and _out_of_contact(status):
         # A node has connected between the two reads, or a large cluster has reused its verdict.
-        found = api.overview_status()
-        further += _out_of_contact(found)
+        status = api.overview_status()
+        further += _out_of_contact(status)
     if not api.is_ready():
         further.append("the server is not ready")
-    alarms = [_FOR_PROGRAMS.get(each, each) for each in health["alarms"]] + further
+    alarms = [_FOR_PROGRAMS.get(alarm, alarm) for alarm in health["alarms"]] + further
     if further:
         word = health["verdict"]["health"] if health["alarms"] else "degraded"
         reason = ", ".join([*health["alarms"], *further])
         health["verdict"] = {"health": word, "reason": reason, "alarm": True}
     verdict = health["verdict"]
-    return {**found, "servers": servers, "verdict": verdict, "health": health, "degraded": alarms}
+    return {**status, "servers": servers, "verdict": verdict, "health": health, "degraded": alarms}
 
 
 def _out_of_contact(status: Status) -> list[str]:
@@ -175,78 +176,80 @@ def _health(api: Api) -> ClusterHealth | None:
     return None if health["is_leader_older"] else health
 
 
-def _clocks(found: _Report) -> Cell:
+def _clocks(report: _Report) -> Cell:
     """Describe the servers' clocks: the largest skew, or each one that is wrong."""
-    clock = found["clock"]
+    clock = report["clock"]
     wrong = wrong_clocks(clock)
     if wrong:
-        listed = [f"server {each['id']} by {signed_span(each['skew_ms'] or 0)}" for each in wrong]
+        listed = [
+            f"server {server['id']} by {signed_span(server['skew_ms'] or 0)}" for server in wrong
+        ]
         return Cell(f"wrong: {', '.join(listed)}", "yellow")
     if not clock["agreed"]:
-        if lacks_measurements(clock, found["servers"]["items"]):
+        if lacks_measurements(clock, report["servers"]["items"]):
             return Cell("not compared yet: too few servers have been measured")
         return Cell("no majority of the servers' clocks agrees", "yellow")
-    skew_ms = max((abs(each["skew_ms"] or 0) for each in clock["servers"]), default=0)
+    skew_ms = max((abs(server["skew_ms"] or 0) for server in clock["servers"]), default=0)
     return Cell(f"within {text.span(skew_ms)} of each other", "green")
 
 
 def _quorum(servers: ServerList, down: set[int | None]) -> Cell:
     """Describe how many voters respond and how many a quorum needs; or the nodes in mode static."""
-    voters = [each for each in servers["items"] if each["voter"]]
+    voters = [item for item in servers["items"] if item["voter"]]
     if not voters:
         return _nodes(servers, down)
     needed = len(voters) // 2 + 1
     if servers["leader"] is None:
         return Cell(f"no leader: an election needs {needed} of {len(voters)} servers", "red")
-    silent = [each for each in voters if each["id"] in down]
+    silent = [voter for voter in voters if voter["id"] in down]
     answer = len(voters) - len(silent)
     learners = len(servers["items"]) - len(voters)
     more = f"; non-voters: {learners}" if learners else ""
-    said = (
+    summary = (
         f"{answer} of {len(voters)} reachable, {needed} needed; leader: {servers['leader']}{more}"
     )
-    return Cell(said, "yellow" if silent else "green")
+    return Cell(summary, "yellow" if silent else "green")
 
 
 def _nodes(servers: ServerList, down: set[int | None]) -> Cell:
     """Describe the nodes of mode `static`, as the asked one sees them."""
-    silent = [each["id"] for each in servers["items"] if each["id"] in down]
-    answer = len(servers["items"]) - len(silent)
-    said = f"{answer} of {len(servers['items'])} reachable; leader: {servers['leader']}"
-    return Cell(said, "yellow" if silent else "green")
+    silent = [item["id"] for item in servers["items"] if item["id"] in down]
+    reachable = len(servers["items"]) - len(silent)
+    summary = f"{reachable} of {len(servers['items'])} reachable; leader: {servers['leader']}"
+    return Cell(summary, "yellow" if silent else "green")
 
 
-def _print(found: _Report) -> None:
-    servers, health = found["servers"], found["health"]
+def _print(state: _Report) -> None:
+    servers, health = state["servers"], state["health"]
     judged: list[Member | Finding] = [*servers["items"], *health["servers"]]
     down = {server["id"] for server in judged if verdict_of(server)["health"] == "down"}
-    workers, log, gpus = found["workers"], found["log"], found.get("gpus")
+    workers, log, gpus = state["workers"], state["log"], state.get("gpus")
     by_state = ", ".join(f"{workers[name]} {name}" for name in _STATES if workers[name])
     # The leader alone knows of the sessions and heartbeats of all workers.
-    is_known = found["beats_per_second"] is not None
+    is_known = state["beats_per_second"] is not None
     connected = f", {workers['connected']} connected" if is_known else ""
-    beats = f"{found['beats_per_second']}/s, at most {found['max_heartbeats_per_second']}/s"
+    beats = f"{state['beats_per_second']}/s, at most {state['max_heartbeats_per_second']}/s"
     unknown = Cell("not known here; ask the leader")
     server = (
-        f"{found['node_id']} ({found['role']}, term {found['term']}), version {found['version']},"
-        f" up {text.span(found['uptime_ms'])}"
+        f"{state['node_id']} ({state['role']}, term {state['term']}), version {state['version']},"
+        f" up {text.span(state['uptime_ms'])}"
     )
     output.facts(
         [
-            ("health", verdict_cell(found)),
+            ("health", verdict_cell(state)),
             *map(_finding, health["findings"]),
-            ("cluster", Cell(found["cluster_id"])),
+            ("cluster", Cell(state["cluster_id"])),
             ("server", Cell(server)),
             *([("servers", _quorum(servers, down))] if servers["items"] else []),
             *(("peers", advice_cell(note, "yellow")) for note in servers.get("notes", ())),
-            *([("clocks", _clocks(found))] if "clock" in found else []),
+            *([("clocks", _clocks(state))] if "clock" in state else []),
             ("workers", Cell(f"{workers['total']}{connected}")),
             ("states", Cell(by_state)),
             *([("gpus", Cell(text.gpus(gpus["total"], gpus["held"])))] if gpus else []),
-            ("ttl", Cell(text.span(found["ttl_ms"])) if is_known else unknown),
+            ("ttl", Cell(text.span(state["ttl_ms"])) if is_known else unknown),
             ("heartbeats", Cell(beats) if is_known else unknown),
-            ("worker port", Cell(found["listen"])),
-            ("events", Cell(f"revision {found['revision']}")),
+            ("worker port", Cell(state["listen"])),
+            ("events", Cell(f"revision {state['revision']}")),
             ("log", Cell(f"index {log['last_index']}, {text.size(log['bytes'])}")),
             ("commit", Cell(f"p50 {_ms(log['commit_p50_us'])}, p99 {_ms(log['commit_p99_us'])}")),
             ("fsync", Cell(f"p50 {_ms(log['fsync_p50_us'])}, p99 {_ms(log['fsync_p99_us'])}")),
@@ -257,8 +260,8 @@ def _print(found: _Report) -> None:
 def _finding(finding: Finding) -> tuple[str, Cell]:
     cell = verdict_cell(finding)
     name = shown(finding["name"]) if finding["kind"] in ("service", "job") else finding["name"]
-    told = f"{finding['kind']} {name or finding['id']}: {cell.text}"
-    return "alarm" if finding["verdict"]["alarm"] else "notice", Cell(told, cell.style)
+    line = f"{finding['kind']} {name or finding['id']}: {cell.text}"
+    return "alarm" if finding["verdict"]["alarm"] else "notice", Cell(line, cell.style)
 
 
 def _ms(microseconds: float) -> str:

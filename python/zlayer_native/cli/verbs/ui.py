@@ -31,7 +31,7 @@ def ui(
     ttl: Annotated[
         str, options.duration("How long the browser stays signed in; at most 30d.")
     ] = "12h",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Open the dashboard in a browser, and print a link that signs you in.
 
@@ -43,9 +43,9 @@ def ui(
     """
     ttl_secs = options.seconds(ttl, "--ttl")
     with remote.connect() as api:
-        made = dashboard_link(api, ttl_secs, read_only=read_only)
-    link = made["url"]
-    output.outcome(form, made, link, link)
+        sign_in = dashboard_link(api, ttl_secs, read_only=read_only)
+    link = sign_in["url"]
+    output.outcome(output_format, sign_in, link, link)
     if not no_open and not _open(link):
         print("no browser was started: open the link within five minutes", file=sys.stderr)
 

@@ -15,14 +15,14 @@ _PACKAGES = ("cryptography", "grpcio", "httpx", "protobuf")
 
 
 @app.command()
-def version(form: options.Output = Format.TABLE) -> None:
+def version(output_format: options.Output = Format.TABLE) -> None:
     """Show the versions of zlayer-native and the software that it runs on.
 
     Example:
         zlayerd version -o json
     """
-    found = versions()
-    output.show(form, found, [found["zlayer_native"]], lambda _: _print(found))
+    installed = versions()
+    output.show(output_format, installed, [installed["zlayer_native"]], lambda _: _print(installed))
 
 
 def versions() -> dict[str, object]:
@@ -41,13 +41,16 @@ def versions() -> dict[str, object]:
     }
 
 
-def _print(found: dict[str, object]) -> None:
+def _print(installed: dict[str, object]) -> None:
     output.facts(
         [
-            ("zlayer-native", Cell(found["zlayer_native"])),
-            ("commit", Cell(found["commit"])),
-            ("python", Cell(f"{found['implementation']} {found['python']}")),
-            ("system", Cell(f"{found['system']} {found['release']} {found['machine']}")),
+            ("zlayer-native", Cell(installed["zlayer_native"])),
+            ("commit", Cell(installed["commit"])),
+            ("python", Cell(f"{installed['implementation']} {installed['python']}")),
+            (
+                "system",
+                Cell(f"{installed['system']} {installed['release']} {installed['machine']}"),
+            ),
             *((name, Cell(_installed(name))) for name in _PACKAGES),
         ]
     )

@@ -33,7 +33,9 @@ _REMOVE_SECS = 600.0
 
 @app.command("ls")
 def list_command(
-    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+    remote: Remote,
+    all_projects: projects.AllProjects = False,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List volumes with their nodes and sizes; without --project, those of all projects.
 
@@ -47,7 +49,7 @@ def list_command(
         listed = api.volumes_index(sizes=True)
     page = {key: value for key, value in listed.items() if key != "found"}
     page["items"] = [*listed["items"], *listed.get("found", ())]
-    _VOLUMES.show(form, cast("Page[VolumeSummary | FoundVolume]", page))
+    _VOLUMES.show(output_format, cast("Page[VolumeSummary | FoundVolume]", page))
     projects.note_limit(api, all_projects, unless_named=True)
 
 
@@ -82,7 +84,7 @@ _VOLUMES: Listing[VolumeSummary | FoundVolume] = Listing(
 
 
 @app.command()
-def inspect(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> None:
+def inspect(remote: Remote, name: Name, output_format: options.Output = Format.TABLE) -> None:
     """Show a volume, with its folder on its node.
 
     Example:
@@ -92,7 +94,7 @@ def inspect(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> 
         item = api.volumes_show(name)
     titles = map(str.lower, (*_VOLUMES.headers, *_VOLUMES.wide_headers))
     facts = [*zip(titles, _row(item, True), strict=True)]
-    output.item(form, item, name, lambda: output.facts(facts))
+    output.item(output_format, item, name, lambda: output.facts(facts))
 
 
 app.command("export")(volume_transfers.export)
@@ -117,7 +119,7 @@ def adopt(
     everything: Annotated[
         bool, typer.Option("--all", help="Adopt all found volumes, of all projects.")
     ] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Use data that was found on a node, after a restore or a new enrolment. Nothing is deleted.
 
@@ -133,17 +135,17 @@ def adopt(
     with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
         if name is not None:
             adopted = api.volumes_adopt(name, {} if node is None else {"node": node})
-            output.outcome(form, adopted, adopted["name"], _adopted(adopted))
+            output.outcome(output_format, adopted, adopted["name"], _adopted(adopted))
             return
         done = api.volumes_adopt_all()
 
     def draw(_: bool) -> None:
-        for one in done["adopted"]:
-            output.plain_line(_adopted(one))
+        for item in done["adopted"]:
+            output.plain_line(_adopted(item))
 
-    output.show(form, done, (one["name"] for one in done["adopted"]), draw)
-    for one in done["skipped"]:
-        output.note(f"not adopted: {_shown(one)}: {one['why']}")
+    output.show(output_format, done, (item["name"] for item in done["adopted"]), draw)
+    for item in done["skipped"]:
+        output.note(f"not adopted: {_shown(item)}: {item['why']}")
     if done["skipped"]:
         raise typer.Exit(exits.DEGRADED)
     if not done["adopted"]:
@@ -173,7 +175,7 @@ def remove(
             " The slot then starts without the data.",
         ),
     ] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     node: Annotated[
         str | None, node_option("--node", "Delete only the data that was found on this node.")
     ] = None,
@@ -196,5 +198,7 @@ def remove(
         confirm(f"Delete volume {name} ({facts}) for good?")
     with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
         done = api.volumes_remove(name, force=force, node=node)
-    left = "forgotten; what that machine has of it stays, and is listed as `found`"
-    output.outcome(form, done, name, f"{name}: {'removed' if done['data_deleted'] else left}")
+    outcome = "forgotten; what that machine has of it stays, and is listed as `found`"
+    output.outcome(
+        output_format, done, name, f"{name}: {'removed' if done['data_deleted'] else outcome}"
+    )

@@ -65,8 +65,8 @@ def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
         except BrokenPipeError:
             raise
         except OSError as error:
-            what = error.filename or "the archive"
-            raise Refused(f"{what}: {error.strerror}", code="failed") from None
+            subject = error.filename or "the archive"
+            raise Refused(f"{subject}: {error.strerror}", code="failed") from None
 
 
 def export(
@@ -126,7 +126,7 @@ def import_(
         node_option("--node", "Node for a volume that does not exist yet, or whose node is lost."),
     ] = None,
     yes: options.Yes = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Replace a volume's data with a tar archive from standard input.
 
@@ -149,10 +149,11 @@ def import_(
                 f"Replace all data of volume {name}{f' in project {project}' if project else ''}?"
             )
         with _transfers(api) as (volumes, tell_of), _opened(file) as archive:
-            chunks, size = read_chunks(archive.read), size_of(archive)
+            chunks = read_chunks(archive.read)
+            size = size_of(archive)
             done = complete(volumes.import_(name, chunks, tell_of(name), node=node, size=size))
-    told = f"{name}: imported {text.size(done['bytes'])} on node {done['node']}"
-    output.outcome(form, done, name, told)
+    message = f"{name}: imported {text.size(done['bytes'])} on node {done['node']}"
+    output.outcome(output_format, done, name, message)
 
 
 def _opened(file: Path | None) -> BinaryIO:
@@ -182,7 +183,7 @@ def move(
         node_option("--to", "Node to move it to; by default, any that can run its replica."),
     ] = None,
     yes: options.Yes = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Move a volume to another node, with the other volumes of its slot.
 
@@ -212,7 +213,7 @@ def move(
             )
         with _transfers(api) as (volumes, tell_of):
             done = complete(volumes.move(name, tell_of(name), to=to))
-    output.outcome(form, done, name, _moved(done))
+    output.outcome(output_format, done, name, _moved(done))
 
 
 def _moved(done: VolumeCopied) -> str:
@@ -229,7 +230,7 @@ def move_all(api: Api, node_ids: list[int]) -> bool:
         for node_id in node_ids:
             for volume, done in each(move_off(volumes, node_id, tell_of)):
                 have_moved &= not isinstance(done, ZLayerError)
-                told = f"not moved: {done}" if isinstance(done, ZLayerError) else _moved(done)
+                message = f"not moved: {done}" if isinstance(done, ZLayerError) else _moved(done)
                 project = "" if volume["project"] == "default" else f"project {volume['project']}: "
-                output.note(project + told)
+                output.note(project + message)
     return have_moved

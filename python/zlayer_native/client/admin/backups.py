@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.generated.paths import RAFT_SNAPSHOT, artifact_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ConfigError, ZLayerError
@@ -38,11 +38,11 @@ def verify_artifact(file: Path) -> None:
     """Raise `ConfigError` unless a file's SHA-256 equals its name."""
     try:
         with file.open("rb") as content:
-            found = hashlib.file_digest(content, "sha256").hexdigest()
+            actual = hashlib.file_digest(content, "sha256").hexdigest()
     except OSError as error:
         raise ConfigError(f"{file}: can't be read: {error.strerror}") from None
-    if found != file.name:
-        raise ConfigError(f"{file} is damaged (its SHA-256 is {found}); remove it and try again")
+    if actual != file.name:
+        raise ConfigError(f"{file} is damaged (its SHA-256 is {actual}); remove it and try again")
 
 
 def _in_use(api: Api) -> dict[str, int]:
@@ -50,7 +50,7 @@ def _in_use(api: Api) -> dict[str, int]:
     try:
         return {item["sha256"]: item["size"] for item in api.artifacts_index()["items"]}
     except ApiError as error:
-        if is_passing(error):
+        if is_transient(error):
             raise
         return {}  # The server predates artifacts. Any other error also fails the backup itself.
 

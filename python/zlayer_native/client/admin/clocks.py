@@ -47,27 +47,27 @@ def read_clocks(api: Api) -> Clocks:
 
 def wrong_clocks(measured: ClusterTime) -> list[ServerClock]:
     """List the measured servers whose clock is more than `SKEW_MS` from the cluster's time."""
-    return [each for each in measured["servers"] if abs(each["skew_ms"] or 0) > SKEW_MS]
+    return [server for server in measured["servers"] if abs(server["skew_ms"] or 0) > SKEW_MS]
 
 
 def lacks_measurements(measured: ClusterTime, members: list[Member]) -> bool:
     """Whether too few voters were measured for a majority, as at the start or without a quorum."""
-    voters = {each["id"] for each in members if each["voter"]}
-    known = voters & {each["id"] for each in measured["servers"]}
+    voters = {member["id"] for member in members if member["voter"]}
+    known = voters & {server["id"] for server in measured["servers"]}
     return bool(voters) and len(known) <= len(voters) // 2
 
 
 def _servers(measured: ClusterTime, members: list[Member]) -> list[ClockReading]:
     """List all servers by id, including members whose clock has not been measured."""
-    wrong = {each["id"] for each in wrong_clocks(measured)}
-    found: dict[int, Any] = {each["id"]: {"skew_ms": None, "rtt_ms": None} for each in members}
-    found |= {each["id"]: each for each in measured["servers"]}
+    wrong = {server["id"] for server in wrong_clocks(measured)}
+    by_id: dict[int, Any] = {member["id"]: {"skew_ms": None, "rtt_ms": None} for member in members}
+    by_id |= {server["id"]: server for server in measured["servers"]}
     listed: list[ClockReading] = []
-    for server_id, each in sorted(found.items()):
-        skew_ms = each["skew_ms"]
+    for server_id, server in sorted(by_id.items()):
+        skew_ms = server["skew_ms"]
         state = "unknown" if skew_ms is None else "wrong" if server_id in wrong else "right"
         wall_ms = None if skew_ms is None else measured["time_ms"] + skew_ms
-        reading = {**each, "id": server_id, "wall_ms": wall_ms, "state": state}
+        reading = {**server, "id": server_id, "wall_ms": wall_ms, "state": state}
         listed.append(cast("ClockReading", reading))
     return listed
 
@@ -80,19 +80,19 @@ def _advice(do_disagree: bool, servers: list[ClockReading]) -> list[str]:
             "no majority of the servers' clocks agrees: the cluster's time runs independently "
             "until a majority does; synchronise the clocks with NTP"
         )
-    for each in servers:
-        if each["state"] == "wrong":
-            skew_ms = each["skew_ms"] or 0
+    for server in servers:
+        if server["state"] == "wrong":
+            skew_ms = server["skew_ms"] or 0
             side = "ahead" if skew_ms > 0 else "behind"
             skew = f"{text.span(abs(skew_ms))} {side}"
             lines.append(
-                f"server {each['id']} is {skew}: check that NTP runs there and reaches its source "
-                "(`timedatectl`, `chronyc tracking`); nothing has to be restarted once the clock "
+                f"server {server['id']} is {skew}: check that NTP runs there and reaches its source"
+                " (`timedatectl`, `chronyc tracking`); nothing has to be restarted once the clock "
                 "is right"
             )
-        elif each["state"] == "unknown":
+        elif server["state"] == "unknown":
             lines.append(
-                f"server {each['id']} has not been measured: `zlayerd raft peers` shows whether it"
-                " answers"
+                f"server {server['id']} has not been measured: `zlayerd raft peers` shows whether"
+                " it answers"
             )
     return lines

@@ -36,17 +36,19 @@ def put_together(api: Api, values: Mapping[str, bytes]) -> SecretsStored:
     except ApiError as error:
         if error.status != 405:
             raise
-        why = "the server is older than 0.3.0, and can't change several secrets at once: upgrade it"
-        raise ApiError(why, code="older_server") from None
+        message = (
+            "the server is older than 0.3.0, and can't change several secrets at once: upgrade it"
+        )
+        raise ApiError(message, code="older_server") from None
 
 
 def users_of(
     listed: Iterable[SecretSummary], names: Collection[str]
 ) -> tuple[list[str], list[str]]:
     """Return the services, and the jobs, that use any of these secrets."""
-    own = [one for one in listed if one["name"] in names]
-    jobs = {job for one in own for job in one.get("jobs", ())}
-    return sorted({user for one in own for user in one["services"]} - jobs), sorted(jobs)
+    matching = [item for item in listed if item["name"] in names]
+    jobs = {job for item in matching for job in item.get("jobs", ())}
+    return sorted({user for item in matching for user in item["services"]} - jobs), sorted(jobs)
 
 
 def awaited_version(service: ServiceShown, restarted: Collection[str]) -> int:

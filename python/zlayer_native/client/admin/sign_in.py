@@ -19,7 +19,10 @@ class DashboardLink(TypedDict):
 
 def dashboard_link(api: Api, ttl_secs: int, *, read_only: bool) -> DashboardLink:
     """Return a `url` that works once, and when it expires as `expires_ms`."""
-    wanted: NewSignInCode = {"scope": "read" if read_only else "operate", "ttl_secs": ttl_secs}
-    made = api.sign_in_new_code(wanted)
+    request: NewSignInCode = {"scope": "read" if read_only else "operate", "ttl_secs": ttl_secs}
+    created = api.sign_in_new_code(request)
     query = "".join(f"?{key}={name}" for key, name in api.project_query.items())
-    return {"url": f"{api.url}/ui/{query}#code={made['code']}", "expires_ms": made["expires_ms"]}
+    return {
+        "url": f"{api.url}/ui/{query}#code={created['code']}",
+        "expires_ms": created["expires_ms"],
+    }

@@ -19,7 +19,7 @@ _WITHOUT_DATA = re.compile(r"/etc/(localtime|timezone)|/(proc|sys)(/.*)?|.*\.soc
 def set_replicas(draft: Draft) -> None:
     """Carry over the number of replicas, and their placement."""
     counts = [draft.take("deploy.replicas"), draft.take("scale")]
-    count = next((int(one) for one in counts if one is not None), 1)
+    count = next((int(item) for item in counts if item is not None), 1)
     if draft.peek("deploy.mode") == "global" and not draft.is_job:
         draft.take("deploy.mode")
         draft.document["kind"] = "per_node"
@@ -33,9 +33,9 @@ def set_replicas(draft: Draft) -> None:
         draft.block("place")["max_per_node"] = most
     terms = []
     for constraint in draft.take("deploy.placement.constraints") or []:
-        found = _CONSTRAINT.fullmatch(constraint)
-        if found and labels.is_label_key(found[1]) and labels.is_label_value(found[4]):
-            terms.append(f"{found[1]}{found[2] or found[3]}{found[4]}")
+        match = _CONSTRAINT.fullmatch(constraint)
+        if match and labels.is_label_key(match[1]) and labels.is_label_value(match[4]):
+            terms.append(f"{match[1]}{match[2] or match[3]}{match[4]}")
         else:
             advice = "label the nodes, and use `select`"
             draft.note("deploy.placement.constraints", f"only labels are carried over: {advice}")
@@ -64,9 +64,11 @@ def prevent_overlap(draft: Draft) -> None:
     The cluster does that by itself only for a named volume that is not shared. A fixed port does it
     by chance, until the user makes it `auto`.
     """
-    writable = [one for one in draft.block("volumes").values() if not one.get("read_only")]
-    is_on_host = any("host" in one and not _WITHOUT_DATA.fullmatch(one["host"]) for one in writable)
-    if draft.is_job or not (is_on_host or any(one.get("shared") for one in writable)):
+    writable = [item for item in draft.block("volumes").values() if not item.get("read_only")]
+    is_on_host = any(
+        "host" in item and not _WITHOUT_DATA.fullmatch(item["host"]) for item in writable
+    )
+    if draft.is_job or not (is_on_host or any(item.get("shared") for item in writable)):
         return
     if draft.block("update").get("order") == "start_first":
         advice = "if two versions may write there at once, set `update.order: start_first`"
@@ -84,9 +86,9 @@ def set_resources(draft: Draft) -> None:
     def amounts(block: str, cpu_key: str, memory_key: str) -> dict[str, float | str]:
         cpus = [draft.take(f"deploy.resources.{block}.cpus"), draft.take(cpu_key)]
         sizes = [draft.take(f"deploy.resources.{block}.memory"), draft.take(memory_key)]
-        cpu, size = (max(float(one or 0) for one in both) for both in (cpus, sizes))
-        found: dict[str, float | str] = {"cpu": units.number(round(cpu * 1000))} if cpu else {}
-        return found | ({"memory": units.size_text(int(size))} if size else {})
+        cpu, size = (max(float(item or 0) for item in both) for both in (cpus, sizes))
+        resources: dict[str, float | str] = {"cpu": units.number(round(cpu * 1000))} if cpu else {}
+        return resources | ({"memory": units.size_text(int(size))} if size else {})
 
     limits = amounts("limits", "cpus", "mem_limit")
     reserved = amounts("reservations", "", "mem_reservation")

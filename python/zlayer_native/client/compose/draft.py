@@ -22,7 +22,7 @@ class Notes:
         """Return one line for each note, in the order of their keys."""
         return [
             f"{key} ({', '.join(subjects)}): {text}" if any(subjects) else f"{key}: {text}"
-            for (key, text), subjects in sorted(self._subjects.items(), key=lambda one: one[0][0])
+            for (key, text), subjects in sorted(self._subjects.items(), key=lambda item: item[0][0])
         ]
 
 
@@ -55,10 +55,10 @@ class Draft:
 
     def peek(self, path: str) -> Any:
         """Return the value of a key such as `deploy.replicas`; None if it is not set."""
-        found: Any = self.left
+        value: Any = self.left
         for key in path.split("."):
-            found = found.get(key) if isinstance(found, dict) else None
-        return found
+            value = value.get(key) if isinstance(value, dict) else None
+        return value
 
     def take(self, path: str) -> Any:
         """Like `peek`, and remove the key to mark it as converted."""
@@ -75,16 +75,16 @@ class Draft:
 
     def block(self, key: str) -> dict[str, Any]:
         """Return a block of the document, which is left out in the end if it stays empty."""
-        found: dict[str, Any] = self.document.setdefault(key, {})
-        return found
+        block: dict[str, Any] = self.document.setdefault(key, {})
+        return block
 
     def note(self, key: str, text: str) -> None:
         """Add a note about one of this service's keys."""
         self.notes.add(key, self.name, text)
 
 
-def free_name(wish: str, taken: Collection[str], *, signs: str = "_-") -> str:
+def free_name(preferred: str, taken: Collection[str], *, signs: str = "_-") -> str:
     """Return a valid name based on `preferred` that is not in `taken`; `signs` may occur in it."""
-    name = re.sub(rf"[^A-Za-z0-9{signs}]+|\.\.+", "-", wish)[-58:].strip("_.-") or "data"
+    name = re.sub(rf"[^A-Za-z0-9{signs}]+|\.\.+", "-", preferred)[-58:].strip("_.-") or "data"
     numbered = (f"{name}-{number}" for number in range(2, len(taken) + 3))
-    return next(one for one in (name, *numbered) if one not in taken)
+    return next(item for item in (name, *numbered) if item not in taken)

@@ -17,7 +17,8 @@ _ADVICE = "close it in the nodes' firewall to all but the other nodes"
 def exposure(drafts: Sequence[Draft], ports: Ports) -> list[str]:
     """Return a warning, and the services that it concerns; nothing if none was private."""
     private = [draft for draft in drafts if draft.peek("network_mode") != "host"]
-    services, notes = [draft for draft in private if not draft.is_job], Notes()
+    services = [draft for draft in private if not draft.is_job]
+    notes = Notes()
     for draft in services:
         for number in ports.private(draft):
             text = f"this port was private, and is now open on the node: {_ADVICE}"

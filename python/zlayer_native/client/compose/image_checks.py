@@ -35,7 +35,7 @@ def add_image_checks(drafts: Sequence[Draft], read_config: ReadConfig | None) ->
     with ThreadPoolExecutor(_LOOKUPS_AT_ONCE) as pool:
         lookups = {image: pool.submit(look_up, *image) for image in {*map(_image_of, unchecked)}}
     for draft in unchecked:
-        own = draft.take("healthcheck") or {}
+        healthcheck = draft.take("healthcheck") or {}
         try:
             check = lookups[_image_of(draft)].result()
         except ConfigError as error:
@@ -43,9 +43,11 @@ def add_image_checks(drafts: Sequence[Draft], read_config: ReadConfig | None) ->
             draft.note("healthcheck", f"the image was not read ({error}): {advice}")
             continue
         if check:
-            draft.left["healthcheck"] = check | {key: value for key, value in own.items() if value}
+            draft.left["healthcheck"] = check | {
+                key: value for key, value in healthcheck.items() if value
+            }
             draft.note("healthcheck", "`health` is a copy of the image's present HEALTHCHECK")
-        elif any(own.values()):
+        elif any(healthcheck.values()):
             draft.note("healthcheck", "left out; neither it nor the image has a test")
 
 
@@ -70,5 +72,7 @@ def _check_of(config: Mapping[str, Any]) -> dict[str, Any]:
     has_numbers = all(isinstance(number, int) and 0 < number < 2**63 for number in numbers.values())
     if not (words and all(isinstance(word, str) for word in words) and has_numbers):
         raise ConfigError("its check is malformed")
-    durations = {ours: f"{numbers[key]}ns" for key, ours in _DURATIONS.items() if key in numbers}
+    durations = {
+        our_key: f"{numbers[key]}ns" for key, our_key in _DURATIONS.items() if key in numbers
+    }
     return {"test": ["CMD", *words], "retries": numbers.get("Retries"), **durations}

@@ -87,9 +87,11 @@ def import_project(
     services, notes = project.model.get("services") or {}, Notes()
     _check_names(project)
     drafts = [
-        Draft(name, copy.deepcopy(one), notes, {"name": name}) for name, one in services.items()
+        Draft(name, copy.deepcopy(service), notes, {"name": name})
+        for name, service in services.items()
     ]
-    secrets, ports = Secrets(project), Ports()
+    secrets = Secrets(project)
+    ports = Ports()
     routed: set[tuple[str, str]] = set()
     for draft in drafts:
         draft.take("profiles")
@@ -115,7 +117,7 @@ def import_project(
     for draft in drafts:
         deploy.prevent_overlap(draft)
         if store_port(draft) in _DATABASE_PORTS and not draft.is_job:
-            secrets.set_apart(draft, [one for one in drafts if one is not draft])
+            secrets.set_apart(draft, [service for service in drafts if service is not draft])
     (needs.carry_over_in_networks if is_private else needs.carry_over)(drafts, ports)
     exposed = [] if is_private else exposure(drafts, ports)
     ports.check([draft for draft in drafts if not draft.networks])
@@ -128,16 +130,18 @@ def import_project(
             draft.note(key, text)
     _note_project(project, notes, is_private=is_private)
     documents = [_document(draft) for draft in drafts]
-    if problems := [problem for one in documents for problem in _problems(one, project)]:
+    if problems := [problem for document in documents for problem in _problems(document, project)]:
         raise ConfigError("\n".join(problems), problems=problems)
-    lines = [STAND_IN.sub(lambda one: f"${project.stand_ins[one[0]]}", n) for n in notes.lines()]
+    lines = [
+        STAND_IN.sub(lambda service: f"${project.stand_ins[service[0]]}", n) for n in notes.lines()
+    ]
     return Imported(documents, lines, [*secrets.used.values()], mounts.has_data, exposed)
 
 
 def _check_names(project: Project) -> None:
     services = project.model.get("services")
     if not services:
-        hint = "; choose their profiles with --profile" * bool(project.written.get("services"))
+        hint = "; choose their profiles with --profile" if project.written.get("services") else ""
         raise ConfigError(f"the Compose file starts no service{hint}")
     if bad := [name for name in services if not labels.is_name(name)]:
         raise ConfigError(
@@ -152,9 +156,9 @@ def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> No
     With `by_name`, a name such as `db-init` is evidence.
     """
     waits = {
-        one["depends_on"][draft.name].get("condition")
-        for one in services.values()
-        if draft.name in one.get("depends_on", ())
+        service["depends_on"][draft.name].get("condition")
+        for service in services.values()
+        if draft.name in service.get("depends_on", ())
     }
     policy = draft.peek("deploy.restart_policy.condition") or draft.peek("restart")
     may_end = policy not in ("always", "unless-stopped", "any") and "service_healthy" not in waits
@@ -201,24 +205,24 @@ def _note_project(project: Project, notes: Notes, *, is_private: bool) -> None:
 
 
 def _document(draft: Draft) -> dict[str, Any]:
-    found = sorted(draft.document.items(), key=lambda one: _ORDER.index(one[0]))
-    return {key: value for key, value in found if value not in (None, "", [], {})}
+    entries = sorted(draft.document.items(), key=lambda item: _ORDER.index(item[0]))
+    return {key: value for key, value in entries if value not in (None, "", [], {})}
 
 
 def _problems(document: dict[str, Any], project: Project) -> Iterator[str]:
     name = document["name"]
     hidden = [(key, STAND_IN.search(json.dumps(value))) for key, value in document.items()]
-    for key, found in hidden:
-        if found:
-            variable = project.stand_ins[found[0]]
+    for key, values in hidden:
+        if values:
+            variable = project.stand_ins[values[0]]
             advice = "if it is no password, rename it"
             yield f"{name}: {key} has the variable {variable}, and can't take a secret; {advice}"
             return
     try:
         (Job if document.get("kind") == "job" else Service)(**document)
     except ConfigError as error:
-        blank = "; some variables are not set" * bool(project.blank)
-        yield from (f"{name}: {one}{blank}" for one in error.problems or [str(error)])
+        blank = "; some variables are not set" if project.blank else ""
+        yield from (f"{name}: {problem}{blank}" for problem in error.problems or [str(error)])
 
 
 class _Dumper(yaml.SafeDumper):
@@ -237,7 +241,9 @@ class _Dumper(yaml.SafeDumper):
         return super().represent_sequence(tag, sequence, flow_style or _is_short(sequence))
 
     def represent_mapping(self, tag: str, mapping: Any, flow_style: Any = None) -> Any:
-        is_flat = not any(isinstance(one, dict) or key.isupper() for key, one in mapping.items())
+        is_flat = not any(
+            isinstance(value, dict) or key.isupper() for key, value in mapping.items()
+        )
         is_short = is_flat and "name" not in mapping and _is_short(mapping)
         return super().represent_mapping(tag, mapping, flow_style or is_short)
 

@@ -47,7 +47,9 @@ class Mounts:
     ) -> None:
         self.has_data = False
         self._prefixes_all = prefixes_all
-        self._project, self._secrets, self._beside = project, secrets, beside
+        self._project = project
+        self._secrets = secrets
+        self._beside = beside
         #: The names of shared volumes, by what Compose calls them.
         self._shared: dict[str, str] = {}
         self._users: dict[str, list[tuple[Draft, dict[str, Any]]]] = collections.defaultdict(list)
@@ -58,10 +60,10 @@ class Mounts:
         """Set `volumes` and `files` of all services."""
         for draft in drafts:
             for kind, place in (("secrets", "/run/secrets"), ("configs", "/")):
-                for one in draft.take(kind) or []:
-                    at = posixpath.join(place, one.get("target") or one["source"])
-                    self._add_declared(draft, kind, one["source"], at)
-                    if one.keys() - {"source", "target"}:
+                for item in draft.take(kind) or []:
+                    at = posixpath.join(place, item.get("target") or item["source"])
+                    self._add_declared(draft, kind, item["source"], at)
+                    if item.keys() - {"source", "target"}:
                         draft.note(kind, "a file's `uid`, `gid` and `mode` can't be set")
             for mount in self._mounts_of(draft):
                 self._add_mount(draft, mount)
@@ -120,18 +122,18 @@ class Mounts:
     def _add_volume(self, source: str, users: list[tuple[Draft, dict[str, Any]]]) -> None:
         """Declare one volume, whose `source` begins with NUL if it is anonymous."""
         is_anonymous = source.startswith("\0")
-        wish = source.split("\0")[2] if is_anonymous else source.removeprefix("./")
+        preferred = source.split("\0")[2] if is_anonymous else source.removeprefix("./")
         first = users[0][0]
         is_shared = any(draft is not first for draft, _ in users)
         if is_anonymous and first.is_job and not is_shared:
             return  # Each task has a new container, as it would have had a new volume.
         is_shared |= not is_anonymous and (first.is_job or first.document.get("replicas", 1) > 1)
         # Other applications of the project must not share it by chance.
-        whole = free_name(f"{self._project.model['name']}_{wish}", self._shared.values())
+        full_name = free_name(f"{self._project.model['name']}_{preferred}", self._shared.values())
         if is_shared:
-            self._shared[source] = whole
+            self._shared[source] = full_name
         elif self._prefixes_all:
-            wish = whole
+            preferred = full_name
         declared: set[str] = set()
         for draft, volume in users:
             if draft.name in declared:
@@ -139,7 +141,7 @@ class Mounts:
                 continue
             declared.add(draft.name)
             volumes = draft.block("volumes")
-            volumes[whole if is_shared else free_name(wish, volumes)] = volume
+            volumes[full_name if is_shared else free_name(preferred, volumes)] = volume
             if is_shared:
                 volume["shared"] = True
             if is_shared and draft.document.get("kind") == "per_node":
@@ -147,7 +149,8 @@ class Mounts:
                 draft.note("deploy.mode", "it shares a volume, so it has one replica on that node")
 
     def _add_bind(self, draft: Draft, source: str, volume: dict[str, Any]) -> None:
-        path, folder = Path(source), self._project.folder
+        path = Path(source)
+        folder = self._project.folder
         if _ENGINE.fullmatch(source):
             advice = "a proxy that reads labels is replaced by `zlayerd ingress print` and routes"
             draft.note("volumes", f"there is no Docker engine, so its socket is left out; {advice}")
@@ -212,17 +215,20 @@ class Mounts:
         declared = self._project.model[kind][name]
         for key in sorted(declared.keys() - {"name", "file", "environment", "content", "external"}):
             draft.notes.add(f"{kind}.{key}", name, "it has no such setting here")
-        content, origin = None, f"the external {kind[:-1]} {name}"
+        content = None
+        origin = f"the external {kind[:-1]} {name}"
         if file := declared.get("file"):
             if kind == "configs" and self._add_files(draft, Path(file), [Path(file)], at):
                 return
-            content, origin = _content(Path(file)), f"the file {file}"
+            content = _content(Path(file))
+            origin = f"the file {file}"
             if kind == "configs" and content is None:
                 self._add_host(draft, file, {"at": at, "read_only": True})
                 return
         elif variable := declared.get("environment"):
             value = self._project.variables.get(variable)
-            content, origin = value.encode() if value else None, f"the variable {variable}"
+            content = value.encode() if value else None
+            origin = f"the variable {variable}"
         elif "content" in declared:
             draft.settings[at] = text = declared["content"]
             size = self._sizes[draft.name] + len(text.encode())
@@ -253,7 +259,7 @@ def _files_below(path: Path) -> list[Path]:
     files = (
         Path(folder, name)
         for folder, folders, names in walked
-        for name in (*names, *(one for one in folders if Path(folder, one).is_symlink()))
+        for name in (*names, *(item for item in folders if Path(folder, item).is_symlink()))
         if name not in _PLACEHOLDERS
     )
     return sorted([*itertools.islice(files, _FOLDER_FILES_MAX + 1), *closed])

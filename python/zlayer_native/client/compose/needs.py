@@ -64,7 +64,9 @@ def carry_over_in_networks(drafts: Sequence[Draft], ports: Ports) -> None:
 def _take_aliases(draft: Draft) -> list[str]:
     """Return the other names that Docker's networks know a service by."""
     networks = draft.peek("networks") or {}
-    aliases = [alias for one in networks.values() for alias in (one or {}).get("aliases", ())]
+    aliases = [
+        alias for network in networks.values() for alias in (network or {}).get("aliases", ())
+    ]
     if networks in ({}, {"default": None}):
         draft.take("networks")
     if draft.peek("container_name") == draft.name:
@@ -76,15 +78,15 @@ def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> list[Draft
     """Set `needs`; return those that have to be healthy, but have no check."""
     unchecked = []
     needs = draft.document["needs"] = []
-    for name, how in (draft.take("depends_on") or {}).items():
+    for name, dependency in (draft.take("depends_on") or {}).items():
         if (needed := by_name.get(name)) is None:
             continue  # It is optional, and its profile is off.
         needs.append(name)
-        if how.get("restart"):
+        if dependency.get("restart"):
             draft.note("depends_on.restart", "it restarts only when the address of a need changes")
-        if how.get("required") is False:
+        if dependency.get("required") is False:
             draft.note("depends_on.required", "it does not start while one of its needs fails")
-        if how.get("condition") == "service_healthy" and not needed.document.get("health"):
+        if dependency.get("condition") == "service_healthy" and not needed.document.get("health"):
             unchecked.append(needed)
     return unchecked
 
@@ -93,7 +95,9 @@ class _Mentions:
     """The hosts that one service names."""
 
     def __init__(self, draft: Draft, hosts: Mapping[str, Draft], ports: Ports) -> None:
-        self._draft, self._hosts, self._ports = draft, hosts, ports
+        self._draft = draft
+        self._hosts = hosts
+        self._ports = ports
         names = "|".join(map(re.escape, sorted(hosts, key=len, reverse=True)))
         self._name = re.compile(
             rf"(?:(?<=://)|(?<![\w./$-]))({names})(?![\w.@=-]|:[^\d$]|:[^\s/@]*@)"
@@ -121,14 +125,15 @@ class _Mentions:
                 self._draft.note("volumes", f"{path} names a service by an alias: {advice}")
 
     def _followed(self, text: str, place: str, *, is_host: bool = False) -> str:
-        def replaced(found: re.Match[str]) -> str:
-            before, port = text[: found.start()][-20:], _PORT.match(text, found.end())
+        def replaced(match: re.Match[str]) -> str:
+            before = text[: match.start()][-20:]
+            port = _PORT.match(text, match.end())
             is_listed = is_host and "://" not in text
-            target = self._hosts[found[0]]
+            target = self._hosts[match[0]]
             if target.is_job or not (port or is_listed or _BEFORE_HOST.search(before)):
-                return found[0]
+                return match[0]
             if self._draft.networks and not self._draft.networks & target.networks:
-                return found[0]
+                return match[0]
             if port and int(port[1]) < 1 << 16:
                 self._ports.add(target, int(port[1]))
             if not self._draft.networks:
@@ -137,7 +142,7 @@ class _Mentions:
             is_other_store = store_port(target) and target is not self._draft
             if is_other_store and not self._needs(target, self._draft):
                 self._need(target, place)
-            return found[0]
+            return match[0]
 
         return self._name.sub(replaced, text)
 
@@ -147,16 +152,16 @@ class _Mentions:
             advice = "write ${REPLICA_ADDRESS} or localhost"
             draft.note("hostname", f"{place} has its own name, which it can't resolve: {advice}")
         elif self._needs(target, draft):
-            why = f"which it can't resolve, because {target.name} needs it"
+            reason = f"which it can't resolve, because {target.name} needs it"
             advice = "write a node's address, or a route's host"
-            draft.note("depends_on", f"{place} names {target.name}, {why}: {advice}")
+            draft.note("depends_on", f"{place} names {target.name}, {reason}: {advice}")
         elif target.name not in draft.document["needs"]:
             draft.document["needs"].append(target.name)
 
-    def _needs(self, one: Draft, other: Draft) -> bool:
-        """Whether `one` needs `other`, directly or not."""
+    def _needs(self, source: Draft, other: Draft) -> bool:
+        """Whether `source` needs `other`, directly or not."""
         seen: set[str] = set()
-        todo = [one.name]
+        todo = [source.name]
         while todo:
             new = {*self._hosts[todo.pop()].document["needs"]} - seen
             seen |= new

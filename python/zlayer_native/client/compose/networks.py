@@ -71,9 +71,9 @@ class Networks:
     def _name(self, in_docker: str) -> str:
         if in_docker not in self._names:
             project = self._model["name"]
-            wish = project if in_docker == f"{project}_default" else in_docker
+            preferred = project if in_docker == f"{project}_default" else in_docker
             taken = {"host", "localhost", *self._names.values()}
-            self._names[in_docker] = free_name(wish, taken, signs="_.-")
+            self._names[in_docker] = free_name(preferred, taken, signs="_.-")
         return self._names[in_docker]
 
     def _note_settings(self, draft: Draft) -> None:

@@ -91,7 +91,7 @@ def is_password(name: str, value: str) -> bool:
         return words[-2:] != ["proxy", "pass"]
     if "://" in value or re.fullmatch(r"\d{1,5}[smhd]?", value):
         return False
-    is_likely = any(_CERTAIN.fullmatch(one) or _LIKELY.fullmatch(one) for one in words)
+    is_likely = any(_CERTAIN.fullmatch(word) or _LIKELY.fullmatch(word) for word in words)
     return is_likely or bool(_LIKELY_LAST.fullmatch(words[-1]))
 
 
@@ -107,7 +107,7 @@ def may_be_password(name: str, value: str) -> bool:
     if re.search(r"[A-Za-z]", value) and re.search(r"[!#$%^&?~]", value):
         return True
     return not re.search(r"\.[a-z]+$|:\d+$", value) and any(
-        not one.isalpha() and not one.isdigit() for one in re.findall(r"[A-Za-z0-9]{6,}", value)
+        not item.isalpha() and not item.isdigit() for item in re.findall(r"[A-Za-z0-9]{6,}", value)
     )
 
 
@@ -119,39 +119,40 @@ def is_random(value: str) -> bool:
 
 def random_spans(text: str) -> Iterator[Span]:
     """Yield the parts of a text that look generated, such as the token in a webhook's URL."""
-    for found in _TOKEN.finditer(text):
-        runs = re.findall(r"[A-Za-z0-9]{16,}", found[0])
-        changes = (re.findall(r"\d(?=[A-Za-z])|[a-z](?=[A-Z]{2}|[A-Z]\d)", one) for one in runs)
-        if _UUID.search(found[0]) or any(len(one) >= 3 for one in changes):
-            yield found.span()
+    for match in _TOKEN.finditer(text):
+        runs = re.findall(r"[A-Za-z0-9]{16,}", match[0])
+        changes = (re.findall(r"\d(?=[A-Za-z])|[a-z](?=[A-Z]{2}|[A-Z]\d)", run) for run in runs)
+        if _UUID.search(match[0]) or any(len(change) >= 3 for change in changes):
+            yield match.span()
 
 
 def password_spans(text: str) -> Iterator[Span]:
     """Yield the spans of a text that are in a password's position, as in a URL or a command."""
-    spans = [found.span(1) for pattern in _WITH_PASSWORD for found in pattern.finditer(text)]
+    spans = [match.span(1) for pattern in _WITH_PASSWORD for match in pattern.finditer(text)]
     for pattern in _BEFORE_PASSWORD:
-        spans += (_value_after(found) for found in pattern.finditer(text))
-    for found in _SETTING.finditer(text):
-        span = _value_after(found)
+        spans += (_value_after(match) for match in pattern.finditer(text))
+    for match in _SETTING.finditer(text):
+        span = _value_after(match)
         # In a file of settings, `key` alone is seldom a password.
-        is_bare = found["name"].lower() in ("key", "keys", "auth", "cookie")
-        is_query = text[: found.start()].endswith(("?", "&"))
-        if (is_query or not is_bare) and is_password(found["name"], text[slice(*span)]):
+        is_bare = match["name"].lower() in ("key", "keys", "auth", "cookie")
+        is_query = text[: match.start()].endswith(("?", "&"))
+        if (is_query or not is_bare) and is_password(match["name"], text[slice(*span)]):
             spans.append(span)
-    for found in _OPTION.finditer(text):
-        span = _value_after(found)
-        value, last = text[slice(*span)], _words(found["name"])[-1]
+    for match in _OPTION.finditer(text):
+        span = _value_after(match)
+        value, last = text[slice(*span)], _words(match["name"])[-1]
         is_switch = value.startswith("-") or not (_CERTAIN.fullmatch(last) or last == "key")
-        if not is_switch and is_password(found["name"], value):
+        if not is_switch and is_password(match["name"], value):
             spans.append(span)
     for start, end in spans:
         if start < end and not _is_code(text[start:end], text):
             yield start, end
 
 
-def _value_after(found: re.Match[str]) -> Span:
+def _value_after(match: re.Match[str]) -> Span:
     """Return the value that follows: the rest of a command's word, or a word of a script."""
-    text, start = found.string, found.end()
+    text = match.string
+    start = match.end()
     word_start = text.rfind(SEPARATOR, 0, start) + 1
     if word_start and re.fullmatch(r"(-[\w.-]+=?|[\w.@-]+:)?", text[word_start:start]):
         return start, (text + SEPARATOR).index(SEPARATOR, start)

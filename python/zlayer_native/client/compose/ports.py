@@ -42,7 +42,8 @@ class Ports:
 
     def carry_over(self, draft: Draft) -> None:
         """Declare the ports of `ports` and `expose`, or else that of a well-known image."""
-        published, exposed = draft.take("ports") or [], draft.take("expose") or []
+        published = draft.take("ports") or []
+        exposed = draft.take("expose") or []
         if draft.is_job:
             if published or exposed:
                 draft.note("ports", "they are left out of a job")
@@ -60,7 +61,7 @@ class Ports:
                 draft.notes.add("ports", f"{draft.name} {outer}:{target}", text)
         for entry in exposed:
             numbers, _, protocol = str(entry).partition("/")
-            bounds = [int(one) for one in re.findall(r"\d+", numbers)]
+            bounds = [int(item) for item in re.findall(r"\d+", numbers)]
             for number in range(bounds[0], bounds[-1] + 1) if bounds else ():
                 self.add(draft, number, protocol or "tcp", is_stated=True)
         words = [*draft.document.get("args", ()), *draft.block("env")]
@@ -77,7 +78,7 @@ class Ports:
             self._stated.add((draft.name, number))
         if number not in ports.values() and len(ports) < _PORTS_MAX:
             ports[f"{protocol}-{number}"] = number
-        name = next((name for name, one in ports.items() if one == number), "")
+        name = next((name for name, value in ports.items() if value == number), "")
         if not name:
             effect = "the others work, but the cluster does not keep them free"
             if draft.networks:
@@ -104,19 +105,19 @@ class Ports:
             _note_downtime(draft)
         groups = _tied_together(drafts)
         for number, same in users.items():
-            for one, other in itertools.combinations(same, 2):
-                if groups[one.name] is groups[other.name]:
-                    self._separate(number, one, other)
+            for first, other in itertools.combinations(same, 2):
+                if groups[first.name] is groups[other.name]:
+                    self._separate(number, first, other)
             for draft in same if len(same) > 1 else ():
                 advice = "they need a node each, or give each program a port of its own"
                 draft.note("ports", f"all listen on port {number} of the host's network: {advice}")
 
-    def _separate(self, number: int, one: Draft, other: Draft) -> None:
+    def _separate(self, number: int, first: Draft, other: Draft) -> None:
         """Resolve a port conflict of two services on one node, by dropping the inferred port."""
-        guessed = [draft for draft in (other, one) if (draft.name, number) not in self._stated]
+        guessed = [draft for draft in (other, first) if (draft.name, number) not in self._stated]
         if not guessed:
             raise ConfigError(
-                f"{one.name} and {other.name} both listen on port {number} of the host's network,"
+                f"{first.name} and {other.name} both listen on port {number} of the host's network,"
                 " and shared volumes keep them on one node: in the Compose file, give one of them"
                 " another port, or take the port out of the one that does not listen on it"
             )
@@ -146,7 +147,7 @@ def _note_downtime(draft: Draft) -> None:
         "set `ports: {http: auto}` and `route.port: http`, and pass `${PORT_HTTP}` to the program"
     )
     volumes = draft.block("volumes").values()
-    if any("host" not in one and not one.get("shared") for one in volumes):
+    if any("host" not in volume and not volume.get("shared") for volume in volumes):
         advice = f"give its volumes `shared: true`, {advice}"
     elif not _shared_volumes(draft):
         advice += "; or run two replicas, on a node each"
@@ -159,8 +160,8 @@ def _note_downtime(draft: Draft) -> None:
 def _tied_together(drafts: Sequence[Draft]) -> dict[str, set[str]]:
     """Map each service to the set of services that shared volumes keep on the same node."""
     groups = {draft.name: {draft.name} for draft in drafts}
-    for one, other in itertools.combinations(drafts, 2):
-        if _shared_volumes(one) & _shared_volumes(other):
-            group = groups[one.name] | groups[other.name]
+    for first, other in itertools.combinations(drafts, 2):
+        if _shared_volumes(first) & _shared_volumes(other):
+            group = groups[first.name] | groups[other.name]
             groups |= dict.fromkeys(group, group)
     return groups

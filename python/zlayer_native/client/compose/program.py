@@ -28,7 +28,8 @@ def milliseconds(duration: str) -> int:
 
 def set_image(draft: Draft, project: str) -> None:
     """Carry over `image`, `build`, `pull_policy`, `platform` and `init`."""
-    document, policy = draft.document, draft.take("pull_policy") or "missing"
+    document = draft.document
+    policy = draft.take("pull_policy") or "missing"
     image, build = draft.take("image"), draft.take("build")
     document["image"] = image or f"{_REGISTRY}/{project}-{draft.name}".lower()
     if build and image:
@@ -53,8 +54,10 @@ def set_command(draft: Draft, secrets: Secrets) -> None:
     """Carry over the variables, the command, and the account and folder that it runs with."""
     variables = draft.take("environment") or {}
     draft.take("env_file")  # Compose has merged them into the variables.
-    secrets.set_environment(draft, {key: one for key, one in variables.items() if one is not None})
-    for key in (key for key, one in variables.items() if one is None):
+    secrets.set_environment(
+        draft, {key: value for key, value in variables.items() if value is not None}
+    )
+    for key in (key for key, value in variables.items() if value is None):
         draft.notes.add("environment", key, "left out; it has no value on this machine")
     if draft.peek("command") == [] and draft.peek("entrypoint") is None:
         advice = "to run the entrypoint alone, put it into `exec`"

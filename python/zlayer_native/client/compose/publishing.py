@@ -42,9 +42,9 @@ def _mappings(draft: Draft, model: Mapping[str, Any]) -> list[PortMapping]:
         if service.get("ports"):
             draft.note("ports", "left out; Docker does not publish them from such a network either")
         return []
-    found = (_mapping(draft, port, address) for port in service.get("ports", ()))
+    mappings = (_mapping(draft, port, address) for port in service.get("ports", ()))
     chosen: dict[tuple[str, int], PortMapping] = {}
-    for mapping in filter(None, found):
+    for mapping in filter(None, mappings):
         if chosen.setdefault((mapping.protocol, mapping.port), mapping) != mapping:
             (text,) = format_published([mapping])
             draft.note("ports", f"{text} is left out; a port is published on one address, or all")

@@ -31,7 +31,7 @@ def read_raw(files: Sequence[Path]) -> dict[str, Any]:
         block = project.get(key) or {}
         if not isinstance(block, dict):
             raise ValueError(f"{key} is not a mapping")
-        project[key] = {name: one for name, one in block.items() if isinstance(one, dict)}
+        project[key] = {name: value for name, value in block.items() if isinstance(value, dict)}
     return project
 
 
@@ -47,7 +47,7 @@ def _plain(node: yaml.Node) -> Any:
 
 def _merged(earlier: Any, later: Any) -> Any:
     if isinstance(earlier, dict) and isinstance(later, dict):
-        return earlier | {key: _merged(earlier.get(key), one) for key, one in later.items()}
+        return earlier | {key: _merged(earlier.get(key), value) for key, value in later.items()}
     if isinstance(earlier, list) and isinstance(later, list):
         return earlier + later
     return earlier if later is None else later

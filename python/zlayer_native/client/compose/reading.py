@@ -70,48 +70,51 @@ def read_project(
         if not file.is_file():
             problem = "is a folder; name the file in it" if file.is_dir() else "no such file"
             raise ConfigError(f"{shown_path(str(file))}: {problem}")
-    folder, what = files[0].absolute().parent, shown_path(str(files[0]))
-    compose = [*_find_compose(what), *(f"--env-file={one.absolute()}" for one in env_files)]
-    with_files = [*compose, *(f"--file={one.absolute()}" for one in files)]
-    with_files += (f"--profile={one}" for one in profiles)
+    folder = files[0].absolute().parent
+    label = shown_path(str(files[0]))
+    compose = [*_find_compose(label), *(f"--env-file={item.absolute()}" for item in env_files)]
+    with_files = [*compose, *(f"--file={item.absolute()}" for item in files)]
+    with_files += (f"--profile={profile}" for profile in profiles)
 
-    written, uses = _written(what, with_files, files)
+    written, uses = _written(label, with_files, files)
     sources = [*written.get("secrets", {}).values(), *written.get("configs", {}).values()]
-    names = {one["name"] for one in uses}
-    names |= {name for one in sources if (name := (one or {}).get("environment"))}
-    variables = _values(what, [*compose, f"--project-directory={folder}"], names)
-    required = {one["name"] for one in uses if not one["default"]}
+    names = {use["name"] for use in uses}
+    names |= {name for source in sources if (name := (source or {}).get("environment"))}
+    variables = _values(label, [*compose, f"--project-directory={folder}"], names)
+    required = {use["name"] for use in uses if not use["default"]}
     hidden = sorted(
         name
-        for name in {one["name"] for one in uses}
+        for name in {use["name"] for use in uses}
         if (variables[name] or (variables[name] is None and name in required))
         # A lower-case name is more likely the tail of a password that contains `$`.
         and not (variables[name] is None and name != name.upper())
         and passwords.is_password(name, variables[name] or "")
     )
     stand_ins = {_stand_in(number): name for number, name in enumerate(hidden)}
-    model, warnings = _config(what, with_files, env={name: one for one, name in stand_ins.items()})
+    model, warnings = _config(
+        label, with_files, env={name: value for value, name in stand_ins.items()}
+    )
     blank = sorted(set(_UNSET.findall(warnings)))
     return Project(_unescaped(model), written, folder, variables, stand_ins, blank)
 
 
 def _written(
-    what: str, compose: list[str], files: Sequence[Path]
+    label: str, compose: list[str], files: Sequence[Path]
 ) -> tuple[dict[str, Any], list[re.Match[str]]]:
     """Return the project before its variables are replaced, and each use of a variable."""
     listed: dict[str, Any] = {}
     try:
-        written, _ = _config(what, compose, "--no-interpolate")
+        written, _ = _config(label, compose, "--no-interpolate")
     except ConfigError as refusal:
         # Compose also validates what it has not replaced, such as `pull_policy: ${POLICY}`.
         # If the files are really invalid, it says so again when it is asked for their meaning.
         try:
-            listed, _ = _config(what, compose, "--variables")
+            listed, _ = _config(label, compose, "--variables")
             written = read_raw(files)
         except (ConfigError, OSError, ValueError):
             raise refusal from None
-    uses = [one for one in VARIABLE.finditer(json.dumps(written)) if one["name"]]
-    for name in listed.keys() - {one["name"] for one in uses}:  # Of `include` and `extends`.
+    uses = [match for match in VARIABLE.finditer(json.dumps(written)) if match["name"]]
+    for name in listed.keys() - {use["name"] for use in uses}:  # Of `include` and `extends`.
         has_default = listed[name].get("DefaultValue") or listed[name].get("PresenceValue")
         uses += VARIABLE.finditer(f"${{{name}{':-' * bool(has_default)}}}")
     return written, uses
@@ -121,41 +124,41 @@ def _stand_in(number: int) -> str:
     return f"zlayerstandin{str(number).translate(str.maketrans('0123456789', 'abcdefghij'))}z"
 
 
-def _find_compose(what: str) -> list[str]:
+def _find_compose(label: str) -> list[str]:
     problem = "neither `docker compose` nor `docker-compose` is installed"
     for name, *words in (("docker", "compose"), ("docker-compose",)):
         if program := shutil.which(name):
-            done = _run(what, [program, *words, "version", "--short"])
+            done = _run(label, [program, *words, "version", "--short"])
             if done.returncode == 0 and done.stdout.startswith("1."):
                 problem = "this `docker-compose` is version 1"
             elif done.returncode == 0:
                 return [program, *words]
-    raise ConfigError(f"{what}: Compose has to read this file, and {problem}: {_INSTALL}")
+    raise ConfigError(f"{label}: Compose has to read this file, and {problem}: {_INSTALL}")
 
 
-def _values(what: str, compose: list[str], names: set[str]) -> dict[str, str | None]:
+def _values(label: str, compose: list[str], names: set[str]) -> dict[str, str | None]:
     """Return what Compose finds for these variables, in the environment and in `.env`."""
     if not names:
         return {}
     probe = {"image": "probe", "environment": dict.fromkeys(names)}
     text = json.dumps({"name": "probe", "services": {"probe": probe}})
-    model, _ = _config(what, [*compose, "--file=-"], text=text)
-    found = _unescaped(model)["services"]["probe"].get("environment", {})
-    return {name: found.get(name) for name in sorted(names)}
+    model, _ = _config(label, [*compose, "--file=-"], text=text)
+    environment = _unescaped(model)["services"]["probe"].get("environment", {})
+    return {name: environment.get(name) for name in sorted(names)}
 
 
 def _config(
-    what: str,
+    label: str,
     compose: list[str],
     *options: str,
     env: Mapping[str, str] | None = None,
     text: str = "",
 ) -> tuple[dict[str, Any], str]:
     """Return the answer of `config`, and its warnings."""
-    done = _run(what, [*compose, "config", "--format=json", *options], env, text)
+    done = _run(label, [*compose, "config", "--format=json", *options], env, text)
     if done.returncode != 0:
         raise ConfigError(
-            f"{what}: Compose can't read it: {_without_values(done.stderr)};"
+            f"{label}: Compose can't read it: {_without_values(done.stderr)};"
             " `docker compose config` prints the whole message"
         )
     try:
@@ -163,12 +166,12 @@ def _config(
     except ValueError:
         model = None
     if not isinstance(model, dict):
-        raise ConfigError(f"{what}: Compose did not answer in JSON: {_INSTALL}")
+        raise ConfigError(f"{label}: Compose did not answer in JSON: {_INSTALL}")
     return model, done.stderr
 
 
 def _run(
-    what: str, command: list[str], env: Mapping[str, str] | None = None, text: str = ""
+    label: str, command: list[str], env: Mapping[str, str] | None = None, text: str = ""
 ) -> subprocess.CompletedProcess[str]:
     try:
         return subprocess.run(  # noqa: S603 - no shell is involved
@@ -182,22 +185,23 @@ def _run(
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise ConfigError(f"{what}: {command[0]} did not answer in {_SECONDS_MAX} s") from None
+        raise ConfigError(f"{label}: {command[0]} did not answer in {_SECONDS_MAX} s") from None
     except OSError as error:
-        raise ConfigError(f"{what}: {command[0]} can't be run: {error.strerror}") from None
+        raise ConfigError(f"{label}: {command[0]} can't be run: {error.strerror}") from None
 
 
 def _without_values(errors: str) -> str:
     """Return Compose's error without the values that it quotes, which may be passwords."""
-    lines = [one.strip() for one in errors.splitlines() if one.strip()]
-    lines = [one for one in lines if not re.match(r"time=\S+ level=warning|WARN\[", one)]
+    lines = [item.strip() for item in errors.splitlines() if item.strip()]
+    lines = [item for item in lines if not re.match(r"time=\S+ level=warning|WARN\[", item)]
     if not lines:
         return "it gave no reason"
     # Later lines repeat the value, unless the first only introduces them.
     line = " ".join(lines[:2]) if lines[0].endswith(":") else lines[0]
     line = _VALUE_FOLLOWS.sub(r"\1", line)
     line = _QUOTED.sub(
-        lambda one: one[0] if _BEFORE_NAME.fullmatch(one[1] or "") else f"{one[1] or ''}(...)", line
+        lambda item: item[0] if _BEFORE_NAME.fullmatch(item[1] or "") else f"{item[1] or ''}(...)",
+        line,
     )
     # The secret of `Token: …` or of a URL can be anywhere in the rest.
     start = min((start for start, _ in passwords.password_spans(line)), default=len(line))
@@ -207,5 +211,5 @@ def _without_values(errors: str) -> str:
 
 def _unescaped(model: dict[str, Any]) -> dict[str, Any]:
     """Undo the `$$` that Compose writes for each `$`, so that its answer is a Compose file."""
-    found: dict[str, Any] = json.loads(json.dumps(model).replace("$$", "$"))
-    return found
+    unescaped: dict[str, Any] = json.loads(json.dumps(model).replace("$$", "$"))
+    return unescaped

@@ -21,9 +21,9 @@ def carry_over(draft: Draft, ports: Ports, taken: set[tuple[str, str]]) -> None:
     """Set `route`, and note the other labels. `taken` has the hosts and paths of other routes."""
     labels = {**(draft.take("labels") or {}), **(draft.take("deploy.labels") or {})}
     is_enabled = labels.pop("traefik.enable", "true").lower() != "false" and not draft.is_job
-    routers = [found[1] for key in labels if (found := _RULE.fullmatch(key))]
+    routers = [match[1] for key in labels if (match := _RULE.fullmatch(key))]
     # The router for HTTP usually only redirects to that for HTTPS.
-    routers.sort(key=lambda one: not any(f"routers.{one}.tls" in key for key in labels))
+    routers.sort(key=lambda item: not any(f"routers.{item}.tls" in key for key in labels))
     for router in routers if is_enabled else ():
         if route := _route(draft, labels, f"traefik.http.routers.{router}", ports, taken):
             draft.document["route"] = route
@@ -58,7 +58,7 @@ def _route(
     route["port"] = port
     # Without them the route answers 503, which is better than a site without its login.
     if listed := labels.pop(f"{router}.middlewares", ""):
-        names = [one.strip().removesuffix("@docker") for one in listed.split(",") if one.strip()]
+        names = [item.strip().removesuffix("@docker") for item in listed.split(",") if item.strip()]
         route["middlewares"] = names
         advice = "define them in the file that the ingress's --middlewares names"
         draft.note("labels", f"the route has the middlewares {', '.join(names)}: {advice}")

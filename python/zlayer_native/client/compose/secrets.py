@@ -58,11 +58,11 @@ class Secrets:
                     origin = f"the password in {key} of {name}"
                     self._learn(text[slice(*span)], f"{name}-{key}", origin)
 
-    def of_file(self, wish: str, origin: str, content: bytes | None) -> str:
+    def of_file(self, preferred: str, origin: str, content: bytes | None) -> str:
         """Return the name of a secret that holds a whole file."""
         known = (*self.used.values(), *self._by_text.values())
-        same = (one for one in known if (one.origin, one.value) == (origin, content))
-        secret = next(same, None) or Secret(self._new_name(wish), origin, content)
+        same = (item for item in known if (item.origin, item.value) == (origin, content))
+        secret = next(same, None) or Secret(self._new_name(preferred), origin, content)
         return self._use(secret)
 
     def set_apart(self, database: Draft, others: Sequence[Draft]) -> None:
@@ -70,7 +70,7 @@ class Secrets:
 
         A database reads its password only on initialisation, so a new value must not restart it.
         """
-        shared = {block[key] for one in others for block, key in _uses(one)}
+        shared = {block[key] for other in others for block, key in _uses(other)}
         for block, key in _uses(database):
             if (name := block[key]) in shared:
                 origin = f"the same as {name}, for making the database {database.name}"
@@ -78,15 +78,19 @@ class Secrets:
 
     def are_in(self, text: str) -> bool:
         """Whether the text of a file has a password."""
-        return any(passwords.password_spans(text)) or any(one.search(text) for one in self._repeats)
+        return any(passwords.password_spans(text)) or any(
+            repeat.search(text) for repeat in self._repeats
+        )
 
     def real(self, text: str) -> bytes | None:
         """Replace the placeholders in a text with their passwords; None if one is not set."""
         project = self._project
-        values = {one: project.variables[project.stand_ins[one]] for one in STAND_IN.findall(text)}
+        values = {
+            item: project.variables[project.stand_ins[item]] for item in STAND_IN.findall(text)
+        }
         if None in values.values():
             return None
-        return STAND_IN.sub(lambda one: values[one[0]] or "", text).encode()
+        return STAND_IN.sub(lambda item: values[item[0]] or "", text).encode()
 
     def set_environment(self, draft: Draft, variables: Mapping[str, str]) -> None:
         """Set `env` and `env_from_secret`."""
@@ -131,13 +135,15 @@ class Secrets:
         written = self._project.written.get("services", {}).get(service, {})
         inline = written.get("environment") or {}
         if isinstance(inline, list):
-            inline = dict(one.split("=", 1) for one in inline if "=" in one)
+            inline = dict(item.split("=", 1) for item in inline if "=" in item)
         is_from_file = inline.get(key) is None
         return _looks_secret(key, value) if is_from_file else passwords.is_random(value)
 
-    def _learn(self, text: str, wish: str, origin: str, service: str = "") -> Secret:
+    def _learn(self, text: str, preferred: str, origin: str, service: str = "") -> Secret:
         if text not in self._by_text:
-            self._remember(text, Secret(self._new_name(wish, service), origin, self.real(text)))
+            self._remember(
+                text, Secret(self._new_name(preferred, service), origin, self.real(text))
+            )
         return self._by_text[text]
 
     def _remember(self, text: str, secret: Secret) -> None:
@@ -149,14 +155,14 @@ class Secrets:
             pattern = rf"(?<![\w./-]){pattern}(?![\w./=-]|://)"
         self._repeats.append(re.compile(pattern))
 
-    def _new_name(self, wish: str, service: str = "") -> str:
+    def _new_name(self, preferred: str, service: str = "") -> str:
         def named(*parts: str) -> str:
             return "-".join(filter(None, parts)).lower().replace("_", "-")
 
         prefix = named(self._project.model["name"])
-        wish = named(wish).removeprefix(f"{prefix}-")
-        is_taken = named(prefix, wish) in self._names
-        name = free_name(named(prefix, service * is_taken, wish), self._names)
+        preferred = named(preferred).removeprefix(f"{prefix}-")
+        is_taken = named(prefix, preferred) in self._names
+        name = free_name(named(prefix, service * is_taken, preferred), self._names)
         self._names.add(name)
         return name
 
@@ -165,7 +171,7 @@ class Secrets:
         return secret.name
 
     def _spans(self, text: str) -> list[Span]:
-        repeats = (found.span() for pattern in self._repeats for found in pattern.finditer(text))
+        repeats = (match.span() for pattern in self._repeats for match in pattern.finditer(text))
         random = (
             (start, end)
             for start, end in passwords.random_spans(text)
@@ -178,9 +184,10 @@ class Secrets:
     ) -> str:
         def escaped(part: str) -> str:
             """Keep `${NAME}` for the program, where the worker would replace it."""
-            return _REFERENCE.sub(lambda one: "$" * (one[1] in known) + one[0], part)
+            return _REFERENCE.sub(lambda match: ("$" if match[1] in known else "") + match[0], part)
 
-        parts, done = [], 0
+        parts = []
+        done = 0
         for start, end in spans:
             # A `$` before the variable would escape it.
             before = text[done:start].rstrip("$")
@@ -193,8 +200,8 @@ class Secrets:
     def _variable(self, draft: Draft, secret: Secret) -> str:
         """Return the variable that gives a service this secret, which is added if it has none."""
         variables = draft.block("env_from_secret")
-        own = secret.name.removeprefix(f"{self._project.model['name']}-".replace("_", "-"))
-        added = f"SECRET_{own.upper().replace('-', '_')}"
+        short_name = secret.name.removeprefix(f"{self._project.model['name']}-".replace("_", "-"))
+        added = f"SECRET_{short_name.upper().replace('-', '_')}"
         key = next((key for key, name in variables.items() if name == secret.name), added)
         variables[key] = self._use(secret)
         return key
@@ -214,13 +221,15 @@ def _looks_secret(name: str, value: str) -> bool:
 
 
 def _environment(service: Mapping[str, Any]) -> dict[str, str]:
-    return {key: one for key, one in (service.get("environment") or {}).items() if one is not None}
+    return {
+        key: value for key, value in (service.get("environment") or {}).items() if value is not None
+    }
 
 
 def _commands(service: Mapping[str, Any]) -> dict[str, str]:
     test = (service.get("healthcheck") or {}).get("test") or []
-    whole = [*(service.get("entrypoint") or []), *(service.get("command") or [])]
-    commands = {"command": whole, "healthcheck": test[1:]}
+    command = [*(service.get("entrypoint") or []), *(service.get("command") or [])]
+    commands = {"command": command, "healthcheck": test[1:]}
     return {key: "".join(SEPARATOR + word for word in words) for key, words in commands.items()}
 
 

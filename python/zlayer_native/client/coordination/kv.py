@@ -90,8 +90,8 @@ class KV(ProcessBound):
         Raises:
             NoLeader: there is no leader, and `stale` is not set.
         """
-        found = await self._core.read_value(key, stale=stale)
-        return None if found is None else KeyValue(*found)
+        stored = await self._core.read_value(key, stale=stale)
+        return None if stored is None else KeyValue(*stored)
 
     async def put(
         self,
@@ -204,7 +204,9 @@ class KV(ProcessBound):
             WatchCompacted: changes since `after` were compacted, or the cluster was restored to a
                 time before it: watch from the beginning.
         """
-        watch, known, seen = next(watch_numbers), KnownValues(), after
+        watch = next(watch_numbers)
+        known = KnownValues()
+        seen = after
         try:
             while True:
                 news = await self._core.next_changes(watch, prefix, seen)
@@ -218,8 +220,8 @@ class KV(ProcessBound):
                     raise WatchCompacted(f"changes since revision {after} are no longer kept")
                 seen = news.revision
                 if news.reset:
-                    gone = known.missing_from({key for key, _, _ in changes})
-                    changes = [*((key, None, seen) for key in gone), *changes]
+                    deleted = known.missing_from({key for key, _, _ in changes})
+                    changes = [*((key, None, seen) for key in deleted), *changes]
                 for change in changes:
                     if known.is_news(*change):
                         yield ValueChange(*change)

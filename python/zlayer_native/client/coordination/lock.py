@@ -28,19 +28,19 @@ from zlayer_native.system.supervision import spawn
 Duration = float | int | str
 
 
-def seconds(value: Duration, what: str) -> float:
+def seconds(value: Duration, parameter: str) -> float:
     """Return a duration such as `30`, `0.5` or `"30s"` in seconds.
 
     Raises:
-        ValueError: the value is not a duration; the message names `what`.
+        ValueError: the value is not a duration; the message names `parameter`.
     """
     try:
-        found = float(parse_duration(value)) if isinstance(value, str) else float(value)
+        parsed = float(parse_duration(value)) if isinstance(value, str) else float(value)
     except (TypeError, ValueError):
-        found = math.nan
-    if not 0 <= found < math.inf:
-        raise ValueError(f"{what}: expected seconds, or text such as 30s or 5m; got {value!r}")
-    return found
+        parsed = math.nan
+    if not 0 <= parsed < math.inf:
+        raise ValueError(f"{parameter}: expected seconds, or text such as 30s or 5m; got {value!r}")
+    return parsed
 
 
 def owner() -> str:

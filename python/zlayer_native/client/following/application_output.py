@@ -34,7 +34,7 @@ class ApplicationOutput:
     ) -> None:
         self.readers: list[tuple[str, OutputReader | RunOutputReader]] = []
         self._flows: list[AsyncGenerator[Any]] = []
-        for member in (one for one in app["members"] if one["version"]):
+        for member in (item for item in app["members"] if item["version"]):
             name = member["name"]
             reader: OutputReader | RunOutputReader
             if member["kind"] == "job":

@@ -137,7 +137,7 @@ def is_being_removed(workload: Shown) -> bool:
     return workload["intent"] == "remove"
 
 
-def is_passing(error: ZLayerError) -> bool:
+def is_transient(error: ZLayerError) -> bool:
     """Whether an error is transient, so that the same request may succeed later."""
     is_busy = isinstance(error, ApiError) and error.status in (429, 503)
     return is_busy or isinstance(error, (Unreachable, *PASSING))
@@ -166,7 +166,7 @@ class Trouble:
 
     def take(self, error: ZLayerError) -> None:
         """Record a transient error; raise any other."""
-        if not is_passing(error):
+        if not is_transient(error):
             raise error
         if not self.text:
             self._note(f"{error}; trying again")
@@ -181,9 +181,9 @@ class Trouble:
     def attempt(self, fetch: Callable[[], _T]) -> _T | None:
         """Run a blocking request, and return its result; None after a transient error."""
         try:
-            found = fetch()
+            result = fetch()
         except ZLayerError as error:
             self.take(error)
             return None
         self.end()
-        return found
+        return result

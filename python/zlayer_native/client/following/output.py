@@ -48,7 +48,8 @@ async def run_output(
 async def _parts(
     backend: Backend, kind: Kind, name: str, position: Callable[[], Mapping[str, Any]], follow: bool
 ) -> AsyncGenerator[Any]:
-    trouble, has_begun = Trouble(backend.note), False
+    trouble = Trouble(backend.note)
+    has_begun = False
     while True:
         try:
             async with contextlib.aclosing(backend.output(kind, name, {**position()})) as parts:
@@ -82,7 +83,8 @@ async def merged(
         while steps:
             done, _ = await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
-                index, item = steps.pop(task), task.result()
+                index = steps.pop(task)
+                item = task.result()
                 if item is not None:
                     yield index, item
                     steps[start(step(flows[index]))] = index

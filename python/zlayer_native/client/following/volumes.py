@@ -46,14 +46,16 @@ class VolumeBackend(Protocol):
     async def adopt_all(self) -> VolumesAdopted:
         """Adopt all found data that belongs unambiguously to one volume."""
 
-    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
+    async def export(
+        self, name: str, write: Write, report_progress: Tell, *, stop: bool
+    ) -> VolumeCopied:
         """Write a volume's archive."""
 
     async def import_(
         self,
         name: str,
         chunks: AsyncIterator[bytes],
-        tell: Tell,
+        report_progress: Tell,
         *,
         node: int | str | None,
         size: int | None,
@@ -61,7 +63,7 @@ class VolumeBackend(Protocol):
         """Replace a volume's data by an archive."""
 
     async def move(
-        self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
+        self, name: str, report_progress: Tell, *, to: int | str | None, project: str | None = None
     ) -> VolumeCopied:
         """Move the volumes of a slot, and those that have to be on the same node."""
 
@@ -86,22 +88,22 @@ async def move_off(
 ) -> AsyncGenerator[tuple[VolumeSummary, VolumeCopied | ZLayerError]]:
     """Move volumes off a node, slot by slot. Yield one volume per slot with its result or error."""
     slots = {
-        (one["project"], one["service"] or one["name"], one["slot"], one.get("shared")): one
-        for one in await volumes.on_node(node_id)
+        (item["project"], item["service"] or item["name"], item["slot"], item.get("shared")): item
+        for item in await volumes.on_node(node_id)
     }
     moved: set[tuple[str, str]] = set()
-    for one in slots.values():
-        if (one["project"], one["name"]) in moved:  # It has already moved with a shared volume.
+    for slot in slots.values():
+        if (slot["project"], slot["name"]) in moved:  # It has already moved with a shared volume.
             continue
         try:
             done = await volumes.move(
-                one["name"], tell_of(one["name"]), to=None, project=one["project"]
+                slot["name"], tell_of(slot["name"]), to=None, project=slot["project"]
             )
         except ZLayerError as error:
-            yield one, error
+            yield slot, error
         else:
-            moved.update((one["project"], name) for name in done["names"])
-            yield one, done
+            moved.update((slot["project"], name) for name in done["names"])
+            yield slot, done
 
 
 async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:

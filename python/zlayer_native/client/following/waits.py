@@ -38,37 +38,40 @@ class Late(TimeoutError):
 
     def __init__(self, found: Any, trouble: str) -> None:
         super().__init__()
-        self.found, self.trouble = found, trouble or "no server has answered"
+        self.found = found
+        self.trouble = trouble or "no server has answered"
 
 
 async def polled(
     backend: Backend,
     timeout: float | None,
-    look: Callable[[_T | None], Awaitable[_T]],
+    poll: Callable[[_T | None], Awaitable[_T]],
     pause: Callable[[_T], Awaitable[None]],
 ) -> AsyncGenerator[_T]:
     """Call `poll` with its previous result and yield each new one; raise `Late` on timeout."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-    trouble, found, least = Trouble(backend.note), None, backend.least_secs
+    trouble = Trouble(backend.note)
+    state = None
+    least = backend.least_secs
 
     def limit(least: float) -> TimeLimit:
-        left = max(deadline - time.monotonic(), least)
-        return time_limit(None if left == math.inf else left)
+        remaining = max(deadline - time.monotonic(), least)
+        return time_limit(None if remaining == math.inf else remaining)
 
     with contextlib.suppress(TimeoutError):
         while True:
             try:
                 async with limit(least):
-                    found = await look(found)
+                    state = await poll(state)
             except ZLayerError as error:
                 trouble.take(error)
             else:
                 trouble.end()
-                yield found
+                yield state
             async with limit(0):
-                await (asyncio.sleep(RETRY_SECS) if trouble.text or found is None else pause(found))
+                await (asyncio.sleep(RETRY_SECS) if trouble.text or state is None else pause(state))
             least = 0
-    raise Late(None if trouble.text else found, trouble.text)
+    raise Late(None if trouble.text else state, trouble.text)
 
 
 async def service_states(
@@ -90,18 +93,18 @@ async def service_states(
         changed.clear()
         return await backend.show("services", name)
 
-    async def pause(found: ServiceShown) -> None:
+    async def pause(service: ServiceShown) -> None:
         if not watching:
             watching.append(start(watch()))
-        least, most = rollout.pause(found)
+        least, most = rollout.pause(service)
         await asyncio.sleep(least)
         with contextlib.suppress(TimeoutError):
             async with time_limit(0 if watching[0].done() else most - least):
                 await changed.wait()
 
     try:
-        async for found in polled(backend, timeout, look, pause):
-            yield found
+        async for service in polled(backend, timeout, look, pause):
+            yield service
     finally:
         for task in watching:
             task.cancel()
@@ -121,13 +124,13 @@ def job_states(
     """
 
     async def look(last: JobShown | None) -> JobShown:
-        asked: dict[str, int | None] = {"max_lanes": 0, "run": run, **query}
+        parameters: dict[str, int | None] = {"max_lanes": 0, "run": run, **query}
         if last is not None:
-            asked |= {"after_revision": last["revision"], "wait_ms": _JOB_MS}
-            asked["run"] = last["run"]["run"] if last["run"] and not last["removing"] else None
+            parameters |= {"after_revision": last["revision"], "wait_ms": _JOB_MS}
+            parameters["run"] = last["run"]["run"] if last["run"] and not last["removing"] else None
         elif seen is not None:
-            asked |= {"after_revision": seen, "wait_ms": _JOB_MS}
-        return await backend.show("jobs", name, **asked)
+            parameters |= {"after_revision": seen, "wait_ms": _JOB_MS}
+        return await backend.show("jobs", name, **parameters)
 
     return polled(backend, timeout, look, lambda job: asyncio.sleep(runs.pause(job["run"])))
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.generated.paths import artifact_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
@@ -83,7 +83,7 @@ def upload(api: Api, packed: Packed, on_progress: Callable[[int], None]) -> bool
         except ApiError as error:
             tries += 1
             # An error without a code means that no server accepted the connection.
-            if tries == _TRIES or not is_passing(error) or not (error.code or was_sent):
+            if tries == _TRIES or not is_transient(error) or not (error.code or was_sent):
                 if error.code == UNKNOWN_CODE:
                     error.code, error.hint = "", "the service was not changed; try again"
                 raise

@@ -8,7 +8,7 @@ import copy
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, BinaryIO, Concatenate, ParamSpec, Self, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Kind, is_passing
+from zlayer_native.client.following.backend import RETRY_SECS, Kind, is_transient
 from zlayer_native.client.generated.paths import (
     SERVICES,
     artifact_path,
@@ -92,9 +92,9 @@ class HttpBackend:
     def everywhere(self) -> Self:
         """Return a backend for one call, whose requests name no project."""
         self.check()
-        whole = copy.copy(self)
-        whole.api = self.api.everywhere()
-        return whole
+        unscoped = copy.copy(self)
+        unscoped.api = self.api.everywhere()
+        return unscoped
 
     async def node(self, node_id: int) -> Node:  # noqa: D102 - see Backend
         return await self.everywhere().read(
@@ -119,18 +119,18 @@ class HttpBackend:
         """Yield the parts from a WebSocket, or else by polling."""
         with self.errors():
             path = job_logs_path(name) if kind == "jobs" else service_logs_path(name)
-            asked = dict(query)
+            parameters = dict(query)
             while True:
                 try:
-                    socket = await self._open(path, asked)
+                    socket = await self._open(path, parameters)
                     break
                 except ApiError as error:
                     if error.status == 0 and not error.code:
                         raise  # No server takes a connection.
-                    is_lasting = not is_passing(error)
+                    is_lasting = not is_transient(error)
                 # An HTTP request also fails over to a server with a leader, and reports errors.
                 while True:
-                    yield (part := await self._poll(kind, name, asked))
+                    yield (part := await self._poll(kind, name, parameters))
                     if not is_lasting:
                         break
                     if kind == "jobs" and not part["more"]:
@@ -142,15 +142,18 @@ class HttpBackend:
                     yield await socket.receive_part()
                     self.check()
 
-    async def _poll(self, kind: Kind, name: str, asked: dict[str, Any]) -> Any:
-        """Request the next part of the output, and advance `query` past it."""
+    async def _poll(self, kind: Kind, name: str, parameters: dict[str, Any]) -> Any:
+        """Request the next part of the output, and advance `parameters` past it."""
         logs: Callable[..., Any] = Api.jobs_logs if kind == "jobs" else Api.service_logs_show
-        query = {key: value for key, value in asked.items() if key not in _SOCKET_PARAMETERS}
+        query = {key: value for key, value in parameters.items() if key not in _SOCKET_PARAMETERS}
         part = await self.read(logs, name, **query)
-        asked["cursors"] = part["cursors"]
+        parameters["cursors"] = part["cursors"]
         if "revision" in part:
-            asked |= {"after_revision": part["revision"], "run": part["run"] and part["run"]["run"]}
-            asked["wait_ms"] = asked.get("wait_ms") and min(asked["wait_ms"], 1000)
+            parameters |= {
+                "after_revision": part["revision"],
+                "run": part["run"] and part["run"]["run"],
+            }
+            parameters["wait_ms"] = parameters.get("wait_ms") and min(parameters["wait_ms"], 1000)
         return part
 
     def service_news(self, names: Sequence[str]) -> AsyncGenerator[Any]:  # noqa: D102
@@ -172,7 +175,7 @@ class HttpBackend:
                             yield await socket.receive_part()
                             self.check()
                 except ApiError as error:
-                    if not is_passing(error):
+                    if not is_transient(error):
                         raise
                     await asyncio.sleep(RETRY_SECS)
 
@@ -187,8 +190,8 @@ class HttpBackend:
             await (socket := self._socket(path, query_of(query))).connect()
             return socket
         except OSError as error:
-            why = f"can't open a WebSocket to {self.api.url}: {error or 'no answer'}"
-            raise Unreachable(why, code="stream_broken") from None
+            message = f"can't open a WebSocket to {self.api.url}: {error or 'no answer'}"
+            raise Unreachable(message, code="stream_broken") from None
 
     def _socket(self, path: str, query: Query) -> Socket:
         from zlayer_native.client.http.socket import Socket  # Imported late: it is slow to load.

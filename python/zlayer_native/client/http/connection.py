@@ -115,8 +115,8 @@ class Remote:
     def _project(self) -> str:
         if self.project is not None:  # An empty one must not stand for `default`.
             return checked_project(self.project, "project")
-        if found := os.environ.get(PROJECT_VARIABLE):
-            return checked_project(found, PROJECT_VARIABLE)
+        if project := os.environ.get(PROJECT_VARIABLE):
+            return checked_project(project, PROJECT_VARIABLE)
         name = self._context_name()
         return context_file.load().get(name).project if name else ""
 

@@ -73,7 +73,7 @@ class Contexts:
     def without(self, name: str) -> Contexts:
         """Return a copy with a context removed; raises as `get`."""
         self.get(name)
-        named = {each: context for each, context in self.named.items() if each != name}
+        named = {other: context for other, context in self.named.items() if other != name}
         return Contexts(current="" if self.current == name else self.current, named=named)
 
 
@@ -110,7 +110,7 @@ def load() -> Contexts:
         raise ConfigError(f"{file}: mode {mode:04o} lets others read its secrets: chmod 600 {file}")
     try:
         document = json.loads(content)
-        named = {name: _context(each) for name, each in document["contexts"].items()}
+        named = {name: _context(value) for name, value in document["contexts"].items()}
         return Contexts(current=str(document.get("current", "")), named=named)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ConfigError(

@@ -25,7 +25,9 @@ class Dialler:
 
     def __init__(self, address: Address, tls: ssl.SSLContext | None) -> None:
         parts = urlsplit(address.url)
-        self.host, self.port, self.tls = parts.hostname or "", parts.port or 0, tls
+        self.host = parts.hostname or ""
+        self.port = parts.port or 0
+        self.tls = tls
         # Loopback connections never go through a proxy.
         self.proxy = None if address.is_loopback else find_proxy(address.url)
         try:
@@ -69,9 +71,11 @@ class Dialler:
         """Return the address of the host that answers first."""
         if self._is_loopback:  # No race is needed: an unused loopback address fails immediately.
             return self.host
-        found = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
-        if len(found) == 1:
-            return socket.getnameinfo(found[0][4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0]
+        addresses = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
+        if len(addresses) == 1:
+            return socket.getnameinfo(
+                addresses[0][4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
+            )[0]
         import asyncio  # Imported late to keep the start of commands fast.
 
         from zlayer_native.system.network.address_race import first_of, ips_of
@@ -83,7 +87,7 @@ class Dialler:
             transport, _ = await loop.create_connection(asyncio.Protocol, ip, self.port, **tls)
             transport.abort()
 
-        ips = sorted(ips_of(found), key=lambda ip: ip != self._last_ip)
+        ips = sorted(ips_of(addresses), key=lambda ip: ip != self._last_ip)
         self._last_ip = asyncio.run(asyncio.wait_for(first_of(ips, probe), timeout))
         return self._last_ip
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from zlayer_native.client.following.backend import Trouble, is_passing
+from zlayer_native.client.following.backend import Trouble, is_transient
 from zlayer_native.client.generated.paths import service_endpoints_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import frames
@@ -29,29 +29,29 @@ def follow_endpoints(api: Api, service: str, port: str | None) -> Iterator[Endpo
     Raises:
         ApiError: the first request failed, or a later error is permanent.
     """
-    told = api.discovery_endpoints(service, port=port)
-    yield told
-    port, trouble = told["port"], Trouble(text.note)
+    previous = api.discovery_endpoints(service, port=port)
+    yield previous
+    port, trouble = previous["port"], Trouble(text.note)
     while True:
         try:
             with api.stream(service_endpoints_path(service), {"port": port or ""}) as response:
                 for frame in frames(response.iter_bytes()):
                     endpoints = cast("EndpointsShown", frame.document)
-                    if endpoints["items"] != told["items"]:
-                        told = endpoints
-                        yield told
+                    if endpoints["items"] != previous["items"]:
+                        previous = endpoints
+                        yield previous
         except ApiError as error:
-            if not is_passing(error):
+            if not is_transient(error):
                 raise
         # A normal request fails over to a server with a leader, and reports an invalid port.
-        found = None
-        while found is None:
+        current = None
+        while current is None:
             time.sleep(_RETRY_SECS)
-            found = trouble.attempt(partial(_get, api, service, {**told, "port": port}))
-        port = found["port"]
-        if found["items"] != told["items"]:
-            told = found
-            yield told
+            current = trouble.attempt(partial(_get, api, service, {**previous, "port": port}))
+        port = current["port"]
+        if current["items"] != previous["items"]:
+            previous = current
+            yield previous
 
 
 def _get(api: Api, service: str, last: EndpointsShown) -> EndpointsShown:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.generated.paths import EVENTS
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.request_parts import Query
@@ -67,12 +67,15 @@ def follow(
     Raises:
         ApiError: the first connection failed, or a later error is permanent.
     """
-    opened, reported, wait, mark = False, False, _PAUSE_FIRST, ""
+    opened = False
+    reported = False
+    wait = _PAUSE_FIRST
+    mark = ""
     while True:
         broken: ApiError | None = None
         try:
-            asked: Query = {after_name: after, "class": [*classes], **(query or {})}
-            with api.stream(path, asked, mark) as response:
+            parameters: Query = {after_name: after, "class": [*classes], **(query or {})}
+            with api.stream(path, parameters, mark) as response:
                 opened = True
                 for frame in frames(response.iter_bytes()):
                     if frame.kind not in unfinished:
@@ -81,7 +84,7 @@ def follow(
                         reported, wait = False, _PAUSE_FIRST
                         yield frame
         except ApiError as error:
-            if not (opened and is_passing(error)):
+            if not (opened and is_transient(error)):
                 raise
             broken = error
         if not reported:

@@ -8,7 +8,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 
@@ -70,11 +70,12 @@ class HeldLock:
         while not self._ended.wait(pause):
             sent = _now()
             try:
-                answer = api.locks_renew(self.name, {"fence": self.fence})
+                response = api.locks_renew(self.name, {"fence": self.fence})
             except ApiError as error:
-                self.why, pause = str(error), _RETRY_SECS
+                self.why = str(error)
+                pause = _RETRY_SECS
                 continue
-            if answer["claim"] != "held":
+            if response["claim"] != "held":
                 if _now() < self._renewed + self._ttl:
                     self.why = "the cluster released it"
                 self._is_gone = True
@@ -126,7 +127,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
     end = None if wait is None else time.monotonic() + wait
     sent = _now()
     try:
-        found = api.locks_acquire(name, body)
+        response = api.locks_acquire(name, body)
     except ApiError as error:
         if error.code == "lock_held":
             raise LockTaken(str(error)) from None
@@ -136,19 +137,19 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
         with contextlib.suppress(ApiError):
             _leave(api, name, api.locks_acquire(name, body)["fence"])
         raise
-    fence = found["fence"]
+    fence = response["fence"]
     try:
-        while found["claim"] == "waiting":
+        while response["claim"] == "waiting":
             remaining = _WAIT_MAX if end is None else end - time.monotonic()
             if remaining <= 0:
                 raise LockTaken(f"timed out waiting for lock {name}")
             wait_ms = round(min(ttl * _WAIT_SHARE, _WAIT_MAX, remaining) * 1000)
-            asked = _now()
+            attempted_at = _now()
             try:
-                found = api.repeatable().locks_renew(name, {"fence": fence, "wait_ms": wait_ms})
-                sent = asked
+                response = api.repeatable().locks_renew(name, {"fence": fence, "wait_ms": wait_ms})
+                sent = attempted_at
             except ApiError as error:
-                if not is_passing(error):
+                if not is_transient(error):
                     raise
                 time.sleep(_RETRY_SECS)
     except BaseException:
@@ -156,7 +157,7 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
         with contextlib.suppress(ApiError):
             _leave(api, name, fence)
         raise
-    if found["claim"] == "gone":  # No server answered for longer than the TTL.
+    if response["claim"] == "gone":  # No server answered for longer than the TTL.
         left = None if end is None else max(0.0, end - time.monotonic())
         return acquire(api, name, ttl, left)
     return HeldLock(api, name, fence, ttl, sent)

@@ -120,20 +120,20 @@ class Directory:
 
 def _only(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity:
     """Return the only item with this id or name."""
-    found = [item for item in items if wanted in (str(item["id"]), item["name"])]
-    if not found:
+    matches = [item for item in items if wanted in (str(item["id"]), item["name"])]
+    if not matches:
         raise ApiError(
             f"there is no {kind} {wanted}", status=HTTPStatus.NOT_FOUND, code="node_not_found"
         )
-    if len(found) > 1:
-        listed = [f"{item['id']} ({item.get('state', 'client')})" for item in found[:_LISTED_MAX]]
-        if len(found) > _LISTED_MAX:
-            listed.append(f"and {len(found) - _LISTED_MAX} more")
+    if len(matches) > 1:
+        listed = [f"{item['id']} ({item.get('state', 'client')})" for item in matches[:_LISTED_MAX]]
+        if len(matches) > _LISTED_MAX:
+            listed.append(f"and {len(matches) - _LISTED_MAX} more")
         raise ApiError(
-            f"{len(found)} {kind.replace(' or ', 's and ')}s are named {wanted}:"
+            f"{len(matches)} {kind.replace(' or ', 's and ')}s are named {wanted}:"
             f" {', '.join(listed)}",
             status=HTTPStatus.CONFLICT,
             code="ambiguous",
             hint="give the id",
         )
-    return found[0]
+    return matches[0]

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus, WebSocketException
 
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.request_parts import Query
@@ -37,7 +37,8 @@ class Socket(Stream):
     """
 
     def __init__(self, api: Api, path: str, query: Query) -> None:
-        self._api, self._way = api, api.way_to()
+        self._api = api
+        self._way = api.way_to()
         base = self._way.address.url.removeprefix("http")
         query = {**api.project_query, **query}
         self._url = f"ws{base}{path}?{urlencode(query, doseq=True)}"
@@ -91,7 +92,8 @@ class Socket(Stream):
         """Wait for the next document. Items that have a `size` get their bytes as `raw`."""
         part = await self._receive()
         if sized := [item for item in part.get("items", ()) if "size" in item]:
-            data, at = memoryview(await self.receive_frame()), 0
+            data = memoryview(await self.receive_frame())
+            at = 0
             for item in sized:
                 item["raw"] = data[at : (at := at + item.pop("size"))]
         return part
@@ -123,22 +125,22 @@ class Socket(Stream):
         raise self._broken()
 
     def _decoded(self, message: str | bytes) -> Any:
-        found = json.loads(message) if isinstance(message, str) else message
-        if isinstance(found, dict) and (problem := found.get("end")):
+        decoded = json.loads(message) if isinstance(message, str) else message
+        if isinstance(decoded, dict) and (problem := decoded.get("end")):
             raise self._problem(problem["status"], json.dumps(problem).encode())
-        return found
+        return decoded
 
     def _not_opened(self, cause: Exception) -> Exception:
         """Return the error for a handshake that has failed."""
         if not isinstance(cause, InvalidStatus):
             return OSError(str(cause))
         error = self._problem(cause.response.status_code, bytes(cause.response.body))
-        if error.code == "not_our_api" and not is_passing(error):
+        if error.code == "not_our_api" and not is_transient(error):
             return OlderServer("WebSockets, or a proxy in front of it does not pass them on")
         return error
 
     def _problem(self, status: int, content: bytes) -> ApiError:
-        if is_passing(error := self._api.problem(status, content)):
+        if is_transient(error := self._api.problem(status, content)):
             self._api.use_next_server(self._way.address)
         return error
 

@@ -56,7 +56,8 @@ def parse_address(text: str) -> Address:
     """
     try:
         parts = urlsplit(text if "://" in text else f"//{text}")
-        host, port = parts.hostname or "", parts.port or _DEFAULT_PORT
+        host = parts.hostname or ""
+        port = parts.port or _DEFAULT_PORT
     except ValueError:
         raise _no_address(text) from None
     if parts.scheme not in ("", "http", "https") or not _is_bare(parts) or not _is_host(host):
@@ -230,5 +231,5 @@ _HINT = (
 )
 
 
-def _missing(why: str) -> ApiError:
-    return ApiError(f"no API secret was found ({why})", status=401, code="no_token", hint=_HINT)
+def _missing(reason: str) -> ApiError:
+    return ApiError(f"no API secret was found ({reason})", status=401, code="no_token", hint=_HINT)

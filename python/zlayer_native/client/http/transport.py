@@ -49,7 +49,8 @@ class TransportError(Exception):
         else:
             text = "the answer is not HTTP"
         super().__init__(text)
-        self.is_connected, self.is_late = is_connected, isinstance(cause, TimeoutError)
+        self.is_connected = is_connected
+        self.is_late = isinstance(cause, TimeoutError)
 
 
 class Response:
@@ -61,7 +62,9 @@ class Response:
         pieces: Iterable[bytes],
         headers: http.client.HTTPMessage | None = None,
     ) -> None:
-        self.status_code, self._pieces, self._headers = status_code, pieces, headers
+        self.status_code = status_code
+        self._pieces = pieces
+        self._headers = headers
         self.is_success = 200 <= status_code < 300
 
     def header(self, name: str) -> str:
@@ -74,10 +77,10 @@ class Response:
 
 
 class _InterruptibleResponse(http.client.HTTPResponse):
-    def __init__(self, own: socket.socket, *arguments: Any, **options: Any) -> None:
+    def __init__(self, sock: socket.socket, *arguments: Any, **options: Any) -> None:
         from zlayer_native.system.windows.waiting import InterruptibleSocket
 
-        super().__init__(cast("socket.socket", InterruptibleSocket(own)), *arguments, **options)
+        super().__init__(cast("socket.socket", InterruptibleSocket(sock)), *arguments, **options)
 
 
 class Transport:
@@ -108,23 +111,24 @@ class Transport:
             content = json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
             headers["Content-Type"] = "application/json"
         connection = http.client.HTTPConnection(self.dialler.host, self.dialler.port)
-        connection.default_port, connection.auto_open = 443 if self.dialler.tls else 80, False
+        connection.default_port = 443 if self.dialler.tls else 80
+        connection.auto_open = False
         if sys.platform == "win32":
             connection.response_class = _InterruptibleResponse
         with _mapped(is_connected=False):
-            own = connection.sock = self._unused() or self.dialler.dial(
+            sock = connection.sock = self._unused() or self.dialler.dial(
                 min(timeout, _CONNECT_SECS_MAX)
             )
         with contextlib.closing(connection):
             with _mapped(is_connected=True):
-                own.settimeout(timeout)
+                sock.settimeout(timeout)
                 try:
                     connection.request(method, target, content, headers)
                 except TimeoutError:
                     raise
                 except OSError:
                     pass  # A server that rejects a body closes early; its response says why.
-                own.settimeout(read_timeout or timeout)
+                sock.settimeout(read_timeout or timeout)
                 response = connection.getresponse()
             with response:
                 yield Response(
@@ -134,8 +138,8 @@ class Transport:
     def close(self) -> None:
         """Close the unused connections, and the others when their requests end."""
         self._is_closed = True
-        while own := self._unused():
-            own.close()
+        while sock := self._unused():
+            sock.close()
 
     def _pieces(
         self, connection: http.client.HTTPConnection, response: http.client.HTTPResponse
@@ -147,17 +151,17 @@ class Transport:
                 raise http.client.IncompleteRead(b"")
         response.close()
         if connection.sock and not self._is_closed and len(self._idle) < _IDLE_MAX:
-            own, connection.sock = connection.sock, None
-            self._idle.append((own, time.monotonic()))
+            sock, connection.sock = connection.sock, None
+            self._idle.append((sock, time.monotonic()))
 
     def _unused(self) -> socket.socket | None:
         """Take an idle connection that the server has not closed."""
         with contextlib.suppress(IndexError):
             while True:
-                own, since = self._idle.pop()
-                if time.monotonic() - since < _IDLE_SECS and not is_readable(own.fileno()):
-                    return own
-                own.close()
+                sock, since = self._idle.pop()
+                if time.monotonic() - since < _IDLE_SECS and not is_readable(sock.fileno()):
+                    return sock
+                sock.close()
         return None
 
 

@@ -63,21 +63,23 @@ class HttpVolumes:
 
     async def announce(self, users: Sequence[Workload]) -> None:
         declarations = [
-            one.model_dump(mode="json", include=_PLACING, exclude_unset=True)
-            | {"kind": one.kind, "exec": ["true"]}
-            for one in users
+            user.model_dump(mode="json", include=_PLACING, exclude_unset=True)
+            | {"kind": user.kind, "exec": ["true"]}
+            for user in users
         ]
         await self._backend.send(Api.volumes_check, {"declarations": declarations})
 
-    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
+    async def export(
+        self, name: str, write: Write, report_progress: Tell, *, stop: bool
+    ) -> VolumeCopied:
         with self._backend.errors(), await self._open(name, "export", {"stop": stop}) as stream:
-            return await _result(stream, tell, write)
+            return await _result(stream, report_progress, write)
 
     async def import_(
         self,
         name: str,
         chunks: AsyncIterator[bytes],
-        tell: Tell,
+        report_progress: Tell,
         *,
         node: int | str | None,
         size: int | None,
@@ -92,7 +94,10 @@ class HttpVolumes:
 
         query = {"node": node, "size": size}
         with self._backend.errors(), await self._open(name, "import", query) as stream:
-            tasks = sending, reading = start(send(stream)), start(_change(name, stream, tell))
+            tasks = sending, reading = (
+                start(send(stream)),
+                start(_change(name, stream, report_progress)),
+            )
             try:
                 await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
                 # If the server closed the stream, its last message gives the reason.
@@ -105,11 +110,11 @@ class HttpVolumes:
                 await asyncio.wait(tasks)
 
     async def move(
-        self, name: str, tell: Tell, *, to: int | str | None, project: str | None = None
+        self, name: str, report_progress: Tell, *, to: int | str | None, project: str | None = None
     ) -> VolumeCopied:
         query = {"to": to, "project": project}
         with self._backend.errors(), await self._open(name, "move", query) as stream:
-            return await _change(name, stream, tell)
+            return await _change(name, stream, report_progress)
 
     async def _open(self, name: str, verb: str, query: Mapping[str, Any]) -> Stream:
         try:
@@ -117,19 +122,21 @@ class HttpVolumes:
         except ApiError as error:
             if error.code not in ("not_found", "older_server"):
                 raise
-            why = f"the server is older than 0.3.0, and can't {verb} a volume: upgrade it"
-            raise ApiError(why, code="older_server") from None
+            message = f"the server is older than 0.3.0, and can't {verb} a volume: upgrade it"
+            raise ApiError(message, code="older_server") from None
 
 
-async def _result(stream: Stream, tell: Tell, write: Write | None = None) -> VolumeCopied:
+async def _result(
+    stream: Stream, report_progress: Tell, write: Write | None = None
+) -> VolumeCopied:
     while "result" not in (frame := await stream.receive())[0]:
-        await (write(frame[1]) if write and "fd" in frame[0] else tell(frame[0]))
+        await (write(frame[1]) if write and "fd" in frame[0] else report_progress(frame[0]))
     return cast("VolumeCopied", frame[0]["result"])
 
 
-async def _change(name: str, stream: Stream, tell: Tell) -> VolumeCopied:
+async def _change(name: str, stream: Stream, report_progress: Tell) -> VolumeCopied:
     try:
-        return await _result(stream, tell)
+        return await _result(stream, report_progress)
     except Unreachable as error:
         raise OutcomeUnknown(
             f"{error}; volume {name} has either all its old data or all the new:"

@@ -25,15 +25,17 @@ class Command:
 
     def __init__(self, stream: Stream, request: Head, inputs: AsyncIterable[bytes]) -> None:
         check_request(request)
-        self._stream, self._request, self._inputs = stream, request, inputs
+        self._stream = stream
+        self._request = request
+        self._inputs = inputs
         self.code = -1
 
     async def output(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Run the command, and yield its output with the descriptor: 1 for stdout, 2 for stderr."""
         await self._stream.send(self._request)
         if "as" in self._request and "as" not in (await self._stream.receive())[0]:
-            why = "another user needs a worker of 0.3.0 or later: upgrade it; nothing was run"
-            raise Refused(why, code="older_worker")
+            message = "another user needs a worker of 0.3.0 or later: upgrade it; nothing was run"
+            raise Refused(message, code="older_worker")
         sending = start(self._send())
         try:
             while "exit" not in (frame := await self._stream.receive())[0]:

@@ -54,13 +54,18 @@ async def copy(
         Refused: the copy failed at one end. With the code `INCOMPLETE`, all was copied but for what
             the lines of the message name.
     """
-    far_source, far_destination = _split(source), _split(destination)
+    far_source = _split(source)
+    far_destination = _split(destination)
     if (far := far_source or far_destination) is None or (far_source and far_destination):
-        why = "expected one local path and one TARGET:PATH, such as web.0:report.csv"
-        raise InvalidRequest(f"{why}; write a local name with a colon as ./NAME", code="invalid")
+        message = "expected one local path and one TARGET:PATH, such as web.0:report.csv"
+        raise InvalidRequest(
+            f"{message}; write a local name with a colon as ./NAME", code="invalid"
+        )
     if "-" in (source, destination):
-        why = "`-` is no file here: pipe through `zlayerd exec -i NAME -- COMMAND`, or write ./-"
-        raise InvalidRequest(why, code="invalid")
+        message = (
+            "`-` is no file here: pipe through `zlayerd exec -i NAME -- COMMAND`, or write ./-"
+        )
+        raise InvalidRequest(message, code="invalid")
     if run is not None and not far_source:
         raise InvalidRequest("a run can be chosen only for a copy from a task", code="invalid")
     excludes = Excludes([exclude] if isinstance(exclude, str) else exclude)
@@ -111,17 +116,17 @@ async def _left_data(command: Command, errors: bytearray) -> AsyncGenerator[byte
             raise Refused("its node has kept no files of it", code="no_files") from None
         if error.code != "invalid":
             raise
-        why = "the task has ended, and its worker is older than 0.3.0: it can't be copied from"
-        raise Refused(why, code="older_worker") from None
+        message = "the task has ended, and its worker is older than 0.3.0: it can't be copied from"
+        raise Refused(message, code="older_worker") from None
 
 
 def _failure(label: str, code: int, errors: bytearray, sent: str = "") -> Refused:
-    why = errors[:_ERROR_MAX].decode(errors="replace").strip().partition("\n")[0]
+    reason = errors[:_ERROR_MAX].decode(errors="replace").strip().partition("\n")[0]
     if sent:
-        why = re.sub(_STAGED, lambda _: sent, why)
-    if "Wrote only" in why:  # GNU tar gives no reason for a short write.
-        why = f"the disk is full, or a quota is used up ({why})"
-    return Refused(f"{label}: {why or f'the copy ended with {code}'}", code="failed")
+        reason = re.sub(_STAGED, lambda _: sent, reason)
+    if "Wrote only" in reason:  # GNU tar gives no reason for a short write.
+        reason = f"the disk is full, or a quota is used up ({reason})"
+    return Refused(f"{label}: {reason or f'the copy ended with {code}'}", code="failed")
 
 
 async def _send(
@@ -134,18 +139,19 @@ async def _send(
     (source, path), left_out, errors = ends, LeftOut(), bytearray()
     real = Path(await asyncio.to_thread(os.path.realpath, source, strict=True))
     with local_folder(real.parent) as root:
-        found = await asyncio.to_thread(entries, root, {"": real.name}, left_out, excludes)
-        if "" not in found and not left_out:
+        members = await asyncio.to_thread(entries, root, {"": real.name}, left_out, excludes)
+        if "" not in members and not left_out:
             raise Refused(f"{source} is neither a file nor a folder", code="invalid")
 
         def chunks() -> Iterator[bytes]:
-            done, whole = 0, sum(item.size for item in found.values())
-            for chunk in packing.pack(root, found, left_out, "data"):
+            done = 0
+            total = sum(item.size for item in members.values())
+            for chunk in packing.pack(root, members, left_out, "data"):
                 yield chunk
-                on_progress(min(done := done + len(chunk), whole), whole)
+                on_progress(min(done := done + len(chunk), total), total)
             if "" in left_out:
                 raise Refused(f"{source}: {left_out['']}", code="failed")
-            yield _last_entries([name for name, why in left_out.items() if why == SHRANK])
+            yield _last_entries([name for name, reason in left_out.items() if reason == SHRANK])
 
         async def inputs() -> AsyncGenerator[bytes]:
             async for piece in inputs_of(chunks()):
@@ -154,14 +160,16 @@ async def _send(
 
         with await target.open(backend, "cp") as stream:
             # A folder may be given a new name that ends with a slash.
-            path = (path.rstrip("/") or "/") if "" in found and S_ISDIR(found[""].mode) else path
+            path = (
+                (path.rstrip("/") or "/") if "" in members and S_ISDIR(members[""].mode) else path
+            )
             name = _name_in_folder(os.path.splitdrive(source)[1].replace(os.sep, "/"))
             command = Command(stream, {"to": path, "name": name}, inputs())
             async for _ in _data(command, errors):
                 pass
     if command.code:
         raise _failure(target.label, command.code, errors, str(Path(source)))
-    return {str(Path(source, name)): why for name, why in left_out.items()}
+    return {str(Path(source, name)): reason for name, reason in left_out.items()}
 
 
 def _last_entries(torn: Sequence[str]) -> bytes:
@@ -180,7 +188,9 @@ class _Fetch:
     def __init__(
         self, backend: Backend, path: str, to: str, excludes: Excludes, on_progress: OnProgress
     ) -> None:
-        self._backend, self._path, self._destination = backend, path, to
+        self._backend = backend
+        self._path = path
+        self._destination = to
         self._excludes, self._on_progress = excludes, on_progress
 
     async def from_any(self, name: str, run: int | None) -> LeftOut:
@@ -207,10 +217,11 @@ class _Fetch:
             if errors and ended.is_single:
                 self._backend.note(f"{target.label}: these are the files of an earlier attempt")
             return left_out
-        raise next((one for one in errors if code_of(one) != "no_files"), ended.lacks(errors[0]))
+        raise next((item for item in errors if code_of(item) != "no_files"), ended.lacks(errors[0]))
 
     async def _from(self, target: targets.Target, request: Head) -> LeftOut:
-        final, errors = _final(self._path, self._destination), bytearray()
+        final = _final(self._path, self._destination)
+        errors = bytearray()
         request |= {"exclude": self._excludes.patterns} if self._excludes.patterns else {}
         with await target.open(self._backend, "cp") as stream:
             command = Command(stream, request, inputs_of(()))
@@ -240,7 +251,7 @@ class _Fetch:
             if code > tar_messages.EXIT_CODE_MAX or len(errors) >= _ERRORS_MAX:
                 raise _failure(label, command.code, errors)
             by_tar = tar_messages.left_out_by_tar(bytes(errors), code)
-            by_tar = {archives.staged_name(name): why for name, why in by_tar.items()}
+            by_tar = {archives.staged_name(name): reason for name, reason in by_tar.items()}
             archives.discard(folder, by_tar)
             left_out |= {
                 a: b for a, b in by_tar.items() if a.partition("/")[2] not in self._excludes
@@ -250,13 +261,15 @@ class _Fetch:
                 _check_folder(top, self._destination.rstrip(f"/{os.sep}"))
             archives.publish(top, final)
         shown = str(PurePosixPath(self._path, "x"))[:-1]
-        return {re.sub(r"^[^/]*/", lambda _: shown, name): why for name, why in left_out.items()}
+        return {
+            re.sub(r"^[^/]*/", lambda _: shown, name): reason for name, reason in left_out.items()
+        }
 
 
 def _final(path: str, destination: str) -> Path:
     if (final := Path(destination)).is_dir():
-        if why := why_not_here(name := _name_in_folder(path)):
-            raise Refused(f"{name}: {why}; give the copy another name", code="invalid")
+        if reason := why_not_here(name := _name_in_folder(path)):
+            raise Refused(f"{name}: {reason}; give the copy another name", code="invalid")
         return final.resolve() / name
     _check_folder(final.parent, str(final.parent))
     return final
@@ -268,19 +281,21 @@ def _check_folder(path: Path, name: str) -> None:
 
 
 def _only_entry(folder: Path, source: str, left_out: LeftOut) -> Path:
-    if len(found := [*folder.iterdir()]) > 1:
+    if len(children := [*folder.iterdir()]) > 1:
         raise Refused("the replica has sent other files than were asked for", code="invalid")
-    if not found or found[0].name in left_out:
-        why = next(iter(left_out.values()), "it is neither a file nor a folder")
-        raise Refused(f"{source}: {why}", code="failed")
-    return found[0]
+    if not children or children[0].name in left_out:
+        reason = next(iter(left_out.values()), "it is neither a file nor a folder")
+        raise Refused(f"{source}: {reason}", code="failed")
+    return children[0]
 
 
 class _Pulled(io.RawIOBase):
     """A blocking file for another thread, fed by an async generator on the event loop."""
 
     def __init__(self, chunks: AsyncGenerator[bytes], on_progress: OnProgress) -> None:
-        self._chunks, self._on_progress, self._done = chunks, on_progress, 0
+        self._chunks = chunks
+        self._on_progress = on_progress
+        self._done = 0
         self._loop = asyncio.get_running_loop()
 
     def read(self, size: int = -1) -> Any:

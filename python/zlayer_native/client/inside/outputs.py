@@ -42,7 +42,9 @@ class Fetched(NamedTuple):
         if (task or run)["state"] == "succeeded":
             return ""
         if not task:
-            failures = "".join(f"; {runs.failure_text(one)}" for one in self.job["failures"][:3])
+            failures = "".join(
+                f"; {runs.failure_text(failure)}" for failure in self.job["failures"][:3]
+            )
             return runs.progress(run) + failures
         if task["state"] == "failed":
             return f"task {task['index']} failed: {task['text']}"
@@ -50,7 +52,7 @@ class Fetched(NamedTuple):
 
 
 def _more(paths: list[Path]) -> str:
-    return f" and {len(paths) - 1} more" * (len(paths) > 1)
+    return f" and {len(paths) - 1} more" if len(paths) > 1 else ""
 
 
 class _Remarks:
@@ -61,7 +63,8 @@ class _Remarks:
         # An older version may have had other patterns.
         if run_of(job)["version"] != job["version"]:
             self._patterns = []
-        self._unmatched, self._unwritten = {*self._patterns}, set[str]()
+        self._unmatched = {*self._patterns}
+        self._unwritten = set[str]()
         self._kept: list[Path] = []
         self._left_out: LeftOut = {}
         #: Real paths of the files that are written.
@@ -70,25 +73,25 @@ class _Remarks:
     def review(self, files: Path, unpacked: archives.Unpacked, folder: Path) -> None:
         """Record a task's files. Drop unchanged inputs that would overwrite newer local files."""
         unchanged, left_out = unpacked
-        self._left_out |= {str(folder / name): why for name, why in left_out.items()}
+        self._left_out |= {str(folder / name): reason for name, reason in left_out.items()}
         self._unwritten |= {*map(posixpath.normpath, self._patterns)}.intersection(unchanged)
         with local_folder(files) as new, local_folder(folder) as old:
             self._unmatched -= {
-                one
-                for one in [*self._unmatched]
-                if posixpath.normpath(one) in left_out or listing.matches(new, one, {})
+                item
+                for item in [*self._unmatched]
+                if posixpath.normpath(item) in left_out or listing.matches(new, item, {})
             }
             for name in unchanged:
                 if (folder / name).is_file():
                     self._kept += [] if packing.is_same_file(new, old, name) else [folder / name]
                     new.delete(name)
-            found = (one for one in new.walk() if not stat.S_ISDIR(one.status.st_mode))
-            self.written += [old.path / one.name for one in found]
+            found = (item for item in new.walk() if not stat.S_ISDIR(item.status.st_mode))
+            self.written += [old.path / item.name for item in found]
 
     def texts(self) -> Iterator[str]:
         """Yield the warnings."""
         yield from describe(self._left_out)
-        yield from (f"no file matched {one}" for one in sorted(self._unmatched))
+        yield from (f"no file matched {item}" for item in sorted(self._unmatched))
         for name in sorted(self._unwritten):
             yield f"the task did not change {name}: it is the file that was uploaded"
         if kept := sorted(self._kept):
@@ -116,20 +119,25 @@ async def fetch(
     job = await backend.show("jobs", name, run=run, task=task, outputs=True, max_lanes=0)
     key: Literal["checkpoint", "outputs"] = "checkpoint" if checkpoint else "outputs"
     by_index = job.get("stored_checkpoints", {}) if checkpoint else job.get("stored", {})
-    stored = {int(index): one for index, one in by_index.items()}
+    stored = {int(index): value for index, value in by_index.items()}
     wanted = sorted(index for index in stored if task in (None, index))
     which = name if task is None else f"task {task} of {name}"
     if checkpoint and not wanted:
-        why = "the key `checkpoint` names its files, and it is kept until the task has succeeded"
-        raise Refused(f"{which} has no stored checkpoint: {why}", code="no_outputs")
+        reason = "the key `checkpoint` names its files, and it is kept until the task has succeeded"
+        raise Refused(f"{which} has no stored checkpoint: {reason}", code="no_outputs")
     if not wanted:
-        why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
+        reason = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` shows its tasks"
         if not job["spec"].get("outputs"):
-            why = "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
+            reason = (
+                "name them with the key `outputs`, or with `zlayerd run --fetch PATH -- COMMAND`"
+            )
         if job["run"] and "left" in job["run"] and job["run"]["left"]["files"]:
-            why = f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
-        raise Refused(f"{which} has no stored outputs: {why}", code="no_outputs")
-    waiting, remarks = iter(wanted), _Remarks(job, key)
+            reason = (
+                f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
+            )
+        raise Refused(f"{which} has no stored outputs: {reason}", code="no_outputs")
+    waiting = iter(wanted)
+    remarks = _Remarks(job, key)
 
     async def download() -> None:
         for index in waiting:
@@ -149,7 +157,7 @@ async def fetch(
     uploaded = await asyncio.to_thread(
         results_in_artifacts.warning, {*remarks.written}, to, job["spec"], artifact
     )
-    warnings = [f"{name}: {one}" for one in (uploaded, *remarks.texts()) if one]
+    warnings = [f"{name}: {item}" for item in (uploaded, *remarks.texts()) if item]
     if checkpoint:
         return Fetched(job, wanted, warnings)
     if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
@@ -171,10 +179,10 @@ def _advise(error: ZLayerError, advice: str) -> None:
 
 def _stale_folders(job: JobShown, to: Path) -> list[Path]:
     """Return the folders that look like results of this run, although it has none for them."""
-    count = max(one["count"] for one in (run_of(job), *job["runs"]))
-    numbered = (one for one in to.glob("[0-9]*/") if one.name.isdecimal())
+    count = max(item["count"] for item in (run_of(job), *job["runs"]))
+    numbered = (item for item in to.glob("[0-9]*/") if item.name.isdecimal())
     return sorted(
-        one for one in numbered if int(one.name) < count and one.name not in job["stored"]
+        item for item in numbered if int(item.name) < count and item.name not in job["stored"]
     )
 
 

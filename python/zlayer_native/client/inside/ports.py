@@ -27,7 +27,9 @@ class PortForward:
     """
 
     def __init__(self, backend: Backend, target: str, port: str) -> None:
-        self._backend, self._target, self._far = backend, target, port
+        self._backend = backend
+        self._target = target
+        self._far = port
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
         self.port = 0
@@ -53,8 +55,8 @@ class PortForward:
         try:
             server = await asyncio.start_server(self._accept, "127.0.0.1", local, limit=CHUNK_BYTES)
         except OSError as error:
-            why = f"can't listen on 127.0.0.1:{local}: {reason_of(error)}"
-            raise Refused(f"{why}; choose another port, or 0 for any", code="failed") from None
+            reason = f"can't listen on 127.0.0.1:{local}: {reason_of(error)}"
+            raise Refused(f"{reason}; choose another port, or 0 for any", code="failed") from None
         self.port = server.sockets[0].getsockname()[1]
         listening = start(_for_ever())
         listening.add_done_callback(lambda _: server.close())
@@ -79,9 +81,9 @@ class PortForward:
 
 async def forward(backend: Backend, target: str, port: str, local: int | None) -> PortForward:
     """Listen on a local port; 0 is any free one, and None the same number as the replica's."""
-    made = PortForward(backend, target, port)
-    await made._listen(local)
-    return made
+    forwarding = PortForward(backend, target, port)
+    await forwarding._listen(local)
+    return forwarding
 
 
 async def _for_ever() -> None:

@@ -31,9 +31,10 @@ def warning(
         artifact: what was uploaded for this run, if that is known.
     """
     known = [artifact] if artifact else [*_declared(to.resolve()), *_with_script(spec)]
-    for folder in dict.fromkeys(one.resolve() for one in known):
-        if sent := _selected(folder, {one for one in written if one.is_relative_to(folder)}):
-            first, count = os.path.relpath(min(sent)), len(sent)
+    for folder in dict.fromkeys(item.resolve() for item in known):
+        if sent := _selected(folder, {item for item in written if item.is_relative_to(folder)}):
+            first = os.path.relpath(min(sent))
+            count = len(sent)
             files = f"{first} is" if count == 1 else f"{first} and {count - 1} more are"
             return (
                 f"{files} now in the artifact's folder, so the next upload has changed and runs the"
@@ -50,7 +51,7 @@ def _selected(folder: Path, files: Collection[Path]) -> list[Path]:
     from zlayer_native.model.packing.selection import select
 
     with contextlib.suppress(ConfigError, OSError):  # The upload will say what is wrong.
-        return [path for one in select(folder, lambda _: None) if (path := Path(one)) in files]
+        return [path for item in select(folder, lambda _: None) if (path := Path(item)) in files]
     return []
 
 
@@ -66,15 +67,15 @@ def _with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
 
 def _declared(to: Path) -> Iterator[Path]:
     """Yield the artifacts that files declare in `to`, its parents, or near the working folder."""
-    here = Path.cwd()
+    cwd = Path.cwd()
     folders = [
         to,
         *to.parents,
-        here,
-        *filter(os.path.isdir, _entries(here)),
+        cwd,
+        *filter(os.path.isdir, _entries(cwd)),
     ]
-    entries = (one for folder in dict.fromkeys(folders) for one in _entries(folder))
-    files = (one for one in entries if one.suffix.lower() in _EXTENSIONS)
+    entries = (item for folder in dict.fromkeys(folders) for item in _entries(folder))
+    files = (entry for entry in entries if entry.suffix.lower() in _EXTENSIONS)
     for _, file in zip(range(_FILES_MAX), files, strict=False):
         with contextlib.suppress(ConfigError, OSError):
             is_small = file.is_file() and file.stat().st_size <= _BYTES_MAX
@@ -84,10 +85,10 @@ def _declared(to: Path) -> Iterator[Path]:
 
 def _entries(folder: Path) -> Iterator[Path]:
     """Yield the first entries of a directory. A very large one holds data, not declarations."""
-    with contextlib.suppress(OSError), os.scandir(folder) as found:
-        for _, one in zip(range(_FILES_MAX), found, strict=False):
-            if not one.name.startswith("."):
-                yield Path(one)
+    with contextlib.suppress(OSError), os.scandir(folder) as entries:
+        for _, item in zip(range(_FILES_MAX), entries, strict=False):
+            if not item.name.startswith("."):
+                yield Path(item)
 
 
 def _artifacts_of(file: Path) -> Iterator[Path]:

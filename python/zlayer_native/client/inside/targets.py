@@ -63,13 +63,16 @@ class EndedTask(NamedTuple):
     def lacks(self, error: ZLayerError) -> Refused:
         """Return the error for a task whose files no node has; `error` is one worker's response."""
         name, run, spec = self.job["name"], run_of(self.job), self.job["spec"]
-        why = f"{name}.{self.task} is not running, and {error}"
+        message = f"{name}.{self.task} is not running, and {error}"
         if spec.get("workdir") and not spec.get("image"):
-            why = f"{name}.{self.task} has ended; its files are in {spec['workdir']} on its node"
+            message = (
+                f"{name}.{self.task} has ended; its files are in {spec['workdir']} on its node"
+            )
         elif run.get("outputs"):
-            task, which = self.task, f" --run {run['run']}"
-            why += f"; `zlayerd job get {name} {task}{which}` has its outputs"
-        return Refused(why, code="not_running")
+            task = self.task
+            which = f" --run {run['run']}"
+            message += f"; `zlayerd job get {name} {task}{which}` has its outputs"
+        return Refused(message, code="not_running")
 
 
 async def find(backend: Backend, target: str, run: int | None = None) -> Target:
@@ -83,14 +86,14 @@ async def find(backend: Backend, target: str, run: int | None = None) -> Target:
         if service := await find_service(backend, name):
             if run is not None:
                 raise InvalidRequest(f"{name} is a service, which has no runs", code="invalid")
-            views = [one for one in service["replicas"] if index in (None, one["slot"])]
+            views = [replica for replica in service["replicas"] if index in (None, replica["slot"])]
             return _running(target, name, views, "service")
         if job := await _running_job(backend, name, index, run):
             busy = [lane for lane in job["lanes"] if lane["task"] is not None]
             lanes = [lane for lane in busy if index in (None, lane["task"])]
             return _running(target, name, lanes, "job")
-    why = f"there is no service or job {target}: see `zlayerd service ls` and `zlayerd job ls`"
-    raise ServiceNotFound(why, code="service_not_found")
+    message = f"there is no service or job {target}: see `zlayerd service ls` and `zlayerd job ls`"
+    raise ServiceNotFound(message, code="service_not_found")
 
 
 async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTask | None:
@@ -104,14 +107,14 @@ async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTas
             return None
         if not (job := await find_job(backend, name, max_lanes=0)):
             continue
-        for one in job["runs"]:
-            if run not in (None, one["run"]):
+        for item in job["runs"]:
+            if run not in (None, item["run"]):
                 continue
-            if index is None and one["count"] > 1:
-                why = f"{name} is not running: name one of its tasks, such as {name}.0"
-                raise InvalidRequest(why, code="invalid")
+            if index is None and item["count"] > 1:
+                message = f"{name} is not running: name one of its tasks, such as {name}.0"
+                raise InvalidRequest(message, code="invalid")
             task = index or 0
-            shown = await find_job(backend, name, run=one["run"], task=task, max_lanes=10_000)
+            shown = await find_job(backend, name, run=item["run"], task=task, max_lanes=10_000)
             places: dict[int, tuple[Target, list[int]]] = {}
             for lane in sorted(shown["lanes"] if shown else (), key=lambda lane: -lane["fence"]):
                 first = Target.of(name, {**lane, "task": task})
@@ -128,7 +131,7 @@ def _readings(target: str) -> list[tuple[str, int | None]]:
     name, _, number = target.rpartition(".")
     if number.isascii() and number.isdigit() and len(number) < 10:
         choices.append((name, int(number)))
-    return [one for one in choices if is_name(one[0])]
+    return [choice for choice in choices if is_name(choice[0])]
 
 
 async def _running_job(
@@ -139,15 +142,17 @@ async def _running_job(
         return await find_job(backend, name, run=chosen, task=task, max_lanes=10_000)
     if not (job := await find_job(backend, name, max_lanes=0)):
         return None
-    for run in [one["run"] for one in job["runs"] if one["running"] and (task or 0) < one["count"]]:
+    for run in [
+        item["run"] for item in job["runs"] if item["running"] and (task or 0) < item["count"]
+    ]:
         shown = await find_job(backend, name, run=run, task=task, max_lanes=10_000)
-        if shown and any(task in (None, one["task"]) for one in shown["lanes"]):
+        if shown and any(task in (None, lane["task"]) for lane in shown["lanes"]):
             return shown
     return await find_job(backend, name, task=task, max_lanes=10_000)
 
 
 def _running(target: str, name: str, views: Sequence[ReplicaView | LaneView], noun: str) -> Target:
-    if running := [one for state in _RUNNING for one in views if one["state"] == state]:
+    if running := [view for state in _RUNNING for view in views if view["state"] == state]:
         return Target.of(name, running[0])
     state = f" ({views[0]['state']})" if views else ""
     raise Refused(

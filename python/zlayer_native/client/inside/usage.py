@@ -50,14 +50,15 @@ async def measure(
         InvalidRequest: there are too many.
     """
     by_node: dict[int, dict[str, ReplicaUsage]] = {}
-    for found in await _workloads(backend, names, all_projects):
-        for view in _running(found):
-            by_node.setdefault(view["node_id"], {})[str(view["fence"])] = _row(found, view)
+    for workload in await _workloads(backend, names, all_projects):
+        for view in _running(workload):
+            by_node.setdefault(view["node_id"], {})[str(view["fence"])] = _row(workload, view)
     _check_count(len(by_node), NODES_MAX, "nodes")
     room = asyncio.Semaphore(_ASKED_MAX)
 
     async def ask(node_id: int, rows: dict[str, ReplicaUsage]) -> None:
-        detail, used = "not running", {}
+        detail = "not running"
+        used = {}
         try:
             async with room, time_limit(_ANSWER_SECS):
                 with await backend.open_stream(node_id, "usage", "") as stream:
@@ -130,22 +131,24 @@ def _unless_missing() -> Iterator[None]:
             raise
 
 
-def _check_count(count: int, most: int, what: str) -> None:
+def _check_count(count: int, most: int, subject: str) -> None:
     if count > most:
-        why = (
-            f"at most {most} {what} can be asked at once, got {count}: name fewer services or jobs"
+        message = (
+            f"at most {most} {subject} can be asked at once, got {count}:"
+            " name fewer services or jobs"
         )
-        raise InvalidRequest(why, code="invalid")
+        raise InvalidRequest(message, code="invalid")
 
 
 def _row(workload: Shown, view: ReplicaView | LaneView) -> ReplicaUsage:
-    asked = workload["spec"]["resources"]
-    cpu, memory = asked["cpu"], units.byte_count(asked["memory"])
-    gpus = asked["devices"].get("gpu", 0)
+    requested = workload["spec"]["resources"]
+    cpu, memory = requested["cpu"], units.byte_count(requested["memory"])
+    gpus = requested["devices"].get("gpu", 0)
     run = cast("JobShown", workload)["run"] if "run" in workload else None
-    if run and (own := run.get("resources")):  # The spec may be a later one.
-        cpu, memory = own["cpu_millicores"] / 1000, own["memory_bytes"]
-        gpus = own["devices"].get("gpu", 0) / 1000
+    if run and (of_run := run.get("resources")):  # The spec may be a later one.
+        cpu = of_run["cpu_millicores"] / 1000
+        memory = of_run["memory_bytes"]
+        gpus = of_run["devices"].get("gpu", 0) / 1000
     return {
         "name": f"{workload['name']}.{view.get('task', view['slot'])}",
         "node": view["node_name"],

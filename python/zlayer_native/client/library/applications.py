@@ -50,8 +50,8 @@ class ClusterApps(ProcessBound):
 
     async def status(self, name: str) -> ApplicationView:
         """Return an application with its releases, and its services and jobs."""
-        backend, (own,) = self._backend.locate(name)
-        return ApplicationView.of({**await backend.applications.show(own), "name": name})
+        backend, (local_name,) = self._backend.locate(name)
+        return ApplicationView.of({**await backend.applications.show(local_name), "name": name})
 
     def logs(
         self,
@@ -72,8 +72,8 @@ class ClusterApps(ProcessBound):
             tail: of what was written so far, only so many last lines of each replica or lane.
         """
         age = None if since is None else seconds(since, "since")
-        backend, (own,) = self._backend.locate(name)
-        return read_application_lines(backend, own, follow=follow, tail=tail, age=age)
+        backend, (local_name,) = self._backend.locate(name)
+        return read_application_lines(backend, local_name, follow=follow, tail=tail, age=age)
 
     async def wait(
         self, name: str, release: int | None = None, timeout: float | None = None
@@ -84,22 +84,22 @@ class ClusterApps(ProcessBound):
             RolloutFailed: it was superseded, or it failed and its services have returned.
             RolloutTimeout: it has not ended after `timeout` seconds; it goes on.
         """
-        backend, (own,) = self._backend.locate(name)
-        states = application_states(backend, backend.applications, own, timeout)
+        backend, (local_name,) = self._backend.locate(name)
+        states = application_states(backend, backend.applications, local_name, timeout)
         ended = None
 
-        def has_ended(found: applications.ApplicationView) -> bool:
+        def has_ended(application: applications.ApplicationView) -> bool:
             nonlocal ended, release
-            release = release or ApplicationSummary.of(found).release.number
-            return (ended := ended_release(found, release)) is not None
+            release = release or ApplicationSummary.of(application).release.number
+            return (ended := ended_release(application, release)) is not None
 
         try:
             await first(states, has_ended)
         except LookupError as error:
             raise RolloutFailed(str(error)) from None
         except Late as late:
-            why = late.found["verdict"]["reason"] if late.found else late.trouble
-            raise RolloutTimeout(f"{name}: not done after {timeout:g} s: {why}") from None
+            reason = late.found["verdict"]["reason"] if late.found else late.trouble
+            raise RolloutTimeout(f"{name}: not done after {timeout:g} s: {reason}") from None
         assert ended is not None  # noqa: S101 - for the type checker
         if failure := failure_of(name, ended):
             raise RolloutFailed(failure, phase="rolled_back" if ended["returned_to"] else "held")
@@ -129,8 +129,8 @@ class ClusterApps(ProcessBound):
             InvalidRequest: there is no such release, or it can't run any more.
             ArtifactError: one of its artifacts is gone.
         """
-        backend, (own,) = self._backend.locate(name)
-        changed = await backend.applications.roll_back(own, to, force=force)
+        backend, (local_name,) = self._backend.locate(name)
+        changed = await backend.applications.roll_back(local_name, to, force=force)
         number = cast("int", changed["release"])  # It is None only after a removal.
         if wait:
             await self.wait(name, number, timeout)
@@ -149,12 +149,16 @@ class ClusterApps(ProcessBound):
             timeout: seconds for that wait, after which it raises `RolloutTimeout`.
             force: also end or delete runs of other owners.
         """
-        backend, (own,) = self._backend.locate(name)
-        parts = (await backend.applications.remove(own, force=force))["parts"]
+        backend, (local_name,) = self._backend.locate(name)
+        parts = (await backend.applications.remove(local_name, force=force))["parts"]
         if wait:
             try:
-                await first(remaining_parts(backend, parts, timeout), lambda left: not left)
+                await first(
+                    remaining_parts(backend, parts, timeout), lambda remaining: not remaining
+                )
             except Late as late:
-                left = ", ".join(part["name"] for part in late.found or ()) or late.trouble
-                raise RolloutTimeout(f"{name}: not removed after {timeout:g} s: {left}") from None
+                remaining = ", ".join(part["name"] for part in late.found or ()) or late.trouble
+                raise RolloutTimeout(
+                    f"{name}: not removed after {timeout:g} s: {remaining}"
+                ) from None
         return [part["name"] for part in parts]

@@ -45,9 +45,16 @@ class Endpoint:
 def endpoints_of(service: ServiceState, port: str | None) -> tuple[Endpoint, ...]:
     """Return the endpoints at the port with this name, in order of slot."""
     return tuple(
-        Endpoint(one.address, one.ports[port], one.name, one.version, one.node, one.node_id)
-        for one in service.replicas
-        if one.is_endpoint and port is not None and port in one.ports
+        Endpoint(
+            replica.address,
+            replica.ports[port],
+            replica.name,
+            replica.version,
+            replica.node,
+            replica.node_id,
+        )
+        for replica in service.replicas
+        if replica.is_endpoint and port is not None and port in replica.ports
     )
 
 
@@ -64,8 +71,8 @@ def chosen_port(service: ServiceState, port: str | None) -> str | None:
         return port or names[0]
     if not names:
         raise InvalidRequest(f"{service.name} has no ports: declare one under `ports`")
-    told = "several ports" if port is None else f"no port {port}"
-    raise InvalidRequest(f"{service.name} has {told}: choose one of {', '.join(names)}")
+    problem = "several ports" if port is None else f"no port {port}"
+    raise InvalidRequest(f"{service.name} has {problem}: choose one of {', '.join(names)}")
 
 
 async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceState]:
@@ -95,15 +102,15 @@ async def read_service(parts: AsyncGenerator[ServicesNews], name: str) -> Servic
         ServiceNotFound: the service does not exist.
         FeatureLevelTooLow: its nodes have no addresses.
     """
-    found = await read_services(parts)
-    if not found:
+    services = await read_services(parts)
+    if not services:
         raise ServiceNotFound(f"there is no service {name}")
-    if found[0].healthy and not any(replica.address for replica in found[0].replicas):
+    if services[0].healthy and not any(replica.address for replica in services[0].replicas):
         raise FeatureLevelTooLow(
             "endpoints need feature level 4: upgrade all servers, and see"
             " `zlayerd raft feature-level show`"
         )
-    return found[0]
+    return services[0]
 
 
 async def read_endpoints(
@@ -125,11 +132,11 @@ async def follow_endpoints(
     Raises:
         InvalidRequest: as `chosen_port`.
     """
-    told, is_settled = None, False
+    previous, is_settled = None, False
     async with contextlib.aclosing(parts):
         async for service in follow_services(parts):
             if service.replicas and not is_settled:
                 port, is_settled = chosen_port(service, port), True
-            if (now := endpoints_of(service, port)) != told:
-                told = now
+            if (now := endpoints_of(service, port)) != previous:
+                previous = now
                 yield now

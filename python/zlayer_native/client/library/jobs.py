@@ -113,10 +113,10 @@ class ClusterJobs(ProcessBound):
         With `tasks`, such as `[3, 5]` or `"3,5-7"`, only these tasks of the run are cancelled, by
         default of the newest run. That raises `InvalidRequest` for a gang.
         """
-        how: dict[str, Any] = {"now": True} if now else {}  # A server before 0.4.0 refuses both.
+        fields: dict[str, Any] = {"now": True} if now else {}  # A server before 0.4.0 refuses both.
         if tasks is not None:
-            how["tasks"] = task_ranges.checked(tasks)
-        return await self._change(name, "cancel", run=run, force=force, **how)
+            fields["tasks"] = task_ranges.checked(tasks)
+        return await self._change(name, "cancel", run=run, force=force, **fields)
 
     async def requeue(
         self,
@@ -171,17 +171,18 @@ class ClusterJobs(ProcessBound):
             JobNotFound: one of `names` does not exist; nothing was removed.
         """
         if isinstance(names, str) or owner == "" or (names is None and not (owner or ended)):
-            why = "expected a list of names, a token's name as owner, or ended=True"
-            raise InvalidRequest(why, code="invalid")
+            message = "expected a list of names, a token's name as owner, or ended=True"
+            raise InvalidRequest(message, code="invalid")
         jobs: list[documents.JobSummary] = (
             await list_all_jobs(self._backend, False) if names is None else []
         )
         for name in dict.fromkeys(names or ()):
-            backend, (own,) = self._backend.locate(name)
-            job = await backend.show("jobs", own, max_lanes=0)
+            backend, (local_name,) = self._backend.locate(name)
+            job = await backend.show("jobs", local_name, max_lanes=0)
             job["name"] = name
             jobs.append(job)
-        changes, refusals = [], []
+        changes = []
+        refusals = []
         for name, condition in removals(jobs, owner, ended).items():
             try:
                 changes.append(await self._change(name, "remove", force=force, **condition))
@@ -203,15 +204,18 @@ class ClusterJobs(ProcessBound):
 
     async def get(self, name: str, run: int | None = None) -> JobView:
         """Return a job's declaration and runs, and one run's failures (default: the newest)."""
-        backend, (own,) = self._backend.locate(name)
-        return JobView.of({**await backend.show("jobs", own, run=run, max_lanes=0), "name": name})
+        backend, (local_name,) = self._backend.locate(name)
+        return JobView.of(
+            {**await backend.show("jobs", local_name, run=run, max_lanes=0), "name": name}
+        )
 
     async def explain(self, name: str, run: int | None = None) -> Sequence[PlacementReason]:
         """Return, for each node, why no further task of a run is placed there."""
-        backend, (own,) = self._backend.locate(name)
-        found = await backend.show("jobs", own, run=run, max_lanes=0, why=True)
+        backend, (local_name,) = self._backend.locate(name)
+        job = await backend.show("jobs", local_name, run=run, max_lanes=0, why=True)
         return [
-            PlacementReason(one["reason"], one["text"], one["node_id"], 1) for one in found["nodes"]
+            PlacementReason(node["reason"], node["text"], node["node_id"], 1)
+            for node in job["nodes"]
         ]
 
     async def wait(
@@ -232,17 +236,19 @@ class ClusterJobs(ProcessBound):
         name, run = _run_of(job, None)
         # The run of a new job has not ended yet. With a timeout, its state is needed for the error.
         seen = job.revision if isinstance(job, JobChange) and job.is_new and run else None
-        backend, (own,) = self._backend.locate(name)
-        states = job_states(backend, own, run, timeout, seen if timeout is None else None)
+        backend, (local_name,) = self._backend.locate(name)
+        states = job_states(backend, local_name, run, timeout, seen if timeout is None else None)
         with backend.advising():
             try:
                 found = await first(
-                    states, lambda one: not one["run"] or runs.has_ended(one["run"])
+                    states, lambda state: not state["run"] or runs.has_ended(state["run"])
                 )
             except Late as late:
                 awaited = runs.progress(late.found["run"]) if late.found else late.trouble
-                why = f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
-                raise JobTimeout(why) from None
+                message = (
+                    f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
+                )
+                raise JobTimeout(message) from None
             if (ended := found["run"]) is None:
                 raise InvalidRequest(f"{name} has not run yet", code="invalid")
             if check and ended["state"] != "succeeded":
@@ -276,8 +282,8 @@ class ClusterJobs(ProcessBound):
         """
         name, run = _run_of(name, run)
         reader = RunOutputReader(follow=follow, run=run, task=task, tail=tail)
-        backend, (own,) = self._backend.locate(name)
-        return read_task_lines(backend, own, reader, follow=follow)
+        backend, (local_name,) = self._backend.locate(name)
+        return read_task_lines(backend, local_name, reader, follow=follow)
 
     async def fetch(
         self,
@@ -306,18 +312,20 @@ class ClusterJobs(ProcessBound):
         from zlayer_native.client.inside.outputs import fetch
 
         name, run = _run_of(name, run)
-        backend, (own,) = self._backend.locate(name)
+        backend, (local_name,) = self._backend.locate(name)
         with backend.advising():
-            fetched = await fetch(backend, own, Path(to), task, run, checkpoint=checkpoint)
+            fetched = await fetch(backend, local_name, Path(to), task, run, checkpoint=checkpoint)
         for warning in fetched.warnings:
             _log.warning(warning)
-        if not checkpoint and (why := fetched.lack_of_success):
-            _log.warning(f"{name}: the outputs may be partial: {why}")
+        if not checkpoint and (reason := fetched.lack_of_success):
+            _log.warning(f"{name}: the outputs may be partial: {reason}")
         return fetched.tasks
 
     async def _change(self, name: str, verb: str, **body: Any) -> JobChange:
-        backend, (own,) = self._backend.locate(name)
-        return JobChange.of({**await backend.change("jobs", own, verb, **body), "name": name})
+        backend, (local_name,) = self._backend.locate(name)
+        return JobChange.of(
+            {**await backend.change("jobs", local_name, verb, **body), "name": name}
+        )
 
 
 def _run_of(job: str | JobChange | Applied, run: int | None) -> tuple[str, int | None]:

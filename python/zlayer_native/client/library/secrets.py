@@ -77,13 +77,13 @@ async def _wait(
 ) -> None:
     """Wait for all services that use the secrets, even if unchanged: the call may be a retry."""
     for user in users_of(await backend.secrets(), names)[0]:
-        if found := await find_service(backend, user):
+        if service := await find_service(backend, user):
             await wait_for_version(
-                backend, user, awaited_version(found, done["restarted"]), timeout
+                backend, user, awaited_version(service, done["restarted"]), timeout
             )
     if outdated := done.get("outdated"):
-        why = f"the old value is kept by {', '.join(outdated)}: apply their files again"
-        raise RolloutFailed(why, phase="done")
+        message = f"the old value is kept by {', '.join(outdated)}: apply their files again"
+        raise RolloutFailed(message, phase="done")
 
 
 @public
@@ -118,11 +118,11 @@ class ClusterSecrets(ProcessBound):
             RolloutTimeout: with `wait`, the timeout expired.
         """
         content = _bytes_of(value)
-        backend, (own,) = self._backend.locate(name)
-        done = await backend.put_secret(own, content)
+        backend, (local_name,) = self._backend.locate(name)
+        done = await backend.put_secret(local_name, content)
         restarted, outdated = tuple(done["restarted"]), tuple(done.get("outdated", ()))
         if wait:
-            await _wait(backend, [own], done, timeout)
+            await _wait(backend, [local_name], done, timeout)
         return SecretChange(name, done["version"], done["changed"], restarted, outdated)
 
     async def put_many(
@@ -143,15 +143,17 @@ class ClusterSecrets(ProcessBound):
             `outdated`, which are those of the whole step.
         """
         contents = [*map(_bytes_of, values.values())]
-        backend, own = self._backend.locate(*values)
-        done = await backend.put_secrets(dict(zip(own, contents, strict=True)))
+        backend, local_names = self._backend.locate(*values)
+        done = await backend.put_secrets(dict(zip(local_names, contents, strict=True)))
         restarted, outdated = tuple(done["restarted"]), tuple(done["outdated"])
         if wait:
-            await _wait(backend, own, done, timeout)
-        stored = {one["name"]: (one["version"], one["changed"]) for one in done["secrets"]}
+            await _wait(backend, local_names, done, timeout)
+        stored = {
+            secret["name"]: (secret["version"], secret["changed"]) for secret in done["secrets"]
+        }
         return tuple(
             SecretChange(name, *stored[local], restarted, outdated)
-            for name, local in zip(values, own, strict=True)
+            for name, local in zip(values, local_names, strict=True)
         )
 
     async def remove(self, name: str) -> None:
@@ -161,8 +163,8 @@ class ClusterSecrets(ProcessBound):
             SecretNotFound: there is no such secret.
             SecretInUse: a service uses it.
         """
-        backend, (own,) = self._backend.locate(name)
-        await backend.put_secret(own, None)
+        backend, (local_name,) = self._backend.locate(name)
+        await backend.put_secret(local_name, None)
 
     async def list(self, *, all_projects: bool = False) -> list[Secret]:
         """Return the project's secrets, sorted by name.

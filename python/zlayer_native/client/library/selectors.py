@@ -24,16 +24,16 @@ class NodeSelector:
 
     async def read(self, *, stale: bool) -> tuple[list[Node], int]:
         """Return all nodes that are selected, and the revision of the first page of them."""
-        found: list[Node] = []
+        nodes: list[Node] = []
         try:
             page = oldest = await self._backend.nodes(self._text, 0, _PAGE, stale=stale)
         except InvalidRequest as error:
             raise ConfigError(str(error)) from None
         while True:
-            found += map(Node.of, page["items"])
+            nodes += map(Node.of, page["items"])
             if len(page["items"]) < _PAGE:
-                return found, oldest["revision"]
-            page = await self._backend.nodes(self._text, found[-1].id, _PAGE, stale=stale)
+                return nodes, oldest["revision"]
+            page = await self._backend.nodes(self._text, nodes[-1].id, _PAGE, stale=stale)
 
     async def selects(self, node: Node) -> bool:
         """Whether the selector matches this node."""
@@ -42,4 +42,4 @@ class NodeSelector:
         if not self._text:
             return True
         page = await self._backend.nodes(self._text, node.id - 1, 1, stale=False)
-        return any(one["id"] == node.id for one in page["items"])
+        return any(item["id"] == node.id for item in page["items"])

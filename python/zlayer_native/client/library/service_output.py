@@ -67,7 +67,8 @@ async def read_lines(
     """Yield the lines that replicas write; see `ClusterServices.logs`."""
     if age is not None:
         which = {**which, "since_ms": await _since_ms(backend, age)}
-    reader, gone = OutputReader(tail), None
+    reader = OutputReader(tail)
+    gone = None
     try:
         parts = service_output(backend, name, reader, which, follow=follow)
         async with contextlib.aclosing(parts):
@@ -100,9 +101,9 @@ async def read_application_lines(
     backend: ClusterBackend, app: str, *, follow: bool, tail: int | None, age: float | None
 ) -> AsyncIterator[OutputLine]:
     """Yield the lines that an application's members write; see `ClusterApps.logs`."""
-    found = await backend.applications.show(app)
+    application = await backend.applications.show(app)
     since_ms = 0 if age is None else await _since_ms(backend, age)
-    logs = ApplicationOutput(backend, found, follow=follow, since_ms=since_ms, tail=tail)
+    logs = ApplicationOutput(backend, application, follow=follow, since_ms=since_ms, tail=tail)
     async with contextlib.aclosing(logs.parts()) as parts:
         async for index, part in parts:
             name, reader = logs.readers[index]

@@ -45,13 +45,13 @@ class ServiceState:
 
 async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[ServiceState]:
     """Yield the state of each service in a watch, and again whenever it changes."""
-    told: dict[str, ServiceState] = {}
+    reported: dict[str, ServiceState] = {}
     items: dict[str, dict[int, ItemOfService]] = {}
     changed: set[str] = set()
     async for part in parts:
         if part["reset"]:
             items = {}
-            changed = set(told)
+            changed = set(reported)
         for change in part["changes"]:
             name, fence, item = change["service"], change["fence"], change["item"]
             changed.add(name)
@@ -63,21 +63,21 @@ async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[
             continue
         for name in sorted(changed):
             state = _state(name, items.get(name, {}))
-            if state != told.get(name):
+            if state != reported.get(name):
                 yield state
             if state.phase == "removed":
-                told.pop(name, None)
+                reported.pop(name, None)
                 items.pop(name, None)
             else:
-                told[name] = state
+                reported[name] = state
         changed = set()
 
 
 def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
-    own = items.get(0)
-    if own is None or "service" not in own:
+    service = items.get(0)
+    if service is None or "service" not in service:
         return ServiceState(name, 0, 0, 0, "removed", ())
-    summary = cast("ItemOfServiceService", own)["service"]
+    summary = cast("ItemOfServiceService", service)["service"]
     by_fence = {
         fence: cast("ItemOfServiceReplica", item)["replica"]
         for fence, item in items.items()

@@ -120,13 +120,13 @@ class ClusterVolumes(ProcessBound):
         Without a project, or with `all_projects`, it covers all that the caller may see.
         """
         backend = self._backend.everywhere() if all_projects else self._backend
-        answer = await backend.volumes.listing(sizes=sizes)
-        return [*map(_volume, answer["items"]), *map(_volume, answer.get("found", ()))]
+        response = await backend.volumes.listing(sizes=sizes)
+        return [*map(_volume, response["items"]), *map(_volume, response.get("found", ()))]
 
     async def get(self, name: str) -> Volume:
         """Return a volume, with its folder on its node and its size."""
-        backend, (own,) = self._backend.locate(name)
-        return _volume(await backend.volumes.show(own))
+        backend, (local_name,) = self._backend.locate(name)
+        return _volume(await backend.volumes.show(local_name))
 
     async def export(
         self,
@@ -140,15 +140,17 @@ class ClusterVolumes(ProcessBound):
 
         The copy of a volume in use may be inconsistent; `stop` stops its replica meanwhile.
         """
-        backend, (own,) = self._backend.locate(name)
+        backend, (local_name,) = self._backend.locate(name)
         is_path = isinstance(to, str | os.PathLike)
         with whole_file(Path(to)) if is_path else contextlib.nullcontext(to) as file:  # type: ignore[arg-type]
 
             async def write(chunk: bytes) -> None:
                 await asyncio.to_thread(file.write, chunk)  # type: ignore[union-attr]
 
-            tell = logged(on_progress)
-            return _copy(await backend.volumes.export(own, write, tell, stop=stop))
+            report_progress = logged(on_progress)
+            return _copy(
+                await backend.volumes.export(local_name, write, report_progress, stop=stop)
+            )
 
     async def import_(
         self,
@@ -166,13 +168,18 @@ class ClusterVolumes(ProcessBound):
             InvalidRequest: the archive is truncated or can't be used; nothing was changed.
             LimitReached: the node has no room for it; nothing was changed.
         """
-        backend, (own,) = self._backend.locate(name)
+        backend, (local_name,) = self._backend.locate(name)
         with contextlib.ExitStack() as stack:
             if isinstance(source, str | os.PathLike):
                 source = stack.enter_context(await asyncio.to_thread(Path(source).open, "rb"))
-            chunks, tell = read_chunks(source.read), logged(on_progress)
+            chunks = read_chunks(source.read)
+            report_progress = logged(on_progress)
             volumes = backend.volumes
-            return _copy(await volumes.import_(own, chunks, tell, node=node, size=size_of(source)))
+            return _copy(
+                await volumes.import_(
+                    local_name, chunks, report_progress, node=node, size=size_of(source)
+                )
+            )
 
     async def move(
         self,
@@ -188,8 +195,8 @@ class ClusterVolumes(ProcessBound):
         Raises:
             Refused: the replica could not run there, or the node has no room; nothing was changed.
         """
-        backend, (own,) = self._backend.locate(name)
-        return _copy(await backend.volumes.move(own, logged(on_progress), to=to))
+        backend, (local_name,) = self._backend.locate(name)
+        return _copy(await backend.volumes.move(local_name, logged(on_progress), to=to))
 
     async def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
         """Use data that was found on a node as the volume's data. It needs the scope `admin`.
@@ -197,8 +204,8 @@ class ClusterVolumes(ProcessBound):
         Raises:
             Refused: several nodes have such data, or the volume has its own.
         """
-        backend, (own,) = self._backend.locate(name)
-        done = await backend.volumes.adopt(own, node)
+        backend, (local_name,) = self._backend.locate(name)
+        done = await backend.volumes.adopt(local_name, node)
         return VolumeAdoption(done["name"], done["project"], done["node"], "")
 
     async def adopt_all(self) -> tuple[VolumeAdoption, ...]:
@@ -218,5 +225,5 @@ class ClusterVolumes(ProcessBound):
         Raises:
             VolumeInUse: a replica has it, or waits for it.
         """
-        backend, (own,) = self._backend.locate(name)
-        await backend.volumes.remove(own, force=force, node=node)
+        backend, (local_name,) = self._backend.locate(name)
+        await backend.volumes.remove(local_name, force=force, node=node)

@@ -19,7 +19,7 @@ from zlayer_native.client.remote.api_tokens import ClusterApiTokens
 from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.client.remote.ca import ClusterCa
 from zlayer_native.client.remote.clients import ClusterClients
-from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.client.remote.group import Group, from_document, whole_seconds
 from zlayer_native.client.remote.projects import ClusterProjects
 from zlayer_native.client.remote.raft import ClusterRaft
 from zlayer_native.client.remote.routes import ClusterRoutes
@@ -56,10 +56,13 @@ class Administration(Connection):
     def __init__(self, api: Api) -> None:
         self._remote = remote = RemoteBackend(api)
         self._use(remote, KV(values := RemoteValues(remote), values))
-        self._ask = Group(remote)._ask
-        self.projects, self.api_tokens = ClusterProjects(remote), ClusterApiTokens(remote)
-        self.tokens, self.clients = ClusterTokens(remote), ClusterClients(remote)
-        self.raft, self.ca = ClusterRaft(remote), ClusterCa(remote)
+        self._request = Group(remote)._request
+        self.projects = ClusterProjects(remote)
+        self.api_tokens = ClusterApiTokens(remote)
+        self.tokens = ClusterTokens(remote)
+        self.clients = ClusterClients(remote)
+        self.raft = ClusterRaft(remote)
+        self.ca = ClusterCa(remote)
         self.routes = ClusterRoutes(remote)
 
     async def remove_node(self, node_id: int | str, *, force: bool = False) -> None:
@@ -77,8 +80,8 @@ class Administration(Connection):
             Refused: it needs `force`.
         """
         # Also look up an id: the same route removes clients, which this method must not do.
-        found = await self._remote.find_node(str(node_id))
-        await self._ask(Api.nodes_remove, found, force=force)
+        node = await self._remote.find_node(str(node_id))
+        await self._request(Api.nodes_remove, node, force=force)
 
     async def prune_nodes(
         self, older_than: Duration, selector: str = "", *, dry_run: bool = False
@@ -94,21 +97,21 @@ class Administration(Connection):
             dry_run: remove nothing.
         """
         age_secs = seconds(older_than, "older_than")
-        gone = await self._ask(list_nodes, selector=selector, states=pruning.GONE, fresh=True)
-        found = await self._ask(pruning.prunable, gone["items"], age_secs)
-        for node in found.with_replicas:
+        gone = await self._request(list_nodes, selector=selector, states=pruning.GONE, fresh=True)
+        prunable = await self._request(pruning.prunable, gone["items"], age_secs)
+        for node in prunable.with_replicas:
             _log.warning("a node was not pruned: replicas may still run there", node=node["id"])
-        for node, volumes in found.with_volumes:
+        for node, volumes in prunable.with_volumes:
             _log.warning("a node was not pruned: it has volumes", node=node["id"], volumes=volumes)
-        for node in found.unreported:
+        for node in prunable.unreported:
             _log.warning("a node was not pruned: no report since the restore", node=node["id"])
         if dry_run:
-            return [*map(Node.of, found.removable)]
+            return [*map(Node.of, prunable.removable)]
         removed = []
-        for node in found.removable:
+        for node in prunable.removable:
             with contextlib.suppress(NodeNotFound):
-                if not await self._ask(pruning.state_if_changed, node):
-                    await self._ask(Api.nodes_remove, node["id"])
+                if not await self._request(pruning.state_if_changed, node):
+                    await self._request(Api.nodes_remove, node["id"])
                     removed.append(Node.of(node))
         return removed
 
@@ -124,11 +127,14 @@ class Administration(Connection):
 
     async def clock(self) -> Sequence[ServerClock]:
         """Return each server's wall clock, and its offset from the cluster's time."""
-        return [made_of(ServerClock, one) for one in (await self._ask(read_clocks))["servers"]]
+        return [
+            from_document(ServerClock, server)
+            for server in (await self._request(read_clocks))["servers"]
+        ]
 
     async def set_log_level(self, level: str) -> None:
         """Change the log level of the server that answers, such as to `info,zlayer_raft=debug`."""
-        await self._ask(Api.log_level_put, {"level": level})
+        await self._request(Api.log_level_put, {"level": level})
 
     async def ui_link(self, *, read_only: bool = False, ttl: Duration = "12h") -> str:
         """Return a link that signs a browser in to the dashboard, once and within five minutes.

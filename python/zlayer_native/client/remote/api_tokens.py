@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Literal
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, as_list, made_of, whole_seconds
+from zlayer_native.client.remote.group import Group, as_list, from_document, whole_seconds
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.scalars.projects import shown
 
@@ -101,11 +101,14 @@ class ClusterApiTokens(Group):
             wanted["project"] = limit
         if user is not None:
             wanted["user"] = user
-        return made_of(NewApiToken, await self._ask(Api.api_tokens_create, wanted))
+        return from_document(NewApiToken, await self._request(Api.api_tokens_create, wanted))
 
     async def list(self) -> Sequence[ApiToken]:
         """Return the tokens of all projects, and the servers' own admin secrets."""
-        return [made_of(ApiToken, one) for one in (await self._ask(Api.api_tokens_index))["items"]]
+        return [
+            from_document(ApiToken, item)
+            for item in (await self._request(Api.api_tokens_index))["items"]
+        ]
 
     async def rotate(
         self, name: str, *, keep: Duration = 0, ttl: Duration | None = None
@@ -118,8 +121,8 @@ class ClusterApiTokens(Group):
         wanted: documents.Rotation = {"keep_secs": whole_seconds(keep, "keep")}
         if ttl is not None:
             wanted["ttl_secs"] = whole_seconds(ttl, "ttl")
-        made = await self._ask(Api.api_tokens_rotate, name, wanted)
-        return made_of(NewApiToken, made)
+        created = await self._request(Api.api_tokens_rotate, name, wanted)
+        return from_document(NewApiToken, created)
 
     async def revoke(self, name: str) -> Sequence[str]:
         """Revoke a token. Return the first few of its services and jobs, which keep running.
@@ -127,5 +130,5 @@ class ClusterApiTokens(Group):
         Raises:
             TokenNotFound: there is no such token.
         """
-        work = (await self._ask(Api.api_tokens_revoke, name)).get("work")
-        return [shown(one["name"], "") for one in work["items"]] if work else []
+        work = (await self._request(Api.api_tokens_revoke, name)).get("work")
+        return [shown(item["name"], "") for item in work["items"]] if work else []

@@ -11,7 +11,7 @@ from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.following.waits import Late, first, polled
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, made_of, whole_seconds
+from zlayer_native.client.remote.group import Group, from_document, whole_seconds
 from zlayer_native.errors import ApiError, Refused
 
 if TYPE_CHECKING:
@@ -74,12 +74,12 @@ class ClusterCa(Group):
     async def status(self) -> CaStatus:
         """Return the trusted CAs, and what a rotation is waiting for."""
         # On a lagging server, a rotation that has just started looks finished.
-        return _status(await self._ask(Api.ca_show, consistency="linearizable"))
+        return _status(await self._request(Api.ca_show, consistency="linearizable"))
 
     async def rotate(self, *, spread: Duration = "10m") -> CaStatus:
         """Start replacing the CA. In each stage, workers renew at a random time within `spread`."""
         wanted: Spread = {"spread_secs": whole_seconds(spread, "spread")}
-        return _status(await self._ask(Api.ca_rotate, wanted))
+        return _status(await self._request(Api.ca_rotate, wanted))
 
     async def wait(self, timeout: float | None = None) -> CaStatus:
         """Wait until no rotation is under way. If one was cancelled, `signing` is the old CA.
@@ -89,10 +89,10 @@ class ClusterCa(Group):
         """
         states = polled(self._backend, timeout, lambda _: self.status(), _pause)
         try:
-            return await first(states, lambda one: not (one.stage or one.trusted[1:]))
+            return await first(states, lambda item: not (item.stage or item.trusted[1:]))
         except Late:
-            why = f"the CA was not replaced within {timeout:g} s; the rotation continues"
-            raise ApiError(why, code="timeout") from None
+            message = f"the CA was not replaced within {timeout:g} s; the rotation continues"
+            raise ApiError(message, code="timeout") from None
 
     async def advance(self) -> CaStatus:
         """Continue a rotation without the nodes and join tokens that it is waiting for.
@@ -103,29 +103,33 @@ class ClusterCa(Group):
             Refused: no rotation is under way.
         """
         if (
-            rotation := (await self._ask(Api.ca_show, consistency="linearizable"))["rotation"]
+            rotation := (await self._request(Api.ca_show, consistency="linearizable"))["rotation"]
         ) is None:
             raise Refused("no rotation of the CA is under way", code="no_rotation")
-        return _status(await self._ask(Api.ca_advance, {"stage": rotation["stage"]}))
+        return _status(await self._request(Api.ca_advance, {"stage": rotation["stage"]}))
 
     async def cancel(self) -> CaStatus:
         """Cancel a rotation. That is possible only until the new CA has signed a certificate."""
-        return _status(await self._ask(Api.ca_cancel))
+        return _status(await self._request(Api.ca_cancel))
 
     async def certificates(self, limit: int = 20) -> Sequence[Certificate]:
         """Return the CA's and servers' certificates, and the `limit` others that expire first."""
-        page = await self._ask(Api.certificates_index, limit=limit)
-        return [made_of(Certificate, one) for one in page["items"]]
+        page = await self._request(Api.certificates_index, limit=limit)
+        return [from_document(Certificate, item) for item in page["items"]]
 
 
 async def _pause(_: object) -> None:
     await asyncio.sleep(_POLL_SECS)
 
 
-def _status(answer: CaAnswer) -> CaStatus:
-    trusted = tuple(one["fingerprint"] for one in answer["certificates"])
-    signing = next(one["fingerprint"] for one in answer["certificates"] if one["signs"])
-    if (rotation := answer["rotation"]) is None:
+def _status(response: CaAnswer) -> CaStatus:
+    trusted = tuple(certificate["fingerprint"] for certificate in response["certificates"])
+    signing = next(
+        certificate["fingerprint"]
+        for certificate in response["certificates"]
+        if certificate["signs"]
+    )
+    if (rotation := response["rotation"]) is None:
         return CaStatus(signing, trusted)
     missing = rotation["missing"]
     servers, tokens = tuple(missing["servers"]), tuple(missing["tokens"])

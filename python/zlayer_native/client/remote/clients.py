@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from zlayer_native._public import public
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import Directory, list_clients
-from zlayer_native.client.remote.group import Group, made_of
+from zlayer_native.client.remote.group import Group, from_document
 
 
 @public
@@ -37,7 +37,9 @@ class ClusterClients(Group):
 
     async def list(self) -> Sequence[ClientInfo]:
         """Return the clients, sorted by id."""
-        return [made_of(ClientInfo, one) for one in (await self._ask(list_clients))["items"]]
+        return [
+            from_document(ClientInfo, item) for item in (await self._request(list_clients))["items"]
+        ]
 
     async def remove(self, client: int | str) -> None:
         """Remove a client, given by its id or its unique name. Its certificate stops working.
@@ -45,5 +47,5 @@ class ClusterClients(Group):
         Raises:
             NodeNotFound: there is no such client.
         """
-        found = await self._ask(lambda api: Directory(api).client(str(client)))
-        await self._ask(Api.nodes_remove, found["id"])
+        identity = await self._request(lambda api: Directory(api).client(str(client)))
+        await self._request(Api.nodes_remove, identity["id"])

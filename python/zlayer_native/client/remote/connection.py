@@ -92,12 +92,12 @@ def connect(
         checked_secret(token.strip(), "the argument `token`")
     given = {"addr": addr, "token_file": token_file, "ca": ca}
     variables = {"addr": "ZLAYER_ADDR", "token_file": "ZLAYER_TOKEN_FILE", "ca": "ZLAYER_CACERT"}
-    found = {
+    resolved = {
         name: value or os.environ.get(variables[name]) or None for name, value in given.items()
     }
-    file, authority = (one and Path(one) for one in (found["token_file"], found["ca"]))
+    file, authority = (item and Path(item) for item in (resolved["token_file"], resolved["ca"]))
     typed = frozenset(name for name, value in given.items() if value)
-    address = found["addr"] and str(found["addr"])
+    address = resolved["addr"] and str(resolved["addr"])
     remote = Remote(
         address or None, file or None, authority or None, timeout, context, typed, token, project
     )

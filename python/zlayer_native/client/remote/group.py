@@ -25,7 +25,7 @@ class Group(ProcessBound):
     def _describe(self) -> str:
         return self._backend.state
 
-    async def _ask(
+    async def _request(
         self, request: Callable[Concatenate[Api, _P], _T], /, *given: _P.args, **named: _P.kwargs
     ) -> _T:
         """Call a function of `Api` in a thread, without a project."""
@@ -37,20 +37,23 @@ def as_list(items: Sequence[str]) -> list[str]:
     return cast("list[str]", items) if isinstance(items, str) else list(items)
 
 
-def made_of(cls: type[_T], document: Mapping[str, Any]) -> _T:
+def from_document(cls: type[_T], document: Mapping[str, Any]) -> _T:
     """Build a dataclass from a response. Lists become tuples, and omitted fields get defaults."""
     kind: Any = cls
     names = (
-        one.name
-        for one in fields(kind)
-        if one.name in document or (one.default is MISSING and one.default_factory is MISSING)
+        item.name
+        for item in fields(kind)
+        if item.name in document or (item.default is MISSING and item.default_factory is MISSING)
     )
     values = {name: document[name] for name in names}
     return cls(
-        **{name: tuple(one) if isinstance(one, list) else one for name, one in values.items()}
+        **{
+            name: tuple(value) if isinstance(value, list) else value
+            for name, value in values.items()
+        }
     )
 
 
-def whole_seconds(value: Duration, what: str) -> int:
+def whole_seconds(value: Duration, parameter: str) -> int:
     """Return a duration in seconds, rounded up; raise `ValueError` if it is invalid."""
-    return math.ceil(seconds(value, what))
+    return math.ceil(seconds(value, parameter))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypedDict, Unpack, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, made_of
+from zlayer_native.client.remote.group import Group, from_document
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated import documents
@@ -93,7 +93,7 @@ class ClusterProjects(Group):
             InvalidRequest: the name or a setting can't be used.
         """
         body = cast("documents.NewProject", {"name": name, **settings})
-        return made_of(Project, await self._ask(Api.projects_create, body))
+        return from_document(Project, await self._request(Api.projects_create, body))
 
     async def update(self, name: str, **settings: Unpack[ProjectSettings]) -> Project:
         """Change some settings. None removes a setting, or one limit of the quota.
@@ -102,15 +102,18 @@ class ClusterProjects(Group):
         again.
         """
         body = cast("documents.ProjectSettings", settings)
-        return made_of(Project, await self._ask(Api.projects_update, name, body))
+        return from_document(Project, await self._request(Api.projects_update, name, body))
 
     async def list(self) -> Sequence[Project]:
         """Return the projects. A project's token sees only its own."""
-        return [made_of(Project, one) for one in (await self._ask(Api.projects_index))["items"]]
+        return [
+            from_document(Project, item)
+            for item in (await self._request(Api.projects_index))["items"]
+        ]
 
     async def get(self, name: str) -> Project:
         """Return a project's settings, and what is in it."""
-        return made_of(Project, await self._ask(Api.projects_show, name))
+        return from_document(Project, await self._request(Api.projects_show, name))
 
     async def remove(self, name: str) -> None:
         """Remove a project; the values below `NAME/` are kept.
@@ -118,4 +121,4 @@ class ClusterProjects(Group):
         Raises:
             ProjectInUse: it is not empty.
         """
-        await self._ask(Api.projects_remove, name)
+        await self._request(Api.projects_remove, name)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from zlayer_native._public import public
 from zlayer_native.client.admin import backups
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, made_of
+from zlayer_native.client.remote.group import Group, from_document
 from zlayer_native.model import backup_frame
 from zlayer_native.model.views.health import Verdict
 from zlayer_native.system.log import get_logger
@@ -92,8 +92,8 @@ class ClusterRaft(Group):
 
     async def peers(self) -> Sequence[ServerInfo]:
         """Return the servers, as the leader reports them."""
-        seen = await self._ask(Api.servers_index)
-        return [_server(one, seen.get("leader")) for one in seen["items"]]
+        seen = await self._request(Api.servers_index)
+        return [_server(item, seen.get("leader")) for item in seen["items"]]
 
     async def add(
         self, server_id: int, *, raft_addr: str, api_addr: str, learner: bool = False
@@ -108,7 +108,7 @@ class ClusterRaft(Group):
             "api_addr": api_addr,
             "learner": learner,
         }
-        await self._ask(Api.servers_add, body)
+        await self._request(Api.servers_add, body)
 
     async def remove(
         self, server_id: int, *, even_without_quorum: bool = False, abandon_volumes: bool = False
@@ -120,7 +120,7 @@ class ClusterRaft(Group):
             even_without_quorum: also if too few reachable servers remain for a quorum.
             abandon_volumes: also if its node has named volumes, whose slots then wait.
         """
-        await self._ask(
+        await self._request(
             Api.servers_remove,
             int(server_id),
             even_without_quorum=even_without_quorum,
@@ -130,19 +130,19 @@ class ClusterRaft(Group):
     async def transfer_leadership(self, to: int | None = None) -> int:
         """Make another server the leader, by default the most up-to-date voter; return its id."""
         successor: Successor = {} if to is None else {"to": to}
-        return (await self._ask(Api.servers_transfer, successor))["leader"]
+        return (await self._request(Api.servers_transfer, successor))["leader"]
 
     async def feature_level(self) -> FeatureLevel:
         """Return the active feature level, and the levels that each server supports."""
-        return _level(await self._ask(Api.servers_feature_level))
+        return _level(await self._request(Api.servers_feature_level))
 
     async def hold_feature_level(self) -> FeatureLevel:
         """Keep the feature level from rising, so that an upgrade can be rolled back."""
-        return _level(await self._ask(Api.servers_hold_feature_level, {"held": True}))
+        return _level(await self._request(Api.servers_hold_feature_level, {"held": True}))
 
     async def release_feature_level(self) -> FeatureLevel:
         """Let the feature level rise to the highest that all servers support."""
-        return _level(await self._ask(Api.servers_hold_feature_level, {"held": False}))
+        return _level(await self._request(Api.servers_hold_feature_level, {"held": False}))
 
     async def save_snapshot(
         self, path: str | os.PathLike[str], *, artifacts: str | os.PathLike[str] | None = None
@@ -159,12 +159,13 @@ class ClusterRaft(Group):
             ConfigError: the file exists, or can't be written.
             CoreError: the file's checksum does not match.
         """
-        file, folder = Path(path), None if artifacts is None else Path(artifacts)
+        file = Path(path)
+        folder = None if artifacts is None else Path(artifacts)
         backups.check_new(file)
-        listed = (await self._ask(Api.volumes_index))["items"]
-        volumes = tuple(f"{one['project']}/{one['name']}" for one in listed)
+        listed = (await self._request(Api.volumes_index))["items"]
+        volumes = tuple(f"{item['project']}/{item['name']}" for item in listed)
         notes: list[str] = []
-        size = await self._ask(backups.download, file, folder, notes.append)
+        size = await self._request(backups.download, file, folder, notes.append)
         await in_thread(lambda: backup_frame.read_header(file))
         lacks = [] if folder else [*notes]
         if volumes:
@@ -176,9 +177,11 @@ class ClusterRaft(Group):
 
 def _server(item: Member, leader: int | None) -> ServerInfo:
     role = "leader" if item["id"] == leader else item["role"]
-    return made_of(ServerInfo, {**item, "role": role, "verdict": Verdict.of(item)})
+    return from_document(ServerInfo, {**item, "role": role, "verdict": Verdict.of(item)})
 
 
-def _level(found: documents.FeatureLevel) -> FeatureLevel:
-    supported = {one["id"]: range(one["min"], one["max"] + 1) for one in found["servers"]}
-    return FeatureLevel(found["level"], found["held"], supported)
+def _level(levels: documents.FeatureLevel) -> FeatureLevel:
+    supported = {
+        server["id"]: range(server["min"], server["max"] + 1) for server in levels["servers"]
+    }
+    return FeatureLevel(levels["level"], levels["held"], supported)

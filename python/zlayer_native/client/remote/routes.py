@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from zlayer_native._public import public
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, made_of
+from zlayer_native.client.remote.group import Group, from_document
 
 
 @public
@@ -50,4 +50,4 @@ class ClusterRoutes(Group):
         """
         backend = self._backend.across(all_projects)
         page = await backend.read(Api.traefik_index, all_projects=all_projects)
-        return [made_of(RouteInfo, route) for route in page["items"]]
+        return [from_document(RouteInfo, route) for route in page["items"]]

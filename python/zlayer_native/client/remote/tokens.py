@@ -10,7 +10,7 @@ from zlayer_native._public import public
 from zlayer_native.client.admin.join_tokens import find_token, list_admitted, list_tokens
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.group import Group, as_list, made_of, whole_seconds
+from zlayer_native.client.remote.group import Group, as_list, from_document, whole_seconds
 from zlayer_native.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -115,25 +115,27 @@ class ClusterTokens(Group):
             wanted["longest"] = True
         if allow:
             wanted["grants"] = as_list(allow)
-        made = await self._ask(Api.tokens_create, wanted)
-        return made_of(NewJoinToken, {**made, "id": made["jti"]})
+        created = await self._request(Api.tokens_create, wanted)
+        return from_document(NewJoinToken, {**created, "id": created["jti"]})
 
     async def list(self) -> Sequence[JoinToken]:
         """Return the join tokens, including those that are no longer valid."""
-        return [*map(_token, (await self._ask(list_tokens))["items"])]
+        return [*map(_token, (await self._request(list_tokens))["items"])]
 
     async def get(self, token_id: str) -> JoinToken:
         """Return what a token allows, and how often it was used."""
-        return _token(await self._ask(Api.tokens_show, await self._ask(find_token, token_id)))
+        return _token(
+            await self._request(Api.tokens_show, await self._request(find_token, token_id))
+        )
 
     async def admitted(self, token_id: str) -> Sequence[int]:
         """Return the ids of the nodes, servers or clients that have joined with a token."""
-        return await self._ask(list_admitted, await self._ask(find_token, token_id))
+        return await self._request(list_admitted, await self._request(find_token, token_id))
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Machines that have joined with it stay in the cluster."""
-        await self._ask(Api.tokens_revoke, await self._ask(find_token, token_id))
+        await self._request(Api.tokens_revoke, await self._request(find_token, token_id))
 
 
 def _token(item: Token) -> JoinToken:
-    return made_of(JoinToken, {**item, "id": item["jti"]})
+    return from_document(JoinToken, {**item, "id": item["jti"]})

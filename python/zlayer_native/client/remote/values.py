@@ -70,14 +70,20 @@ class RemoteValues:
             position = {"prefix": prefix, "after": seen}
             self._watches[watch] = position, self._backend.watch(VALUES, position)
         position, parts = self._watches[watch]
-        news = await anext(parts)
-        if not news["more"]:
-            position |= {"after": news["revision"], "mark": news["mark"]}
+        response = await anext(parts)
+        if not response["more"]:
+            position |= {"after": response["revision"], "mark": response["mark"]}
         changes = [
-            (one["key"], one["value"] and _stored(one["value"])[1], one["revision"])
-            for one in news["changes"]
+            (change["key"], change["value"] and _stored(change["value"])[1], change["revision"])
+            for change in response["changes"]
         ]
-        return WatchPart(changes, news["revision"], news["reset"], news["more"], "reopened" in news)
+        return WatchPart(
+            changes,
+            response["revision"],
+            response["reset"],
+            response["more"],
+            "reopened" in response,
+        )
 
     def close_watch(self, watch: int) -> None:
         if watch in self._watches:
@@ -88,5 +94,10 @@ def _text(value: bytes) -> str:
     return base64.b64encode(value).decode()
 
 
-def _stored(one: ValueDocument) -> StoredValue:
-    return one["key"], base64.b64decode(one["value"]), one["revision"], one["created_revision"]
+def _stored(document: ValueDocument) -> StoredValue:
+    return (
+        document["key"],
+        base64.b64decode(document["value"]),
+        document["revision"],
+        document["created_revision"],
+    )

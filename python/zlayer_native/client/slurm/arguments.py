@@ -36,9 +36,9 @@ class Given(NamedTuple):
         """Return a message that begins with the place and the option."""
         return _at(self.place, f"--{self.option.name}{text}")
 
-    def error(self, why: str) -> ConfigError:
+    def error(self, reason: str) -> ConfigError:
         """Return the error for a value that can't be used."""
-        return ConfigError(self.about(f": {why}"))
+        return ConfigError(self.about(f": {reason}"))
 
 
 class CommandLine(NamedTuple):
@@ -75,22 +75,24 @@ def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ())
     Raises:
         ConfigError: an option is unknown, or its value is missing.
     """
-    found = CommandLine([], [], [*words])
-    rest = found.rest
+    command_line = CommandLine([], [], [*words])
+    rest = command_line.rest
     while rest and rest[0].startswith("-") and rest[0] != "-":
         if (word := rest.pop(0)) == "--":
             break
         flag, mark, value = word.partition("=")
         if word in ("-h", "--help") and own:
-            found.own.append(word)
+            command_line.own.append(word)
             break
         if flag in own:
-            found.own.extend([word] if mark or not rest else [word, rest.pop(0)])
+            command_line.own.extend([word] if mark or not rest else [word, rest.pop(0)])
             continue
         if word.startswith("--"):
-            option, attached = _long(flag, place), value if mark else None
+            option = _long(flag, place)
+            attached = value if mark else None
         else:
-            option, attached = _short(word, place), word[2:] or None
+            option = _short(word, place)
+            attached = word[2:] or None
             if attached and option.value == "none":  # Such as -WQ.
                 rest.insert(0, f"-{attached}")
                 attached = None
@@ -101,15 +103,15 @@ def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ())
             if not rest:
                 raise given.error("its value is missing")
             given = given._replace(value=rest.pop(0))
-        found.given.append(given)
-    return found
+        command_line.given.append(given)
+    return command_line
 
 
 def _long(flag: str, place: str) -> Option:
     name = flag.removeprefix("--")
     if name in BY_NAME:
         return BY_NAME[name]
-    begun = [one for one in BY_NAME if one.startswith(name)]
+    begun = [item for item in BY_NAME if item.startswith(name)]
     if len(begun) == 1:
         return BY_NAME[begun[0]]
     near = begun[:3] or difflib.get_close_matches(name, BY_NAME, 1)
@@ -125,36 +127,36 @@ def _short(word: str, place: str) -> Option:
 
 def of_variables(environment: Mapping[str, str]) -> list[Given]:
     """Return the options that variables such as `SBATCH_PARTITION` set."""
-    found = []
+    options = []
     for option in BY_NAME.values():
         if not option.variable or (value := environment.get(option.variable)) is None:
             continue
         if option.value != "required" and re.fullmatch("|yes|0*[1-9][0-9]*", value.lower()):
-            found.append(Given(option, "", option.variable))
+            options.append(Given(option, "", option.variable))
         elif (option.value == "required" and value) or (
             option.value == "optional" and value.lower() not in ("0", "no")
         ):
-            found.append(Given(option, value, option.variable))
-    return found
+            options.append(Given(option, value, option.variable))
+    return options
 
 
 def merged(*sources: Iterable[Given]) -> dict[str, Given]:
     """Return the options by name. A later one wins, and so does a later source."""
-    found: dict[str, Given] = {}
+    by_name: dict[str, Given] = {}
     for source in sources:
         new: dict[str, Given] = {}
-        for one in source:
-            for earlier in (found, new):
-                earlier.pop(_OPPOSITES.get(one.option.name, ""), None)
-            new[one.option.name] = one
+        for item in source:
+            for earlier in (by_name, new):
+                earlier.pop(_OPPOSITES.get(item.option.name, ""), None)
+            new[item.option.name] = item
         replaced = {name for names in _ALTERNATIVES if names & new.keys() for name in names}
-        found = {name: one for name, one in found.items() if name not in replaced} | new
-    return found
+        by_name = {name: value for name, value in by_name.items() if name not in replaced} | new
+    return by_name
 
 
 def only_one(given: Mapping[str, Given], *names: str) -> Given | None:
     """Return the one of these options that is given; raises `ConfigError` if several are."""
-    found = [given[name] for name in names if name in given]
-    if len(found) > 1:
-        raise found[1].error(f"can't be combined with --{found[0].option.name}")
-    return found[0] if found else None
+    present = [given[name] for name in names if name in given]
+    if len(present) > 1:
+        raise present[1].error(f"can't be combined with --{present[0].option.name}")
+    return present[0] if present else None

@@ -26,7 +26,7 @@ def written_facts(facts: Mapping[str, str]) -> dict[str, str]:
     """Return the variables for facts such as `array` and `user`, but not for empty or long ones."""
     env = {}
     for name, value in facts.items():
-        escaped = _SPECIAL.sub(lambda found: f"\\u{ord(found[0]):04x}", value)
+        escaped = _SPECIAL.sub(lambda match: f"\\u{ord(match[0]):04x}", value)
         if 0 < len(escaped.encode()) <= (ARRAY_CHARS_MAX if name == "array" else _CHARS_MAX):
             env[PREFIX + name.upper()] = escaped
     return env
@@ -36,7 +36,7 @@ def read_facts(env: Mapping[str, str]) -> dict[str, str]:
     """Return the facts in a job's `env`. A job that 0.3.0 submitted has none."""
     return {
         name.removeprefix(PREFIX).lower(): re.sub(
-            r"\\u([0-9a-f]{4})", lambda found: chr(int(found[1], 16)), value
+            r"\\u([0-9a-f]{4})", lambda match: chr(int(match[1], 16)), value
         )
         for name, value in env.items()
         if name.startswith(PREFIX)

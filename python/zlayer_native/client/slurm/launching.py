@@ -51,8 +51,10 @@ def new_job_key() -> str:
     try:
         from zlayer_native.system.shared_key import new_shared_key
     except ImportError:
-        why = "a job on several nodes needs a key: run `pip install cryptography` on this machine"
-        raise ConfigError(why) from None
+        message = (
+            "a job on several nodes needs a key: run `pip install cryptography` on this machine"
+        )
+        raise ConfigError(message) from None
     return "".join(new_shared_key("sbatch"))
 
 

@@ -74,8 +74,8 @@ class Demand:
         """Divide the job among `nodes` nodes. `node` is their size, if it wants whole nodes."""
         gpus = max(self._gpus.get("gres", 0), self._gpus.get("gpus-per-node", 0))
         asked = self._tasks or nodes * (self._per_node or self._per_gpu * gpus)
-        each, rest = divmod(asked or nodes, nodes)
-        tasks = [each + (rank < rest) for rank in range(nodes)]
+        item, rest = divmod(asked or nodes, nodes)
+        tasks = [item + (rank < rest) for rank in range(nodes)]
         # Scripts often ask for the same GPUs in several ways.
         gpus = max(
             gpus,
@@ -123,7 +123,8 @@ class Demand:
             return 0
         if self._per_gpu and not any(self._gpus.values()):
             raise self._given["ntasks-per-gpu"].error("add --gpus or --ntasks")
-        total, per_task = self._gpus.get("gpus", 0), self._gpus.get("gpus-per-task")
+        total = self._gpus.get("gpus", 0)
+        per_task = self._gpus.get("gpus-per-task")
         return total // per_task if per_task else total * self._per_gpu
 
     def _exclusive(self) -> Given | None:
@@ -151,8 +152,8 @@ class Demand:
         if self._per_node and (needed := _divided(self._tasks, self._per_node)) > least:
             cause, least = self._given["ntasks"], needed
             if needed > most:
-                why = f"with {self._per_node} on each, they need {needed:,} nodes"
-                raise cause.error(f"{why}, and the job may have {most:,}")
+                reason = f"with {self._per_node} on each, they need {needed:,} nodes"
+                raise cause.error(f"{reason}, and the job may have {most:,}")
         if cause and least > NODES_MAX:
             raise cause.error(f"a job has at most {NODES_MAX:,} nodes, got {least:,}")
         if "array" in self._given:

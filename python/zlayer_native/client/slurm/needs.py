@@ -89,11 +89,11 @@ def _tasks(given: Given, name: str, facts: Mapping[str, str], indices: list[str]
 def _namesakes(api: Api, job_name: str, owner: str) -> list[str]:
     """Return the owner's unfinished jobs that have this name, the oldest first."""
     jobs = list_jobs(api)
-    found = [
+    namesakes = [
         job["name"]
         for job in jobs["items"]
         if job["active_runs"] and job["name"].isdecimal()
         if job.get("owner") == owner
         if run_of(job).get("note", {}).get("message") == job_name
     ]
-    return sorted(found, key=int)
+    return sorted(namesakes, key=int)

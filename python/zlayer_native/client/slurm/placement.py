@@ -54,7 +54,8 @@ def default_partition(nodes: Nodes) -> str:
 
 def depends_on_nodes(request: Request) -> bool:
     """Return whether `placement` needs the list of nodes even without a default partition."""
-    demand, options = request.demand, {_PARTITION, "constraint", "nodelist", "exclude"}
+    demand = request.demand
+    options = {_PARTITION, "constraint", "nodelist", "exclude"}
     is_sized = demand.whole or len(demand.node_counts) > 1
     return bool(is_sized or demand.gpu_type or request.given.keys() & options)
 
@@ -65,7 +66,7 @@ def placement(request: Request, nodes: Nodes) -> dict[str, Any]:
     Raises:
         ConfigError: no node has what an option names.
     """
-    given = {name: one for name, one in request.given.items() if one.value}
+    given = {name: value for name, value in request.given.items() if value.value}
     choices = _choices(request, given, nodes)
     # A selector has no "or" between labels, so such a choice becomes a list of nodes.
     rules = [choice[0] for choice in choices if len(choice) == 1]
@@ -131,11 +132,15 @@ def _listed(words: Iterable[str]) -> str:
 def _partition(given: Given, label_values: set[str]) -> _Rule:
     wanted = given.value.split(",")
     # Matching between dots also finds a partition whose name contains dots.
-    found = [one for one in label_values if any(f".{name}." in f".{one}." for name in wanted)]
-    if not found:
-        known = _listed({name for one in label_values for name in partitions_of({_PARTITION: one})})
+    matching = [
+        value for value in label_values if any(f".{name}." in f".{value}." for name in wanted)
+    ]
+    if not matching:
+        known = _listed(
+            {name for value in label_values for name in partitions_of({_PARTITION: value})}
+        )
         raise given.error(f"there is no partition {quoted(given.value)}, only {known}")
-    return _Rule(_PARTITION, found)
+    return _Rule(_PARTITION, matching)
 
 
 def _features(given: Given, labels: Mapping[str, set[str]]) -> list[list[_Rule]]:
@@ -151,8 +156,8 @@ def _feature(given: Given, names: list[str], labels: Mapping[str, set[str]]) -> 
     rules = [_Rule(name) for name in names if name in labels]
     others = {*names} - labels.keys()
     for key, known in labels.items():
-        if key != DEFAULT_PARTITION and (found := known & others):
-            rules.append(_Rule(key, [*found]))
+        if key != DEFAULT_PARTITION and (matching := known & others):
+            rules.append(_Rule(key, [*matching]))
     if not rules:
         wanted = quoted("|".join(names))
         raise given.error(f"no node has a label with the key or the value {wanted}")
@@ -161,8 +166,8 @@ def _feature(given: Given, names: list[str], labels: Mapping[str, set[str]]) -> 
 
 def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> _Rule:
     for key in _GPU_LABELS:
-        if found := [model for model in labels.get(key, ()) if _is_of_type(model, given.value)]:
-            return _Rule(key, found)
+        if matching := [model for model in labels.get(key, ()) if _is_of_type(model, given.value)]:
+            return _Rule(key, matching)
     known = _listed(model for key in _GPU_LABELS for model in labels.get(key, ()))
     raise given.error(f"no node has GPUs of the type {given.value}; the nodes' types are: {known}")
 
@@ -186,17 +191,17 @@ def _named(given: Given, nodes: Nodes) -> dict[str, list[Node]]:
 
 def _excluded(request: Request, nodes: Nodes) -> set[int]:
     named = _named(given := request.given["exclude"], nodes)
-    if unknown := [quoted(name) for name, found in named.items() if not found]:
+    if unknown := [quoted(name) for name, matching in named.items() if not matching]:
         request.notes.append(given.about(f": no node has the name {_listed(unknown)}"))
-    return {node["id"] for found in named.values() for node in found}
+    return {node["id"] for matching in named.values() for node in matching}
 
 
 def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> list[Node]:
     ids = set()
-    for name, found in _named(given, nodes).items():
-        if len(found) != 1:
-            raise given.error(f"{len(found) or 'no'} nodes have the name {quoted(name)}")
-        ids.add(found[0]["id"])
+    for name, matching in _named(given, nodes).items():
+        if len(matching) != 1:
+            raise given.error(f"{len(matching) or 'no'} nodes have the name {quoted(name)}")
+        ids.add(matching[0]["id"])
     if len(ids) < least:
         raise given.error(f"the job has {least} nodes, so name at least as many")
     if len(listed := [node for node in suitable if node["id"] in ids]) < least:

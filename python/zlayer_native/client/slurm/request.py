@@ -89,7 +89,8 @@ class Caller:
             folder = Path.cwd().as_posix()
         except FileNotFoundError:
             raise ConfigError("the current folder has been removed") from None
-        user, limits = login_name(), launching.caller_limits()
+        user = login_name()
+        limits = launching.caller_limits()
         return cls(folder, socket.gethostname(), umask, os.environ, user, limits, as_slurm)
 
 
@@ -117,12 +118,13 @@ class Request:
     def __init__(
         self, given: Mapping[str, Given], script: Script, words: Sequence[str], caller: Caller
     ) -> None:
-        self.given, self.notes = given, [*script.notes]
+        self.given = given
+        self.notes = [*script.notes]
         self._refuse_and_ignore()
         self.name = self._text("job-name") or posixpath.basename(words[0])
         if len(self.name) > _NAME_CHARS_MAX or not self.name.isprintable():
-            why = f"expected at most {_NAME_CHARS_MAX} printable characters"
-            raise ConfigError(f"--job-name: {why}, got {quoted(self.name)}")
+            reason = f"expected at most {_NAME_CHARS_MAX} printable characters"
+            raise ConfigError(f"--job-name: {reason}, got {quoted(self.name)}")
         self._slurm: dict[str, object] = {
             "SLURM_JOB_NAME": self.name,
             "SLURM_SUBMIT_DIR": caller.folder,
@@ -157,7 +159,8 @@ class Request:
             "variables": variables,
             "umask": caller.umask,
             "slurm": {name: str(value) for name, value in self._slurm.items()},
-            "array": self.array and [(one.start, one.stop, one.step) for one in self.array.ranges],
+            "array": self.array
+            and [(item.start, item.stop, item.step) for item in self.array.ranges],
             "time_limit": minutes * 60 or None,
             "requeue": "no-requeue" not in given,
             "limits": values.propagated(given.get("propagate"), caller.limits),
@@ -178,8 +181,10 @@ class Request:
             "command": script.path and absolute(caller.folder, script.path),
         }
         if len(self.facts["array"]) > ARRAY_CHARS_MAX:
-            why = f"its list has over {ARRAY_CHARS_MAX:,} characters"
-            self.notes.append(given["array"].about(f": {why}, so other commands lack its indices"))
+            reason = f"its list has over {ARRAY_CHARS_MAX:,} characters"
+            self.notes.append(
+                given["array"].about(f": {reason}, so other commands lack its indices")
+            )
         self.set_layout(self.demand.layout(self.demand.node_counts[0]))
 
     def set_layout(self, layout: Layout) -> None:
@@ -225,22 +230,24 @@ class Request:
         return self.given[name].value if name in self.given else ""
 
     def _refuse_and_ignore(self) -> None:
-        refused, ignored = [], dict[str, list[Given]]()
-        for one in self.given.values():
-            if (one.option.name, one.value.lower()) == ("begin", "now"):
+        refused = []
+        ignored = dict[str, list[Given]]()
+        for item in self.given.values():
+            if (item.option.name, item.value.lower()) == ("begin", "now"):
                 continue
-            if one.option.treatment == "refused":
-                refused.append(one.about(f" can't be honoured: {one.option.text}"))
-            elif one.option.treatment == "ignored":
-                ignored.setdefault(one.option.text, []).append(one)
+            if item.option.treatment == "refused":
+                refused.append(item.about(f" can't be honoured: {item.option.text}"))
+            elif item.option.treatment == "ignored":
+                ignored.setdefault(item.option.text, []).append(item)
         if refused:
             raise ConfigError("\n".join(refused), problems=refused)
-        for why, (first, *others) in ignored.items():
-            more = "".join(f", --{one.option.name}" for one in others)
-            self.notes.append(first.about(f"{more} {'are' if others else 'is'} ignored: {why}"))
+        for reason, (first, *others) in ignored.items():
+            more = "".join(f", --{other.option.name}" for other in others)
+            self.notes.append(first.about(f"{more} {'are' if others else 'is'} ignored: {reason}"))
 
     def _login(self, caller: Caller) -> dict[str, bool]:
-        modes, is_asked = export_modes(self.given.get("export")), "get-user-env" in self.given
+        modes = export_modes(self.given.get("export"))
+        is_asked = "get-user-env" in self.given
         return {
             "login": is_asked or not modes & {"ALL", "NIL"},
             "keeps_path": modes == {"NONE"} and not (is_asked or caller.as_slurm),
@@ -286,7 +293,7 @@ class Request:
             "error": self._text("error") or output,
         }
         return {
-            **{key: _NULL if one.lower() == "none" else one for key, one in patterns.items()},
+            **{key: _NULL if value.lower() == "none" else value for key, value in patterns.items()},
             "appends": self._text("open-mode").lower().startswith("a"),
         }
 

@@ -65,12 +65,15 @@ def read_script(content: bytes, name: str) -> Script:
     remarks: dict[str, str] = {}  # Each remark, with the first line that causes it.
     is_head = True
     for number, line in enumerate(script.text.split("\n"), 1):
-        place, bare = f"{name}:{number}", line.strip()
+        place = f"{name}:{number}"
+        bare = line.strip()
         if is_head and line.startswith(_DIRECTIVE):
             script.given += _directive(line.removeprefix(_DIRECTIVE), place)
         elif bare.startswith(f"{_DIRECTIVE} "):
-            why = "is indented" if is_head else "comes after the first command"
-            remarks.setdefault(f"this directive {why}, so it is a comment, as under Slurm", place)
+            reason = "is indented" if is_head else "comes after the first command"
+            remarks.setdefault(
+                f"this directive {reason}, so it is a comment, as under Slurm", place
+            )
         elif is_head and line.startswith(("#PBS ", "#BSUB ")):
             remarks.setdefault(f"{line.split()[0]} directives are not read", place)
         elif bare and not bare.startswith("#"):
@@ -96,8 +99,8 @@ def _directive(text: str, place: str) -> list[Given]:
     if read.rest[:1] in (["hetjob"], ["packjob"]):
         raise ConfigError(f"{place}: heterogeneous jobs are not supported; submit each part alone")
     if read.rest:
-        why = "quote a value that has spaces, and begin a comment with #"
-        raise ConfigError(f"{place}: {quoted(read.rest[0])} is not an option; {why}")
+        reason = "quote a value that has spaces, and begin a comment with #"
+        raise ConfigError(f"{place}: {quoted(read.rest[0])} is not an option; {reason}")
     return read.given
 
 

@@ -146,7 +146,7 @@ class Submission:
         except UnicodeEncodeError:
             raise ConfigError("the path of the job's folder must be valid UTF-8") from None
         except ApiError as error:
-            key, why = key_of(error)
+            key, message = key_of(error)
             if error.code == "outcome_unknown":
                 error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
             elif "requeue_on" in self._job and (
@@ -158,9 +158,9 @@ class Submission:
                 self._job |= {key: True, "workdir": without_users_links(self._job["workdir"])}
                 return self._put(name, dry_run=dry_run)
             elif given := self._request.option_of(key):
-                if key in _KEYS_OF_0_4 and "unknown" in why:
-                    why = "this needs version 0.4.0 on all servers"
-                raise given.error(why) from None
+                if key in _KEYS_OF_0_4 and "unknown" in message:
+                    message = "this needs version 0.4.0 on all servers"
+                raise given.error(message) from None
             elif key == "workdir":
-                raise ConfigError(f"the job starts in the current folder: {why}") from None
+                raise ConfigError(f"the job starts in the current folder: {message}") from None
             raise

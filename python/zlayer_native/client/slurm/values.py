@@ -52,28 +52,28 @@ def minutes(given: Given) -> int:
     """Read a time limit, rounded up; 0 is none."""
     if given.value.lower() in ("-1", "infinite", "unlimited"):
         return 0
-    found = re.fullmatch(f"(?:({_NUMBER})-)?({_NUMBER}(?::{_NUMBER}){{0,2}})", given.value)
-    if found is None:
+    match = re.fullmatch(f"(?:({_NUMBER})-)?({_NUMBER}(?::{_NUMBER}){{0,2}})", given.value)
+    if match is None:
         raise expected(given, "MINUTES, MM:SS, HH:MM:SS, DAYS-HH, DAYS-HH:MM or DAYS-HH:MM:SS")
-    parts = [*map(int, found[2].split(":"))]
-    units = (3600, 60, 1) if found[1] or len(parts) == 3 else (60, 1)
+    parts = [*map(int, match[2].split(":"))]
+    units = (3600, 60, 1) if match[1] or len(parts) == 3 else (60, 1)
     seconds = sum(part * unit for part, unit in zip(parts, units, strict=False))
-    return int(found[1] or 0) * 1440 - (-seconds // 60)
+    return int(match[1] or 0) * 1440 - (-seconds // 60)
 
 
 def mebibytes(given: Given) -> int:
     """Read a size, rounded up; 0 is all of a node's memory."""
-    if (found := re.fullmatch("([0-9]{1,12})(?:([KMGT])B?)?", given.value.upper())) is None:
+    if (match := re.fullmatch("([0-9]{1,12})(?:([KMGT])B?)?", given.value.upper())) is None:
         raise expected(given, "a whole number of MiB, or one with K, M, G or T")
-    return -(-(int(found[1]) << 10 * "KMGT".index(found[2] or "M")) // 1024)
+    return -(-(int(match[1]) << 10 * "KMGT".index(match[2] or "M")) // 1024)
 
 
 def node_range(given: Given) -> tuple[int, int]:
     """Parse the minimum and maximum number of nodes."""
-    found = re.fullmatch(f"({_NUMBER})(?:-({_NUMBER}))?", given.value)
-    if found is None or not 0 < int(found[1]) <= int(found[2] or found[1]):
+    match = re.fullmatch(f"({_NUMBER})(?:-({_NUMBER}))?", given.value)
+    if match is None or not 0 < int(match[1]) <= int(match[2] or match[1]):
         raise expected(given, "a number of nodes from 1, or a range such as 2-4")
-    return int(found[1]), int(found[2] or found[1])
+    return int(match[1]), int(match[2] or match[1])
 
 
 def node_names(given: Given) -> list[str]:
@@ -109,9 +109,9 @@ def gpus(given: Given) -> tuple[str, int]:
         text = text or "1"
     if re.fullmatch(_NUMBER, text):
         return "", int(text)
-    if (found := re.fullmatch(rf"([\w.-]{{1,63}})(?::({_NUMBER}))?", text)) is None:
+    if (match := re.fullmatch(rf"([\w.-]{{1,63}})(?::({_NUMBER}))?", text)) is None:
         raise expected(given, "a number of GPUs, or a type and a number such as a100:2")
-    return found[1], int(found[2] or 1)
+    return match[1], int(match[2] or 1)
 
 
 class Array(NamedTuple):
@@ -133,12 +133,12 @@ class Array(NamedTuple):
     def text(self) -> str:
         """Return the form that `array` reads."""
         parts = (
-            f"{one[0]}-{one[-1]}" + f":{one.step}" * (one.step > 1)
-            if len(one) > 2 or (len(one) > 1 and one.step == 1)
-            else ",".join(map(str, one))
-            for one in self.ranges
+            f"{item[0]}-{item[-1]}" + (f":{item.step}" if item.step > 1 else "")
+            if len(item) > 2 or (len(item) > 1 and item.step == 1)
+            else ",".join(map(str, item))
+            for item in self.ranges
         )
-        return ",".join(parts) + f"%{self.parallel}" * bool(self.parallel)
+        return ",".join(parts) + (f"%{self.parallel}" if self.parallel else "")
 
 
 def array(given: Given) -> Array:
@@ -150,9 +150,11 @@ def array(given: Given) -> Array:
         raise malformed
     parts = []
     for part in text.removeprefix("[").removesuffix("]").split(","):
-        if (found := form.fullmatch(part)) is None:
+        if (match := form.fullmatch(part)) is None:
             raise malformed
-        first, last, step = int(found[1]), int(found[2] or found[1]), int(found[3] or 1)
+        first = int(match[1])
+        last = int(match[2] or match[1])
+        step = int(match[3] or 1)
         if last < first or not step:
             raise given.error(f"the range {part} has no index")
         if last > INDEX_MAX:
@@ -164,13 +166,13 @@ def array(given: Given) -> Array:
 
 
 def _ranges(indices: list[int]) -> list[range]:
-    found: list[range] = []
+    ranges: list[range] = []
     for index in indices:
-        if found and (len(last := found[-1]) == 1 or index == last[-1] + last.step):
-            found[-1] = range(last.start, index + 1, index - last[-1])
+        if ranges and (len(last := ranges[-1]) == 1 or index == last[-1] + last.step):
+            ranges[-1] = range(last.start, index + 1, index - last[-1])
         else:
-            found.append(range(index, index + 1))
-    return found
+            ranges.append(range(index, index + 1))
+    return ranges
 
 
 class Dependencies(NamedTuple):
@@ -187,7 +189,7 @@ def dependencies(given: Given) -> Dependencies:
     ends: dict[str, str] = {}
     terms = given.value.split(",") if given.value not in ("", "0") else []
     kind = "afterany"
-    for term in (one for one in terms if one != "singleton"):
+    for term in (item for item in terms if item != "singleton"):
         jobs = term.split(":")
         if not term[:1].isdecimal():  # A bare number is of the kind before it.
             kind = jobs.pop(0)
@@ -195,17 +197,17 @@ def dependencies(given: Given) -> Dependencies:
             kinds = "afterok, afterany, afternotok or singleton"
             raise given.error(f"{quoted(kind)} is not supported; use {kinds}")
         for job in jobs or [""]:
-            if (found := re.fullmatch(r"([0-9]{1,18})(?:_\*|_([0-9]{1,9}))?", job)) is None:
+            if (match := re.fullmatch(r"([0-9]{1,18})(?:_\*|_([0-9]{1,9}))?", job)) is None:
                 raise given.error(
                     f"expected a job such as 7, or a task such as 7_2, got {quoted(job)}"
                 )
-            name = "_".join(str(int(number)) for number in found.groups() if number)
+            name = "_".join(str(int(number)) for number in match.groups() if number)
             if len(wanted := {ends.get(name, "any"), _ENDS[kind]} - {"any"}) > 1:
                 raise given.error(f"job {name} can't both succeed and fail")
             ends[name] = next(iter(wanted), "any")
     if (needed := len({name.partition("_")[0] for name in ends})) > DEPENDENCIES_MAX:
-        why = f"at most {DEPENDENCIES_MAX:,} jobs can be named, got {needed:,}"
-        raise given.error(f"{why}; submit them as an array, which counts as one")
+        reason = f"at most {DEPENDENCIES_MAX:,} jobs can be named, got {needed:,}"
+        raise given.error(f"{reason}; submit them as an array, which counts as one")
     return Dependencies(ends, "singleton" in terms)
 
 
@@ -220,8 +222,8 @@ class EarlySignal(NamedTuple):
 def early_signal(given: Given) -> EarlySignal:
     """Read a signal such as `B:USR1@120`."""
     form = f"(?:([RB]{{1,2}}):)?(?:SIG)?([A-Z0-9]{{1,6}})(?:@({_NUMBER}))?"
-    if found := re.fullmatch(form, given.value.upper()):
-        number = int(found[2]) if found[2].isdecimal() else _SIGNALS.get(found[2], 0)
+    if match := re.fullmatch(form, given.value.upper()):
+        number = int(match[2]) if match[2].isdecimal() else _SIGNALS.get(match[2], 0)
         if 0 < number <= _SIGNAL_MAX:
-            return EarlySignal(number, int(found[3] or 60), "B" in (found[1] or ""))
+            return EarlySignal(number, int(match[3] or 60), "B" in (match[1] or ""))
     raise expected(given, "a signal and seconds, such as B:USR1@120")

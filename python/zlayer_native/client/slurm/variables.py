@@ -26,32 +26,37 @@ def export_modes(given: Given | None) -> set[str]:
     return {word.upper() for word in words} & {"ALL", "NONE", "NIL"}
 
 
-def exported(given: Given | None, own: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
+def exported(
+    given: Given | None, environment: Mapping[str, str]
+) -> tuple[dict[str, str], list[str]]:
     """Return the variables that `--export` chooses, and notes on those that are held back."""
-    words, modes = _words(given.value) if given else [], export_modes(given)
-    if own.get(FOLDER):
-        own = _without_folder(own, own[FOLDER])
+    words = _words(given.value) if given else []
+    modes = export_modes(given)
+    if environment.get(FOLDER):
+        environment = _without_folder(environment, environment[FOLDER])
     named: dict[str, str] = {}
-    for word in (one for one in words if one.upper() not in modes):
+    for word in (item for item in words if item.upper() not in modes):
         name, has_value, value = word.partition("=")
         if given and not name:
             raise given.error("a variable has no name")
         if given and modes - {"ALL"}:
             raise given.error(f"NONE can't be combined with {quoted(name)}")
-        if has_value or name in own:
-            named[name] = value if has_value else own[name]
-    chosen = (_inherited(own) if "ALL" in modes else {}) | named
-    held = [name for name, one in chosen.items() if name.startswith(_OURS) or _TOKEN.search(one)]
-    why = "the cluster's tokens and settings never reach a job"
-    notes = [f"the variable {quoted(name)} is not passed on: {why}" for name in held]
-    return {name: one for name, one in chosen.items() if name not in held}, notes
+        if has_value or name in environment:
+            named[name] = value if has_value else environment[name]
+    chosen = (_inherited(environment) if "ALL" in modes else {}) | named
+    withheld = [
+        name for name, item in chosen.items() if name.startswith(_OURS) or _TOKEN.search(item)
+    ]
+    reason = "the cluster's tokens and settings never reach a job"
+    notes = [f"the variable {quoted(name)} is not passed on: {reason}" for name in withheld]
+    return {name: item for name, item in chosen.items() if name not in withheld}, notes
 
 
-def _inherited(own: Mapping[str, str]) -> dict[str, str]:
-    is_in_job = "SLURM_JOB_ID" in own
+def _inherited(environment: Mapping[str, str]) -> dict[str, str]:
+    is_in_job = "SLURM_JOB_ID" in environment
     return {
         name: value
-        for name, value in own.items()
+        for name, value in environment.items()
         if not name.startswith(_OURS) and not (is_in_job and _OF_ONE_JOB.fullmatch(name))
     }
 
@@ -59,11 +64,11 @@ def _inherited(own: Mapping[str, str]) -> dict[str, str]:
 def _without_folder(variables: Mapping[str, str], launcher_folder: str) -> dict[str, str]:
     """Drop paths into the calling job's temporary folder, which is deleted when that job ends."""
     temporary = f"{posixpath.dirname(launcher_folder)}/"
-    found = {}
+    result = {}
     for name, value in variables.items():
         if kept := [path for path in value.split(":") if not f"{path}/".startswith(temporary)]:
-            found[name] = ":".join(kept)
-    return found
+            result[name] = ":".join(kept)
+    return result
 
 
 def _words(text: str) -> list[str]:

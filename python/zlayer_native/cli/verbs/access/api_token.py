@@ -79,7 +79,7 @@ def create(
     ] = None,
     ttl: _Ttl = "",
     out: _Out = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     user: Annotated[
         str | None,
         typer.Option(
@@ -112,17 +112,17 @@ def create(
             "a token needs a scope or --allow: expected monitor, read, operate or admin",
             param_hint="--scope",
         )
-    wanted: NewApiToken = {"name": name, "scope": scope, "grants": allow or []}
+    request: NewApiToken = {"name": name, "scope": scope, "grants": allow or []}
     if ttl:
-        wanted["ttl_secs"] = options.seconds(ttl, "--ttl")
+        request["ttl_secs"] = options.seconds(ttl, "--ttl")
     if user is not None:
-        wanted["user"] = user
+        request["user"] = user
     with secret_sink(out) as sink, remote.connect() as api:
-        made = api.api_tokens_create(wanted)
-        _hand_over(made, sink, form, is_printed=out is None)
+        created = api.api_tokens_create(request)
+        _hand_over(created, sink, output_format, is_printed=out is None)
     if api.project_query and remote.project is None:
         output.note(f"{name} is limited to the project {api.project_query['project']}")
-    if access := made.get("access"):
+    if access := created.get("access"):
         # Not wrapped or shortened: it is copied.
         print(_context_command(name, access, out), file=sys.stderr)
 
@@ -138,7 +138,7 @@ def _context_command(name: str, access: RemoteAccess, out: Path | None) -> str:
 
 @app.command("ls")
 def list_api_tokens(
-    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote, watch: options.Watch = False, output_format: options.Output = Format.TABLE
 ) -> None:
     """List the API tokens and their permissions.
 
@@ -149,7 +149,9 @@ def list_api_tokens(
         zlayerd api-token ls
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, api.api_tokens_index, partial(_LISTING.show, form))
+        watching.show(
+            api, watch, output_format, api.api_tokens_index, partial(_LISTING.show, output_format)
+        )
 
 
 def _row(item: SecretHolder, _wide: bool) -> list[Cell]:
@@ -187,7 +189,7 @@ def rotate(
     ] = "0",
     ttl: _Ttl = "",
     out: _Out = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Replace the secret of an API token, and print the new secret.
 
@@ -196,16 +198,16 @@ def rotate(
     Example:
         zlayerd api-token rotate grafana --keep 1h --out grafana.token
     """
-    wanted: Rotation = {"keep_secs": options.seconds(keep, "--keep")}
+    request: Rotation = {"keep_secs": options.seconds(keep, "--keep")}
     if ttl:
-        wanted["ttl_secs"] = options.seconds(ttl, "--ttl")
+        request["ttl_secs"] = options.seconds(ttl, "--ttl")
     with secret_sink(out) as sink, remote.connect() as api:
-        made = api.api_tokens_rotate(name, wanted)
-        _hand_over(made, sink, form, is_printed=out is None)
+        created = api.api_tokens_rotate(name, request)
+        _hand_over(created, sink, output_format, is_printed=out is None)
 
 
 @app.command()
-def revoke(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+def revoke(remote: Remote, name: _Name, output_format: options.Output = Format.TABLE) -> None:
     """Revoke an API token: every server rejects its secrets from now on.
 
     Its services, schedules and runs go on, and are named on standard error. A schedule that runs
@@ -215,36 +217,36 @@ def revoke(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> 
         zlayerd api-token revoke grafana
     """
     with remote.connect() as api:
-        answer = api.api_tokens_revoke(name)
-    output.outcome(form, answer, name, f"revoked {name}")
-    if work := answer.get("work"):
+        response = api.api_tokens_revoke(name)
+    output.outcome(output_format, response, name, f"revoked {name}")
+    if work := response.get("work"):
         output.note(f"work of {name} goes on until it is removed, or applied with another token:")
-        for one in work["items"]:
-            output.note(f"  {_owned(one, api.project)}")
+        for item in work["items"]:
+            output.note(f"  {_owned(item, api.project)}")
         if more := work["total"] - len(work["items"]):
             output.note(f"  and {more} more")
 
 
-def _owned(one: OwnedItem, chosen: str) -> str:
+def _owned(item: OwnedItem, chosen: str) -> str:
     """Describe a service or job of a revoked token."""
-    name = shown(one["name"], "" if chosen else DEFAULT)
-    if not one["is_job"]:
+    name = shown(item["name"], "" if chosen else DEFAULT)
+    if not item["is_job"]:
         return f"service {name}"
-    runs = ", ".join(map(str, one["runs"]))
-    parts = [f"unfinished run{'s' * (len(one['runs']) > 1)} {runs}"] if runs else []
-    if one["next_run_ms"] is not None and one.get("user"):
-        parts.append(f"its schedule starts no further run as {one['user']}")
-    elif one["next_run_ms"] is not None:
-        parts.append(f"next scheduled run {text.until(one['next_run_ms'])}")
+    runs = ", ".join(map(str, item["runs"]))
+    parts = [f"unfinished run{'s' * (len(item['runs']) > 1)} {runs}"] if runs else []
+    if item["next_run_ms"] is not None and item.get("user"):
+        parts.append(f"its schedule starts no further run as {item['user']}")
+    elif item["next_run_ms"] is not None:
+        parts.append(f"next scheduled run {text.until(item['next_run_ms'])}")
     return f"job {name}: {'; '.join(parts)}"
 
 
 def _hand_over(
-    made: ApiTokenMade, sink: Callable[[str], None], form: Format, *, is_printed: bool
+    created: ApiTokenMade, sink: Callable[[str], None], output_format: Format, *, is_printed: bool
 ) -> None:
     """Output a new secret once. If it is written to a file, the printed document omits it."""
     if is_printed:
-        output.outcome(form, made, made["name"], made["secret"])
+        output.outcome(output_format, created, created["name"], created["secret"])
         return
-    sink(made["secret"])
-    output.show(form, {**made, "secret": None}, [made["name"]], lambda _: None)
+    sink(created["secret"])
+    output.show(output_format, {**created, "secret": None}, [created["name"]], lambda _: None)

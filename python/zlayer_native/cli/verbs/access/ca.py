@@ -34,7 +34,7 @@ _STAGES = {
 
 @app.command()
 def status(
-    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote, watch: options.Watch = False, output_format: options.Output = Format.TABLE
 ) -> None:
     """Show the trusted CAs, and the nodes and tokens that a rotation is waiting for.
 
@@ -42,7 +42,7 @@ def status(
         zlayerd ca status --watch
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, api.ca_show, partial(_show, form))
+        watching.show(api, watch, output_format, api.ca_show, partial(_show, output_format))
 
 
 @app.command()
@@ -61,7 +61,7 @@ def rotate(
             "Wait up to this long for the old CA to be retired; exit with code 3 on timeout."
         ),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Start replacing the CA; `zlayerd ca status` shows the progress.
 
@@ -77,8 +77,8 @@ def rotate(
     limit = None if wait is None else options.seconds(wait, "--wait")
     with remote.connect() as api:
         begun = api.ca_rotate(wanted)
-        answer, failure = (begun, "") if limit is None else _wait_for_end(api, begun, limit)
-    _show(form, answer)
+        response, failure = (begun, "") if limit is None else _wait_for_end(api, begun, limit)
+    _show(output_format, response)
     if failure:
         output.note(failure)
         raise typer.Exit(exits.DEGRADED)
@@ -86,36 +86,41 @@ def rotate(
 
 def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]:
     """Wait up to `limit` seconds; return the last answer, and why the CA is not replaced, if so."""
-    trouble, end = Trouble(output.note), time.monotonic() + limit
-    last, told = begun, ""
+    trouble = Trouble(output.note)
+    end = time.monotonic() + limit
+    last, last_message = begun, ""
     while True:
         # On a lagging server, a rotation that has just started looks finished.
-        found = trouble.attempt(
+        current = trouble.attempt(
             lambda: api.within(end - time.monotonic()).ca_show(consistency="linearizable")
         )
-        if found is not None:
-            last, rotation = found, found["rotation"]
-            if rotation is None and len(found["certificates"]) == 1:
-                is_replaced = _signing(found) != _signing(begun)
-                return found, "" if is_replaced else "the rotation was cancelled"
-            if rotation is not None and rotation["stage"] != told:
-                told = rotation["stage"]
-                output.note(_STAGES.get(told, told))
+        if current is not None:
+            last, rotation = current, current["rotation"]
+            if rotation is None and len(current["certificates"]) == 1:
+                is_replaced = _signing(current) != _signing(begun)
+                return current, "" if is_replaced else "the rotation was cancelled"
+            if rotation is not None and rotation["stage"] != last_message:
+                last_message = rotation["stage"]
+                output.note(_STAGES.get(last_message, last_message))
         if time.monotonic() >= end:
             waited = text.span(limit * 1000)
             return last, f"not done after {waited}; the rotation continues: see `zlayerd ca status`"
         time.sleep(_LOOK_SECS)
 
 
-def _signing(answer: CaAnswer) -> list[str]:
-    return [each["fingerprint"] for each in answer["certificates"] if each["signs"]]
+def _signing(response: CaAnswer) -> list[str]:
+    return [
+        certificate["fingerprint"]
+        for certificate in response["certificates"]
+        if certificate["signs"]
+    ]
 
 
 @app.command()
 def advance(
     remote: Remote,
     yes: options.Yes = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Continue a rotation without the nodes and tokens that it is waiting for.
 
@@ -137,11 +142,11 @@ def advance(
             losses.append(f"{len(missing['tokens'])} join tokens will stop working")
         if losses and not yes:
             confirm(f"{', and '.join(losses)}. Go on?", refused="the rotation waits on")
-        _show(form, api.ca_advance({"stage": rotation["stage"]}))
+        _show(output_format, api.ca_advance({"stage": rotation["stage"]}))
 
 
 @app.command()
-def cancel(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def cancel(remote: Remote, output_format: options.Output = Format.TABLE) -> None:
     """Cancel a rotation and keep the current CA.
 
     This is possible only until the new CA has signed a certificate.
@@ -150,23 +155,25 @@ def cancel(remote: Remote, form: options.Output = Format.TABLE) -> None:
         zlayerd ca cancel
     """
     with remote.connect() as api:
-        _show(form, api.ca_cancel())
+        _show(output_format, api.ca_cancel())
 
 
-def _show(form: Format, answer: CaAnswer) -> None:
-    names = [each["fingerprint"] for each in answer["certificates"]]
-    output.show(form, answer, names, lambda _: _print(answer))
+def _show(output_format: Format, response: CaAnswer) -> None:
+    names = [certificate["fingerprint"] for certificate in response["certificates"]]
+    output.show(output_format, response, names, lambda _: _print(response))
 
 
-def _print(answer: CaAnswer) -> None:
+def _print(response: CaAnswer) -> None:
     facts = [
         (
-            "signs" if each["signs"] else "trusted, too",
-            Cell(f"{each['fingerprint']}, ends {text.local_time(each['not_after_ms'])}"),
+            "signs" if certificate["signs"] else "trusted, too",
+            Cell(
+                f"{certificate['fingerprint']}, ends {text.local_time(certificate['not_after_ms'])}"
+            ),
         )
-        for each in answer["certificates"]
+        for certificate in response["certificates"]
     ]
-    rotation = answer["rotation"]
+    rotation = response["rotation"]
     if rotation is not None:
         facts.append(("rotation", Cell(_STAGES.get(rotation["stage"], rotation["stage"]))))
         facts.append(("began", Cell(text.since(rotation["started_ms"]))))

@@ -32,7 +32,7 @@ def list_certificates(
         ),
     ] = 20,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List the certificates of the CA, servers, nodes and clients, and who renews each.
 
@@ -44,12 +44,12 @@ def list_certificates(
     """
     with remote.connect() as api:
         fetch = partial(api.certificates_index, limit=limit)
-        watching.show(api, watch, form, fetch, partial(_show, form))
+        watching.show(api, watch, output_format, fetch, partial(_show, output_format))
 
 
-def _show(form: Format, page: CertificatesAnswer) -> None:
-    _LISTING.show(form, page)
-    if page["left_out"] and not output.is_document(form):
+def _show(output_format: Format, page: CertificatesAnswer) -> None:
+    _LISTING.show(output_format, page)
+    if page["left_out"] and not output.is_document(output_format):
         output.note(
             f"{page['left_out']} more certificates of nodes and clients expire later; --limit "
             "shows them"

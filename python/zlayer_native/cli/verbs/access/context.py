@@ -57,7 +57,7 @@ def add(
         str | None, typer.Option(metavar="NAME", help="Project that commands act in by default.")
     ] = None,
     is_used: Annotated[bool, typer.Option("--use", help="Make it the default context.")] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Save the connection settings of a cluster under a name.
 
@@ -110,13 +110,13 @@ def add(
     if is_used:
         changed = changed.using(name)
     context_file.save(changed)
-    output.outcome(form, _view(changed, name), name, f"added {name}")
-    if not (is_used or output.is_document(form)):
+    output.outcome(output_format, _view(changed, name), name, f"added {name}")
+    if not (is_used or output.is_document(output_format)):
         output.note(f"choose it: zlayerd context use {name}")
 
 
 @app.command()
-def use(name: _Name, form: options.Output = Format.TABLE) -> None:
+def use(name: _Name, output_format: options.Output = Format.TABLE) -> None:
     """Set the default context for commands; `local` is this machine's own server.
 
     --addr, --context and ZLAYER_ADDR take precedence.
@@ -126,21 +126,23 @@ def use(name: _Name, form: options.Output = Format.TABLE) -> None:
     """
     changed = context_file.load().using(name)
     context_file.save(changed)
-    output.outcome(form, _view(changed, name), name, f"commands now use {name}")
+    output.outcome(output_format, _view(changed, name), name, f"commands now use {name}")
     for variable in ("ZLAYER_ADDR", CONTEXT_VARIABLE):
         if os.environ.get(variable):
             output.note(f"{variable} is set here, and overrides it")
 
 
 @app.command("ls")
-def list_contexts(form: options.Output = Format.TABLE) -> None:
+def list_contexts(output_format: options.Output = Format.TABLE) -> None:
     """List the contexts, and mark the current one.
 
     Example:
         zlayerd context ls
     """
     contexts = context_file.load()
-    _LISTING.show(form, {"items": [_view(contexts, name) for name in (LOCAL, *contexts.named)]})
+    _LISTING.show(
+        output_format, {"items": [_view(contexts, name) for name in (LOCAL, *contexts.named)]}
+    )
 
 
 @app.command()
@@ -153,7 +155,7 @@ def show(
             help="Name of a context; defaults to the current context.",
         ),
     ] = "",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show a context, without its secret.
 
@@ -161,21 +163,21 @@ def show(
         zlayerd context show prod
     """
     contexts = context_file.load()
-    found = _view(contexts, name or _current(contexts))
+    view = _view(contexts, name or _current(contexts))
     facts = [
-        ("name", Cell(found["name"])),
-        ("current", Cell("yes" if found["is_current"] else "no")),
-        ("servers", Cell(", ".join(found["addresses"]))),
-        ("secret", Cell(found["secret"])),
-        ("ca", Cell(found["ca_file"])),
+        ("name", Cell(view["name"])),
+        ("current", Cell("yes" if view["is_current"] else "no")),
+        ("servers", Cell(", ".join(view["addresses"]))),
+        ("secret", Cell(view["secret"])),
+        ("ca", Cell(view["ca_file"])),
     ]
-    if "project" in found:
-        facts.append(("project", Cell(found["project"])))
-    output.show(form, found, [found["name"]], lambda _: output.facts(facts))
+    if "project" in view:
+        facts.append(("project", Cell(view["project"])))
+    output.show(output_format, view, [view["name"]], lambda _: output.facts(facts))
 
 
 @app.command()
-def rm(name: _Name, form: options.Output = Format.TABLE) -> None:
+def rm(name: _Name, output_format: options.Output = Format.TABLE) -> None:
     """Remove a context, including its secret if that is stored in the contexts file.
 
     Example:
@@ -187,7 +189,7 @@ def rm(name: _Name, form: options.Output = Format.TABLE) -> None:
     context_file.save(contexts.without(name))
     if contexts.get(name).ca_file == str(context_file.ca_path(name)):
         context_file.ca_path(name).unlink(missing_ok=True)
-    output.outcome(form, {"name": name, "removed": True}, name, f"removed {name}")
+    output.outcome(output_format, {"name": name, "removed": True}, name, f"removed {name}")
 
 
 def _current(contexts: Contexts) -> str:

@@ -149,7 +149,7 @@ def put(
     services: _Services = None,
     hard_limits: _HardLimits = None,
     preemptible: _Preemptible = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create or update a project: both verbs take the same options."""
     settings = (
@@ -173,11 +173,11 @@ def put(
         raise typer.BadParameter("nothing to change: expected an option such as --quota")
     with remote.connect() as api:
         if is_new:
-            answer = api.projects_create(cast("NewProject", {"name": name, **body}))
+            response = api.projects_create(cast("NewProject", {"name": name, **body}))
         else:
-            answer = api.projects_update(name, cast("ProjectSettings", body))
-    output.outcome(form, answer, name, f"{'created' if is_new else 'updated'} {name}")
-    for note in answer["notes"]:
+            response = api.projects_update(name, cast("ProjectSettings", body))
+    output.outcome(output_format, response, name, f"{'created' if is_new else 'updated'} {name}")
+    for note in response["notes"]:
         output.note(f"{name}: {note}")
 
 
@@ -191,14 +191,14 @@ def _milliseconds(max_time: str | None) -> int | None:
 
 def _limits(given: list[str] | None, option: str) -> dict[str, object]:
     limits: dict[str, object] = {}
-    for part in (part for each in given or () for part in each.split(",")):
+    for part in (part for argument in given or () for part in argument.split(",")):
         kind, _, amount = (word.strip() for word in part.partition("="))
         if not (kind and amount) or kind in limits:
-            why = f"expected each resource once, such as gpu=4,cpu=none; got {part!r}"
-            raise typer.BadParameter(why, param_hint=option)
+            message = f"expected each resource once, such as gpu=4,cpu=none; got {part!r}"
+            raise typer.BadParameter(message, param_hint=option)
         if kind == "memory" and amount.isdigit() and amount != "0":
-            why = f"memory needs a unit, such as {amount}GiB"
-            raise typer.BadParameter(why, param_hint=option)
+            message = f"memory needs a unit, such as {amount}GiB"
+            raise typer.BadParameter(message, param_hint=option)
         limits[kind] = _number(amount)
     return limits
 
@@ -213,7 +213,7 @@ def _number(word: str) -> object:
 
 @app.command("ls")
 def list_projects(
-    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote, watch: options.Watch = False, output_format: options.Output = Format.TABLE
 ) -> None:
     """List the projects. A project's token sees only its own.
 
@@ -221,31 +221,33 @@ def list_projects(
         zlayerd project ls
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, api.projects_index, partial(_LISTING.show, form))
+        watching.show(
+            api, watch, output_format, api.projects_index, partial(_LISTING.show, output_format)
+        )
 
 
 @app.command()
-def inspect(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+def inspect(remote: Remote, name: _Name, output_format: options.Output = Format.TABLE) -> None:
     """Show a project's settings, and what is in it.
 
     Example:
         zlayerd project inspect vision
     """
     with remote.connect() as api:
-        found = api.projects_show(name)
-    facts = [*_cells(found).items(), *(("note", Cell(note)) for note in found["notes"])]
-    output.show(form, found, [name], lambda _: output.facts(facts))
+        project = api.projects_show(name)
+    facts = [*_cells(project).items(), *(("note", Cell(note)) for note in project["notes"])]
+    output.show(output_format, project, [name], lambda _: output.facts(facts))
 
 
 @app.command()
-def rm(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+def rm(remote: Remote, name: _Name, output_format: options.Output = Format.TABLE) -> None:
     """Remove a project. It must be empty; the values below NAME/ are kept.
 
     Example:
         zlayerd project rm staging
     """
     with remote.connect() as api:
-        output.outcome(form, api.projects_remove(name), name, f"removed {name}")
+        output.outcome(output_format, api.projects_remove(name), name, f"removed {name}")
 
 
 def _amounts(amounts: dict[str, Any]) -> Cell:

@@ -61,7 +61,7 @@ def put(
             help="File with the value, at most 64 KiB; standard input if - or omitted.",
         ),
     ] = "-",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     folder: Annotated[
         Path | None,
         typer.Option(
@@ -107,7 +107,7 @@ def put(
         else:
             done = api.secrets_put(name, {"value": base64.b64encode(values[name]).decode()})
         services, jobs = _users(api, done, values, wait=wait)
-        _show(form, done, jobs)
+        _show(output_format, done, jobs)
         if wait:
             timeout = remote.timeout if "timeout" in remote.typed else _WAIT_SECS
             _wait(api, services, done["restarted"], timeout)
@@ -130,21 +130,24 @@ def _users(
         raise
 
 
-def _show(form: Format, done: SecretStored | SecretsStored, jobs: Collection[str]) -> None:
+def _show(output_format: Format, done: SecretStored | SecretsStored, jobs: Collection[str]) -> None:
     stored: Sequence[SecretVersion]
     stored = cast("SecretsStored", done)["secrets"] if "secrets" in done else [done]
     words = {True: "stored as", False: "unchanged at"}
-    lines = [f"{one['name']}: {words[one['changed']]} version {one['version']}" for one in stored]
-    if services := [one for one in done["restarted"] if one not in jobs]:
+    lines = [
+        f"{secret['name']}: {words[secret['changed']]} version {secret['version']}"
+        for secret in stored
+    ]
+    if services := [secret for secret in done["restarted"] if secret not in jobs]:
         lines.append(f"restarting {', '.join(services)}")
-    if later := [one for one in done["restarted"] if one in jobs]:
+    if later := [secret for secret in done["restarted"] if secret in jobs]:
         lines.append(f"in effect from the next run of {', '.join(later)}")
 
     def draw(_: bool) -> None:
         for line in lines:
             output.plain_line(line)
 
-    output.show(form, done, (one["name"] for one in stored), draw)
+    output.show(output_format, done, (secret["name"] for secret in stored), draw)
     for user in done.get("outdated", ()):
         output.note(
             f"warning: {user} keeps the old value: its project's settings have changed since it was"
@@ -157,12 +160,12 @@ def _wait(api: Api, services: list[str], restarted: list[str], timeout: float) -
     has_failed = False
     for name in services:
         try:
-            found = api.services_show(name)
-            if found["intent"] == "run":
-                version = awaited_version(found, restarted)
+            service = api.services_show(name)
+            if service["intent"] == "run":
+                version = awaited_version(service, restarted)
                 wait_until_done(
                     api,
-                    {"name": name, "version": version, "revision": found["revision"]},
+                    {"name": name, "version": version, "revision": service["revision"]},
                     timeout,
                     "put",
                 )
@@ -192,13 +195,15 @@ def _read_value(name: str, file: str) -> bytes:
     except OSError as error:
         # The argument is not quoted: it may be the value itself.
         source = "standard input" if file == "-" else "FILE"
-        hint = "; pass the value in a file or on standard input" * (error.errno == ENOENT)
+        hint = "; pass the value in a file or on standard input" if error.errno == ENOENT else ""
         raise ConfigError(f"{source}: {error.strerror}{hint}") from None
 
 
 @app.command("ls")
 def list_command(
-    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+    remote: Remote,
+    all_projects: projects.AllProjects = False,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List the secrets, and the services that use them.
 
@@ -210,7 +215,7 @@ def list_command(
     with remote.connect(all_projects=all_projects) as api:
         page = api.secrets_index(all_projects=all_projects)
     page["items"] = [item for item in page["items"] if not item.get("for_job")]
-    projects.across(_SECRETS, api, all_projects).show(form, page)
+    projects.across(_SECRETS, api, all_projects).show(output_format, page)
     if lost := [shown(item["name"]) for item in page["items"] if not item["is_readable"]]:
         output.note(f"restored without their key, so put them again: {', '.join(lost)}")
 
@@ -234,7 +239,7 @@ _SECRETS: Listing[SecretSummary] = Listing(
 
 
 @app.command("rm")
-def remove(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> None:
+def remove(remote: Remote, name: _Name, output_format: options.Output = Format.TABLE) -> None:
     """Remove a secret. The command fails while a service uses the secret.
 
     Example:
@@ -242,4 +247,4 @@ def remove(remote: Remote, name: _Name, form: options.Output = Format.TABLE) -> 
     """
     with remote.connect() as api:
         done = api.secrets_remove(name)
-    output.outcome(form, done, name, f"{name}: removed")
+    output.outcome(output_format, done, name, f"{name}: removed")

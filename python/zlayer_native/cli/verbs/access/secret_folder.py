@@ -23,7 +23,9 @@ def read_folder(folder: Path) -> tuple[dict[str, bytes], list[str]]:
     Raises:
         ConfigError: a file can't be a secret, or there are none or too many.
     """
-    values, notes, left_out = dict[str, bytes](), list[str](), list[str]()
+    values = dict[str, bytes]()
+    notes = list[str]()
+    left_out = list[str]()
     try:
         for path in sorted(folder.iterdir()):
             name = path.name
@@ -38,11 +40,11 @@ def read_folder(folder: Path) -> tuple[dict[str, bytes], list[str]]:
     except OSError as error:
         raise ConfigError(f"{error.filename or folder}: {error.strerror}") from None
     if left_out:
-        named = ", ".join(left_out[:10]) + " and more" * (len(left_out) > 10)
+        named = ", ".join(left_out[:10]) + (" and more" if len(left_out) > 10 else "")
         notes.append(f"left out, as hidden files, backups or folders: {named}")
     if not values:
-        why = f"{folder} has no secrets: expected a file for each, with the secret's name"
-        raise ConfigError("; ".join([why, *notes]))
+        reason = f"{folder} has no secrets: expected a file for each, with the secret's name"
+        raise ConfigError("; ".join([reason, *notes]))
     return values, notes
 
 

@@ -95,7 +95,7 @@ def create(
     out: Annotated[
         Path | None, options.file("Write only the token to a new file with mode 0600.")
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create a join token, and print the command that joins a machine with it.
 
@@ -105,7 +105,7 @@ def create(
         zlayerd token create --ttl 10m --uses 20 --allow-label gpu
         zlayerd token create --role server -q > servers.token
     """
-    wanted: NewToken = {
+    request: NewToken = {
         "role": role,
         "uses": _USES_MAX[role] if reusable else uses,
         "name": name,
@@ -116,11 +116,11 @@ def create(
         raise typer.BadParameter("can't be combined with --uses", param_hint="--reusable")
     secs = options.seconds(ttl, "--ttl")
     if secs:
-        wanted["ttl_secs"] = secs
+        request["ttl_secs"] = secs
     else:
-        wanted["longest"] = True
+        request["longest"] = True
     if allow:  # Left out without any: a server of an earlier version does not know it.
-        wanted["grants"] = allow
+        request["grants"] = allow
     elif role == "client":
         raise typer.BadParameter(
             "a client without a grant can do nothing: expected --allow, such as"
@@ -128,25 +128,25 @@ def create(
             param_hint="--role client",
         )
     with secret_sink(out) as sink, remote.connect() as api:
-        made = api.tokens_create(wanted)
+        created = api.tokens_create(request)
         if reusable or not secs:
-            _warn(made)
+            _warn(created)
         if quiet or out is not None:
-            sink(made["token"])
+            sink(created["token"])
             return
-    output.show(form, made, [made["jti"]], lambda _: _print_new(made))
+    output.show(output_format, created, [created["jti"]], lambda _: _print_new(created))
 
 
 #: The uses of a `--reusable` token: as many machines of each role as a cluster will ever enrol.
 _USES_MAX = {"worker": 100_000, "client": 100_000, "server": 16}
 
 
-def _warn(made: TokenMade) -> None:
+def _warn(created: TokenMade) -> None:
     """Warn that a token is reusable or long-lived."""
     output.note(
-        f"warning: whoever reads this token can enrol {made['uses_max']} machines until "
-        f"{text.local_time(made['expires_ms'])}: treat it like a password, and revoke it with "
-        f"`zlayerd token revoke {made['jti'][:8]}`"
+        f"warning: whoever reads this token can enrol {created['uses_max']} machines until "
+        f"{text.local_time(created['expires_ms'])}: treat it like a password, and revoke it with "
+        f"`zlayerd token revoke {created['jti'][:8]}`"
     )
 
 
@@ -158,19 +158,19 @@ _JOINS = {
 _CLIENT = "zlayer_native.Client(servers={servers!r}, token_file='FILE')"
 
 
-def _print_new(made: TokenMade) -> None:
+def _print_new(created: TokenMade) -> None:
     # Quote the addresses: they come from the server, and are pasted into a shell.
-    addresses, role = [str(each) for each in made["join_addresses"]], made["role"]
+    addresses, role = [str(item) for item in created["join_addresses"]], created["role"]
     dialled = " ".join(f"--server {shlex.quote(address)}" for address in addresses)
     if role == "client":
-        how = [
+        instructions = [
             "Put the token into a file of mode 0600, and name that in the program:",
             "",
             f"  {_CLIENT.format(servers=addresses)}",
         ]
     else:
         # Not `echo TOKEN | …`: the shell's history would keep a live token.
-        how = [
+        instructions = [
             "Run this on each machine that joins, paste the token, and end it with Enter and"
             " Ctrl-D:",
             "",
@@ -179,25 +179,25 @@ def _print_new(made: TokenMade) -> None:
             "Or put the token into a file of mode 0600 and name it in the place of the `-`.",
         ]
     for content in (
-        *how,
+        *instructions,
         "It is a secret, and it is not shown again:",
         "",
-        f"  {made['token']}",
+        f"  {created['token']}",
         "",
     ):
         output.plain_line(content)
     output.facts(
         [
-            ("id", Cell(made["jti"])),
-            ("name", Cell(made["name"])),
-            ("role", Cell(made["role"])),
-            ("expires", _expiry(made["expires_ms"])),
-            ("uses", Cell(made["uses_max"])),
-            ("labels", Cell(text.labels(made["labels"]))),
-            ("workers may set", Cell(",".join(made["labels_allowed"]))),
-            ("grants", Cell(" ".join(made["grants"]))),
-            ("cluster", Cell(made["cluster_id"])),
-            *(("CA sha256", Cell(fingerprint)) for fingerprint in _fingerprints(made["token"])),
+            ("id", Cell(created["jti"])),
+            ("name", Cell(created["name"])),
+            ("role", Cell(created["role"])),
+            ("expires", _expiry(created["expires_ms"])),
+            ("uses", Cell(created["uses_max"])),
+            ("labels", Cell(text.labels(created["labels"]))),
+            ("workers may set", Cell(",".join(created["labels_allowed"]))),
+            ("grants", Cell(" ".join(created["grants"]))),
+            ("cluster", Cell(created["cluster_id"])),
+            *(("CA sha256", Cell(fingerprint)) for fingerprint in _fingerprints(created["token"])),
         ]
     )
 
@@ -211,7 +211,7 @@ def _fingerprints(line: str) -> list[str]:
 
 @app.command("ls")
 def list_tokens(
-    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote, watch: options.Watch = False, output_format: options.Output = Format.TABLE
 ) -> None:
     """List join tokens and their uses, including tokens that are no longer valid.
 
@@ -220,7 +220,7 @@ def list_tokens(
     """
     with remote.connect() as api:
         fetch = partial(join_tokens.list_tokens, api)
-        watching.show(api, watch, form, fetch, partial(_TOKENS.show, form))
+        watching.show(api, watch, output_format, fetch, partial(_TOKENS.show, output_format))
 
 
 def _row(item: Token, wide: bool) -> list[Cell]:
@@ -260,16 +260,16 @@ def _state(item: Token) -> Cell:
 
 
 @app.command()
-def revoke(remote: Remote, jti: _Jti, form: options.Output = Format.TABLE) -> None:
+def revoke(remote: Remote, jti: _Jti, output_format: options.Output = Format.TABLE) -> None:
     """Revoke a join token. Machines that have already joined with it stay in the cluster.
 
     Example:
         zlayerd token revoke 3f9a
     """
     with remote.connect() as api:
-        found = find_token(api, jti)
-        answer = api.tokens_revoke(found)
-    output.outcome(form, answer, answer["jti"], f"revoked {answer['jti']}")
+        token = find_token(api, jti)
+        response = api.tokens_revoke(token)
+    output.outcome(output_format, response, response["jti"], f"revoked {response['jti']}")
 
 
 @app.command()
@@ -283,7 +283,7 @@ def inspect(
             " for standard input), which is read locally without a server.",
         ),
     ],
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show what a join token allows. The token itself is never printed.
 
@@ -296,15 +296,18 @@ def inspect(
     line = read_line(what)
     if line is not None:
         read = read_offline(line)
-        output.show(form, read, [read["jti"]], lambda _: _print_offline(read))
+        output.show(output_format, read, [read["jti"]], lambda _: _print_offline(read))
         return
     with remote.connect() as api:
         item = api.tokens_show(find_token(api, what))
-        shown = None if output.is_document(form) else _NODES_SHOWN
+        shown = None if output.is_document(output_format) else _NODES_SHOWN
         nodes = join_tokens.list_admitted(api, item["jti"], shown)
     more = item["use_count"] - len(nodes) if len(nodes) == shown else 0
     output.show(
-        form, {**item, "nodes": nodes}, [item["jti"]], lambda _: _print_record(item, nodes, more)
+        output_format,
+        {**item, "nodes": nodes},
+        [item["jti"]],
+        lambda _: _print_record(item, nodes, more),
     )
 
 

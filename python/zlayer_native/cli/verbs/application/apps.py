@@ -46,7 +46,9 @@ _STANDINGS = {
 
 @app.command("ls")
 def list_command(
-    remote: Remote, all_projects: projects.AllProjects = False, form: options.Output = Format.TABLE
+    remote: Remote,
+    all_projects: projects.AllProjects = False,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List applications, with their health and their newest release.
 
@@ -57,15 +59,21 @@ def list_command(
     """
     with remote.connect(all_projects=all_projects) as api:
         page = api.applications_index(all_projects=all_projects)
-    projects.across(_APPLICATIONS, api, all_projects).show(form, page)
+    projects.across(_APPLICATIONS, api, all_projects).show(output_format, page)
 
 
 def _row(item: ApplicationSummary, wide: bool) -> list[Cell]:
     release = item["release"]
     cells = [release["number"], release["state"], item["services"], item["jobs"]]
     more = [_commit(release), release["owner"] or None] if wide else []
-    own = [*map(Cell, (*cells, text.since(release["at_ms"])))]
-    return [Cell(item["name"]), health_cell(item), *own, reason_cell(item), *map(Cell, more)]
+    leading_cells = [*map(Cell, (*cells, text.since(release["at_ms"])))]
+    return [
+        Cell(item["name"]),
+        health_cell(item),
+        *leading_cells,
+        reason_cell(item),
+        *map(Cell, more),
+    ]
 
 
 _APPLICATIONS: Listing[ApplicationSummary] = Listing(
@@ -84,44 +92,55 @@ def _commit(release: ReleaseView) -> str | None:
 
 
 @app.command()
-def status(remote: Remote, name: Name, form: options.Output = Format.TABLE) -> None:
+def status(remote: Remote, name: Name, output_format: options.Output = Format.TABLE) -> None:
     """Show an application: its health, its services and jobs, and its kept releases.
 
     Example:
         zlayerd app status shop
     """
     with remote.connect() as api:
-        found = api.applications_show(name)
+        application = api.applications_show(name)
 
     def draw(wide: bool) -> None:
-        facts = [("name", Cell(name)), ("health", verdict_cell(found))]
-        facts.append(("current release", Cell(found["current"])))
-        for service, ports in found.get("published", {}).items():
+        facts = [("name", Cell(name)), ("health", verdict_cell(application))]
+        facts.append(("current release", Cell(application["current"])))
+        for service, ports in application.get("published", {}).items():
             facts.append((f"{service} publishes", Cell(", ".join(ports))))
         output.facts(facts)
         output.plain_line()
         headers = ("NAME", "KIND", "VERSION", "HEALTH", "REASON")
-        output.table(headers, [*map(_member_row, found["members"])])
+        output.table(headers, [*map(_member_row, application["members"])])
         output.plain_line()
         titles = ("RELEASE", "STATE", "WHEN", "OWNER", "COMMIT", "VERSIONS", "MESSAGE")
-        rows = [_release_row(one, wide) for one in found["releases"]]
-        output.table((*titles, *["REASON"] * wide), rows, gives_way=("OWNER", "WHEN"))
+        rows = [_release_row(release, wide) for release in application["releases"]]
+        output.table((*titles, *(["REASON"] if wide else [])), rows, gives_way=("OWNER", "WHEN"))
 
-    output.show(form, found, [name], draw)
-
-
-def _member_row(one: ApplicationMember) -> list[Cell]:
-    reason = "; ".join(filter(None, (_STANDINGS.get(one["standing"]), one["verdict"]["reason"])))
-    cells = map(Cell, (one["name"], one["kind"], one["version"]))
-    return [*cells, health_cell(one), advice_cell(reason)]
+    output.show(output_format, application, [name], draw)
 
 
-def _release_row(one: ReleaseView, wide: bool) -> list[Cell]:
-    versions = " ".join(f"{part['name']}={part['version']}" for part in one["parts"])
-    rollback = f"rollback to {one['rollback_of']}" if one["rollback_of"] else ""
-    message = ": ".join(filter(None, (rollback, one["message"])))
-    cells = [one["number"], one["state"], text.since(one["at_ms"]), one["owner"], _commit(one)]
-    return [Cell(cell or None) for cell in (*cells, versions, message, *[one["reason"]] * wide)]
+def _member_row(member: ApplicationMember) -> list[Cell]:
+    reason = "; ".join(
+        filter(None, (_STANDINGS.get(member["standing"]), member["verdict"]["reason"]))
+    )
+    cells = map(Cell, (member["name"], member["kind"], member["version"]))
+    return [*cells, health_cell(member), advice_cell(reason)]
+
+
+def _release_row(release: ReleaseView, wide: bool) -> list[Cell]:
+    versions = " ".join(f"{part['name']}={part['version']}" for part in release["parts"])
+    rollback = f"rollback to {release['rollback_of']}" if release["rollback_of"] else ""
+    message = ": ".join(filter(None, (rollback, release["message"])))
+    cells = [
+        release["number"],
+        release["state"],
+        text.since(release["at_ms"]),
+        release["owner"],
+        _commit(release),
+    ]
+    return [
+        Cell(cell or None)
+        for cell in (*cells, versions, message, *([release["reason"]] if wide else []))
+    ]
 
 
 @app.command()
@@ -133,7 +152,7 @@ def logs(
     ] = False,
     since: Since = None,
     tail: Tail = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Print the output of an application's services, and of the newest run of each of its jobs.
 
@@ -149,7 +168,7 @@ def logs(
 
     with remote.connect() as api:
         start_ms = 0 if since is None else since_ms(api, since)
-        if not print_logs(api, name, form, follow=do_follow, since_ms=start_ms, tail=tail):
+        if not print_logs(api, name, output_format, follow=do_follow, since_ms=start_ms, tail=tail):
             raise typer.Exit(exits.DEGRADED)
 
 
@@ -170,7 +189,7 @@ def rollback(
         ),
     ] = None,
     force: Force = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Return all services of an application to an earlier release, with today's secrets.
 
@@ -189,14 +208,14 @@ def rollback(
         done = api.applications_roll_back(name, body)
 
         def draw(_: bool) -> None:
-            for one in done["parts"]:
-                output.plain_line(f"{one['name']}: {one['action']}, version {one['version']}")
-            what = f"release {done['release']} began, as a rollback to {done['rollback_of']}"
-            output.plain_line(f"{name}: {what}")
+            for part in done["parts"]:
+                output.plain_line(f"{part['name']}: {part['action']}, version {part['version']}")
+            message = f"release {done['release']} began, as a rollback to {done['rollback_of']}"
+            output.plain_line(f"{name}: {message}")
             for remark in remarks(done):
                 output.note(remark)
 
-        output.show(form, done, [name], draw)
+        output.show(output_format, done, [name], draw)
         if wait:
             from zlayer_native.cli.verbs.application.waiting import wait_for_release
 
@@ -216,7 +235,7 @@ def remove(
         ),
     ] = "5m",
     force: Force = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Remove an application with its services, jobs and releases. Volumes and secrets stay.
 
@@ -228,13 +247,15 @@ def remove(
     with remote.connect() as api:
         if not yes:
             members = (
-                one["name"] for one in api.applications_show(name)["members"] if one["version"]
+                member["name"]
+                for member in api.applications_show(name)["members"]
+                if member["version"]
             )
             confirm(f"Remove application {name}, and stop {', '.join(members) or 'nothing'}?")
         done = api.applications_remove(name, force=force)
-        stopping = ", ".join(one["name"] for one in done["parts"]) or "nothing"
-        output.outcome(form, done, name, f"{name}: being removed, stopping {stopping}")
-        for remark in () if output.is_document(form) else remarks(done):
+        stopping = ", ".join(part["name"] for part in done["parts"]) or "nothing"
+        output.outcome(output_format, done, name, f"{name}: being removed, stopping {stopping}")
+        for remark in () if output.is_document(output_format) else remarks(done):
             output.note(remark)
         if wait:
             from zlayer_native.cli.verbs.application.waiting import wait_for_removal

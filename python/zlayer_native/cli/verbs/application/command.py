@@ -76,7 +76,7 @@ def command(
         bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
     ] = False,
     pull: options.Pull = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create or update the services and jobs of an application, in the order of their needs.
 
@@ -117,31 +117,31 @@ def command(
     done: list[Applied] = []
     if pull:
         pull_again(parts)
-    how = How(dry_run=dry_run, force=force, converges=True)
+    apply_options = How(dry_run=dry_run, force=force, converges=True)
     with remote.connect() as api:
         if application is not None:
-            done, begun = released(api, application, parts, how, prune=prune)
-            _show_release(form, begun, done, dry_run)
+            done, begun = released(api, application, parts, apply_options, prune=prune)
+            _show_release(output_format, begun, done, dry_run)
             if wait:
                 wait_for_release(api, begun, limit)
         else:
             for warning in complete(left_over(backend_of(api), file, parts)):
                 output.note(f"warning: {warning}")
             try:
-                for outcome in outcomes(api, parts, how):
+                for outcome in outcomes(api, parts, apply_options):
                     done.append(outcome.applied)
-                    _show(form, done[-1], dry_run)
+                    _show(output_format, done[-1], dry_run)
             finally:
-                if output.is_document(form) and done:
-                    output.document(form, {"items": [*map(_as_document, done)]})
+                if output.is_document(output_format) and done:
+                    output.document(output_format, {"items": [*map(_as_document, done)]})
         if wait:  # A release waits neither for jobs, nor for services that it has not changed.
             wait_for_each(api, done, limit)
 
 
 def _show_release(
-    form: Format, begun: ApplicationChanged, done: list[Applied], dry_run: bool
+    output_format: Format, begun: ApplicationChanged, done: list[Applied], dry_run: bool
 ) -> None:
-    if output.is_document(form):
+    if output.is_document(output_format):
         document = {
             "items": [*map(_as_document, done)],
             "application": begun["name"],
@@ -150,11 +150,11 @@ def _show_release(
             "left_over": begun["left_over"],
             "notes": begun["notes"],
         }
-        output.document(form, document)
+        output.document(output_format, document)
         return
     for applied in done:
-        _show(form, applied, dry_run)
-    if form is not Format.NAME:
+        _show(output_format, applied, dry_run)
+    if output_format is not Format.NAME:
         began = "would begin" if dry_run else "began"
         output.plain_line(f"{begun['name']}: release {begun['release']} {began}")
     for remark in remarks(begun, dry_run=dry_run):
@@ -165,14 +165,16 @@ def _as_document(applied: Applied) -> dict[str, Any]:
     return {**vars(applied), "notes": [*applied.notes]}
 
 
-def _show(form: Format, applied: Applied, dry_run: bool) -> None:
-    if output.is_document(form):
+def _show(output_format: Format, applied: Applied, dry_run: bool) -> None:
+    if output.is_document(output_format):
         return
     is_changed = applied.action != "unchanged"
     would = "would be " if dry_run and is_changed else ""
     run = "" if applied.run is None else f", run {applied.run}"
     summary = f"{applied.name}: {would}{applied.action}, version {applied.version}{run}"
-    for line in [applied.name] if form is Format.NAME else [summary, *applied.diff.splitlines()]:
+    for line in (
+        [applied.name] if output_format is Format.NAME else [summary, *applied.diff.splitlines()]
+    ):
         output.plain_line(line)
     for note in applied.notes:
         if is_changed or not note.startswith("order: "):

@@ -16,11 +16,13 @@ from zlayer_native.model.output.run_reader import RunOutputReader
 
 
 def print_logs(
-    api: Api, app: str, form: Format, *, follow: bool, since_ms: int, tail: int | None
+    api: Api, app: str, output_format: Format, *, follow: bool, since_ms: int, tail: int | None
 ) -> bool:
     """Print the output of an application; return whether all of it could be read."""
-    found = api.applications_show(app)
-    logs = ApplicationOutput(backend_of(api), found, follow=follow, since_ms=since_ms, tail=tail)
+    application = api.applications_show(app)
+    logs = ApplicationOutput(
+        backend_of(api), application, follow=follow, since_ms=since_ms, tail=tail
+    )
     has_failed = False
     with closing(LinePrinter()) as printer, closing(each(logs.parts())) as parts:
         try:
@@ -31,9 +33,9 @@ def print_logs(
                     printer.note(f"{name}: {part}")
                     continue
                 show = print_run_blocks if isinstance(reader, RunOutputReader) else print_blocks
-                show(form, reader.take(part), printer)
+                show(output_format, reader.take(part), printer)
                 if follow:
-                    print_waiting(form, reader.take_waiting, printer)
+                    print_waiting(output_format, reader.take_waiting, printer)
         finally:
-            print_blocks(form, logs.end(), printer)
+            print_blocks(output_format, logs.end(), printer)
     return not has_failed and all(reader.is_complete for _, reader in logs.readers)

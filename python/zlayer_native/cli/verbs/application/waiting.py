@@ -41,20 +41,26 @@ def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None) -> Non
     """Wait for each service and run in turn, until one fails."""
     from zlayer_native.cli.verbs.service.lookup import wait_until_done
 
-    for at, one in enumerate(done, 1):
+    for position, outcome in enumerate(done, 1):
         try:
-            if one.kind == "service":
+            if outcome.kind == "service":
                 wait_until_done(
                     api,
-                    {"name": one.name, "version": one.version, "revision": one.revision},
+                    {
+                        "name": outcome.name,
+                        "version": outcome.version,
+                        "revision": outcome.revision,
+                    },
                     _SERVICE_SECS if limit is None else limit,
                     "apply",
                 )
-            elif one.run is not None:
-                _wait_for_run(api, one, one.run, math.inf if limit is None else limit)
+            elif outcome.run is not None:
+                _wait_for_run(api, outcome, outcome.run, math.inf if limit is None else limit)
         except typer.Exit:
-            if left := ", ".join(other.name for other in done[at:]):
-                output.note(f"not waited for: {left}; nothing new starts that needs {one.name}")
+            if remaining := ", ".join(other.name for other in done[position:]):
+                output.note(
+                    f"not waited for: {remaining}; nothing new starts that needs {outcome.name}"
+                )
             raise
 
 
@@ -67,20 +73,27 @@ def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -
     if limit is None and all(part["run"] is None for part in changed):
         # The services update in turn, and may then roll back.
         limit = _SERVICE_SECS * (len(changed) + 1)
-    said, next_line = "", time.monotonic() + _PROGRESS_SECS
+    last_message = ""
+    next_line = time.monotonic() + _PROGRESS_SECS
     states = each(application_states(backend, backend.applications, name, limit))
     try:
         with contextlib.closing(states):
-            while not (release := ended_release(found := next(states), number)):
-                if found["verdict"]["reason"] != said and time.monotonic() >= next_line:
-                    said, next_line = found["verdict"]["reason"], time.monotonic() + _PROGRESS_SECS
-                    output.note(f"{name}: {said or 'removing what has left it'}")
+            while not (release := ended_release(application := next(states), number)):
+                if (
+                    application["verdict"]["reason"] != last_message
+                    and time.monotonic() >= next_line
+                ):
+                    last_message = application["verdict"]["reason"]
+                    next_line = time.monotonic() + _PROGRESS_SECS
+                    output.note(f"{name}: {last_message or 'removing what has left it'}")
     except LookupError as error:
         output.note(error)
         raise typer.Exit(exits.ERROR) from None
     except Late as late:
-        why = late.found["verdict"]["reason"] if late.found else late.trouble
-        output.note(f"{name}: not done after {limit:g} s, and the cluster goes on with it: {why}")
+        reason = late.found["verdict"]["reason"] if late.found else late.trouble
+        output.note(
+            f"{name}: not done after {limit:g} s, and the cluster goes on with it: {reason}"
+        )
         raise typer.Exit(exits.ERROR) from None
     if failure := failure_of(name, release):
         output.note(failure)
@@ -88,7 +101,7 @@ def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -
         with contextlib.suppress(ZLayerError):  # The failure is reported without them.
             has_shown = _show_failed_runs(api, changed)
         kept, failed = (
-            {one["name"] for one in found["members"] if one["version"]},
+            {member["name"] for member in application["members"] if member["version"]},
             release["failed"],
         )
         if failed in kept and not has_shown and release["returned_to"]:
@@ -104,8 +117,10 @@ def wait_for_removal(api: Api, removed: ApplicationChanged, limit: float) -> Non
     try:
         complete(first(remaining_parts(backend_of(api), removed["parts"], limit), lambda x: not x))
     except Late as late:
-        left = ", ".join(part["name"] for part in late.found or ()) or late.trouble
-        output.note(f"{removed['name']}: not removed after {limit:g} s, and it goes on: {left}")
+        remaining = ", ".join(part["name"] for part in late.found or ()) or late.trouble
+        output.note(
+            f"{removed['name']}: not removed after {limit:g} s, and it goes on: {remaining}"
+        )
         raise typer.Exit(exits.ERROR) from None
     output.note(f"{removed['name']}: removed")
 

@@ -34,7 +34,7 @@ def validate(
             " on this machine.",
         ),
     ] = True,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Check FILE as a daemon does at startup, with the current ZLAYER_ variables and no flags.
 
@@ -62,9 +62,10 @@ def validate(
     warnings = [str(advice) for advice in resolved.advice()]
     for warning in warnings:
         typer.echo(f"warning: {warning}", err=True)
-    name, mode = shown_path(str(file)), mode_title(resolved.config.cluster)
-    found = {"file": name, "mode": mode, "warnings": warnings}
-    output.outcome(form, found, name, f"{name}: valid, mode {mode}")
+    name = shown_path(str(file))
+    mode = mode_title(resolved.config.cluster)
+    report = {"file": name, "mode": mode, "warnings": warnings}
+    output.outcome(output_format, report, name, f"{name}: valid, mode {mode}")
 
 
 @app.command()
@@ -77,7 +78,7 @@ def show(
             help="Show the source of each value: default, implied, file and line, or variable.",
         ),
     ] = False,
-    form: Annotated[
+    output_format: Annotated[
         Literal["table", "wide", "json", "yaml", "name", "toml"] | None,
         typer.Option(
             "--output",
@@ -102,15 +103,15 @@ def show(
     from zlayer_native.node.config import render, show_resolved
     from zlayer_native.node.config.display.plain import to_data
 
-    found = resolve_as_server(config)
-    if form == "name":
-        output.names(dotted(path) for path, _ in leaves(to_data(found.config)))
-    elif form == "wide":
-        typer.echo(show_resolved(found), nl=False)
-    elif form == "table" or resolved:
-        typer.echo(show_resolved(found, form or "table", origins=resolved), nl=False)
+    settings = resolve_as_server(config)
+    if output_format == "name":
+        output.names(dotted(path) for path, _ in leaves(to_data(settings.config)))
+    elif output_format == "wide":
+        typer.echo(show_resolved(settings), nl=False)
+    elif output_format == "table" or resolved:
+        typer.echo(show_resolved(settings, output_format or "table", origins=resolved), nl=False)
     else:
-        typer.echo(render(found.config, form or "yaml"), nl=False)
+        typer.echo(render(settings.config, output_format or "yaml"), nl=False)
 
 
 @app.command()
@@ -123,7 +124,7 @@ def reference(
             help="Show only this key, or the keys of this block.",
         ),
     ] = "",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List every configuration key with its type, range, default and the version that added it.
 
@@ -133,13 +134,15 @@ def reference(
     """
     from zlayer_native.node.config.display.reference import reference as all_keys
 
-    wanted = [one for one in all_keys() if one.key == key or _is_below(one.key, key)]
+    wanted = [item for item in all_keys() if item.key == key or _is_below(item.key, key)]
     if not wanted:
         raise ConfigError(
             f"there is no key {key!r}; `zlayerd config reference -o name` lists all configuration"
             " keys"
         )
-    _KEYS.show(form, {"items": [{**vars(one), "modes": list(one.modes)} for one in wanted]})
+    _KEYS.show(
+        output_format, {"items": [{**vars(item), "modes": list(item.modes)} for item in wanted]}
+    )
 
 
 def _is_below(key: str, block: str) -> bool:

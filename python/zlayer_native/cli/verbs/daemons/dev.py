@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import typer
 
 from zlayer_native.cli import options, output
-from zlayer_native.client.following.backend import is_passing
+from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import TIMEOUT_SECS
 from zlayer_native.client.http.target import parse_address, read_secret
@@ -135,7 +135,7 @@ def _deploy_demo(api: Api, replicas: int) -> None:
     try:
         api.services_apply(_DEMO, _demo(replicas), if_revision=0)
     except ApiError as error:
-        if is_passing(error):
+        if is_transient(error):
             raise
         output.note(f"the service {_DEMO} was not deployed: {error}")
 
@@ -145,7 +145,7 @@ def _demo_replicas(api: Api) -> list[ReplicaView]:
     try:
         return api.services_show(_DEMO)["replicas"]
     except ApiError as error:
-        if is_passing(error):
+        if is_transient(error):
             raise
         return []
 

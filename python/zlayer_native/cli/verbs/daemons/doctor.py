@@ -21,7 +21,7 @@ def doctor(
         Path | None,
         options.file("Check the daemon with this file, which has no unit.", "--config", "-c"),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Check this machine's daemons, and print the command that fixes each problem.
 
@@ -35,15 +35,15 @@ def doctor(
     """
     from zlayer_native.node.doctor.examination import examine
 
-    found = examine(config)
-    checks = [{"daemon": role, **check} for role, each in found.items() for check in each]
+    findings = examine(config)
+    checks = [{"daemon": role, **check} for role, results in findings.items() for check in results]
     failures = [check["name"] for check in checks if check["status"] == "failed"]
 
     def draw(_: bool) -> None:
-        for role, each in found.items():
+        for role, results in findings.items():
             output.plain_line(f"{role}:")
-            print_checks(each)
+            print_checks(results)
 
-    output.show(form, {"ok": not failures, "checks": checks}, failures, draw)
+    output.show(output_format, {"ok": not failures, "checks": checks}, failures, draw)
     if failures:
         raise typer.Exit(exits.DEGRADED)

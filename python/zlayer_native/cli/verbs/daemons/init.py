@@ -34,7 +34,7 @@ def init(
             " input."
         ),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create a cluster's ID, CA, keys and server certificates without starting a server.
 
@@ -74,7 +74,8 @@ def init(
     cluster = supported(loaded)
     files.make_private_dir(loaded.data_dir)
     folder: Path = getattr(cluster, "worker_ca_dir", loaded.data_dir / "cluster")
-    passphrase, is_new = read_passphrase(loaded.ca), not has_authority(folder)
+    passphrase = read_passphrase(loaded.ca)
+    is_new = not has_authority(folder)
     # Opened first: a file that can't be written must not leave a new cluster behind.
     with contextlib.nullcontext() if save_keys is None else NewFile(save_keys) as saved:
         if keys is not None:
@@ -90,13 +91,13 @@ def init(
         certificates.server()
         certificates.join()
         api_tokens(loaded.data_dir)
-    made = {
+    created = {
         "cluster_id": authority.cluster_id,
         "ca_fingerprints": list(authority.fingerprints()),
         "ca_dir": str(folder),
         "admin_token_file": str(loaded.data_dir / ADMIN_FILE),
     }
-    output.show(form, made, [authority.cluster_id], lambda _: _print(made))
+    output.show(output_format, created, [authority.cluster_id], lambda _: _print(created))
     if save_keys is not None:
         output.note(
             f"{save_keys} has the cluster's keys: keep it secret, and run `zlayerd init --keys`"
@@ -113,8 +114,10 @@ def _read_keys(file: Path) -> bytes:
         raise IdentityError(f"--keys {file}: {error.strerror}") from None
 
 
-def _print(made: dict[str, Any]) -> None:
-    output.plain_line(f"cluster {made['cluster_id']}")
-    for fingerprint in made["ca_fingerprints"]:
+def _print(created: dict[str, Any]) -> None:
+    output.plain_line(f"cluster {created['cluster_id']}")
+    for fingerprint in created["ca_fingerprints"]:
         output.plain_line(f"CA sha256:{fingerprint}")
-    output.plain_line(f"keys in {made['ca_dir']}, operator's token in {made['admin_token_file']}")
+    output.plain_line(
+        f"keys in {created['ca_dir']}, operator's token in {created['admin_token_file']}"
+    )

@@ -126,17 +126,17 @@ def server(
         return resolved(config, flags, settings, implied=single_server_defaults(raft))
 
     check_join(servers, is_joining=join is not None)
-    found = read()
-    live = LiveConfig(found.config, config, lambda: read().config, to_values)
-    check_raft(found.config, raft, knows_id=is_chosen(found, "cluster", "node_id"))
-    cluster = supported(found.config)
-    check_known_cluster(found.config)
+    loaded = read()
+    live = LiveConfig(loaded.config, config, lambda: read().config, to_values)
+    check_raft(loaded.config, raft, knows_id=is_chosen(loaded, "cluster", "node_id"))
+    cluster = supported(loaded.config)
+    check_known_cluster(loaded.config)
     if isinstance(cluster, WorkerTierServer):
         from zlayer_native.node.daemon import join_cluster
 
         if join is not None:
-            join_cluster.join(found, cluster, token_file=join, servers=servers or ())
-        joined = join_cluster.as_joined(found, cluster, raft=raft)
+            join_cluster.join(loaded, cluster, token_file=join, servers=servers or ())
+        joined = join_cluster.as_joined(loaded, cluster, raft=raft)
         check_raft(joined, raft, knows_id=True)
         _run(joined, live)
     elif join is not None:
@@ -145,7 +145,7 @@ def server(
             " configuration, and its keys from `zlayerd init --keys FILE`"
         )
     else:
-        _run(found.config, live)
+        _run(loaded.config, live)
 
 
 def check_join(servers: list[str] | None, *, is_joining: bool) -> None:
@@ -186,10 +186,10 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
             " raft_addr in cluster.peers, or cluster.raft_bind"
         )
     if knows_id and named.id != cluster.node_id:
-        own = next(peer for peer in peers if peer.id == cluster.node_id)
+        me = next(peer for peer in peers if peer.id == cluster.node_id)
         raise ConfigError(
             f"--raft {raft}: in cluster.peers that address belongs to server {named.id}, but this"
-            f" is server {own.id}, at {own.raft_addr}; leave --raft out, or set cluster.node_id to"
+            f" is server {me.id}, at {me.raft_addr}; leave --raft out, or set cluster.node_id to"
             f" {named.id} if this is that server"
         )
 

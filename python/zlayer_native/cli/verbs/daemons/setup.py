@@ -283,15 +283,15 @@ def _show(plan: Sequence[Step]) -> None:
 
 def _ask(plan: Sequence[Step]) -> None:
     """Ask all questions before the first step, so that a no leaves the machine as it was."""
-    asked = [step for step in plan if step.question]
-    for step in asked:
+    with_question = [step for step in plan if step.question]
+    for step in with_question:
         for line in step.difference.splitlines():
             output.note(line)
         if sys.stdin.isatty():
             confirm(step.question, refused="nothing was changed")
         else:
             output.note(step.question)
-    if asked and not sys.stdin.isatty():
+    if with_question and not sys.stdin.isatty():
         raise typer.BadParameter("there is no terminal to ask, so nothing was changed: pass --yes")
 
 

@@ -147,12 +147,14 @@ class _Daemon:
         if data_dir is not None:
             data_dir = data_dir.absolute()
             flags = {**flags, "data_dir": str(data_dir)}
-        found = resolved(config, flags, settings, implied=implied, env={})
-        self.found, self.config = found, found.config
-        self.knows_id = is_chosen(found, "cluster", "node_id")
-        if not is_chosen(found, "data_dir"):
+        configuration = resolved(config, flags, settings, implied=implied, env={})
+        self.found, self.config = configuration, configuration.config
+        self.knows_id = is_chosen(configuration, "cluster", "node_id")
+        if not is_chosen(configuration, "data_dir"):
             data_dir = _DATA_DIR
-        self.data_dir = found.config.data_dir if is_chosen(found, "data_dir") else _DATA_DIR
+        self.data_dir = (
+            configuration.config.data_dir if is_chosen(configuration, "data_dir") else _DATA_DIR
+        )
         if data_dir is not None:
             self.command += ["--data-dir", str(data_dir)]
         for text in settings or ():

@@ -57,9 +57,10 @@ def command(
     from zlayer_native.cli.verbs.inside.terminal import converse
 
     if sys.argv[-len(words) :] != words:  # The parser consumed some, such as the -i of `sed -i`.
-        why = f"put -- before the command: `zlayerd exec {target} -- {words[0]} …`"
-        raise typer.BadParameter(suggested.completed(why))
-    has_input, signals = passes_input(interactive, terminal), Signals()
+        reason = f"put -- before the command: `zlayerd exec {target} -- {words[0]} …`"
+        raise typer.BadParameter(suggested.completed(reason))
+    has_input = passes_input(interactive, terminal)
+    signals = Signals()
     if not has_input and has_unused_input():
         output.note("standard input is not passed to the command: add -i")
     with remote.connect() as api, signals.handled():

@@ -47,8 +47,8 @@ def command(
 
     async def serve() -> None:
         for local, far in wanted:
-            made = await forward(backend_of(api), target, far, local)
-            output.plain_line(f"127.0.0.1:{made.port} leads to port {far} of {target}")
+            forwarding = await forward(backend_of(api), target, far, local)
+            output.plain_line(f"127.0.0.1:{forwarding.port} leads to port {far} of {target}")
             sys.stdout.flush()
         await asyncio.Event().wait()
 
@@ -57,9 +57,9 @@ def command(
 
 
 def _parsed(word: str) -> tuple[int | None, str]:
-    found = _PORTS.fullmatch(word)
-    if found is None or int(found["local"] or 0) > _PORT_MAX:
+    match = _PORTS.fullmatch(word)
+    if match is None or int(match["local"] or 0) > _PORT_MAX:
         raise typer.BadParameter(
             f"{word!r} is not of the form 8888:http, with a port up to {_PORT_MAX}"
         )
-    return None if found["local"] is None else int(found["local"] or 0), found["far"]
+    return None if match["local"] is None else int(match["local"] or 0), match["far"]

@@ -23,8 +23,8 @@ def size() -> tuple[int, int]:
     """Return the rows and columns of the window."""
     for descriptor in (0, 1, 2):
         with contextlib.suppress(termios.error):
-            if all(found := termios.tcgetwinsize(descriptor)):
-                return found
+            if all(size := termios.tcgetwinsize(descriptor)):
+                return size
     return 24, 80
 
 
@@ -56,7 +56,8 @@ async def read_input() -> bytes:
 
     It is not read before it has data: what is typed after the command's end belongs to the shell.
     """
-    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    is_readable = asyncio.Event()
     try:
         loop.add_reader(0, is_readable.set)
     except OSError:  # A file can't be waited for, and never blocks.

@@ -36,7 +36,8 @@ def converse(
     """Run a command to its end, and return its exit code."""
     request = exec_request(argv, user)
     check_request(request)
-    is_raw, code = has_terminal and has_input and local.is_terminal(0), -1
+    is_raw = has_terminal and has_input and local.is_terminal(0)
+    code = -1
 
     async def inputs() -> AsyncGenerator[bytes]:
         escape = _Escape()
@@ -47,9 +48,10 @@ def converse(
 
     async def session() -> AsyncGenerator[tuple[int, bytes]]:
         nonlocal code
-        backend, is_resized = backend_of(api), asyncio.Event()
-        found = await targets.find(backend, target) if isinstance(target, str) else target
-        with await found.open(backend, kind) as stream, contextlib.ExitStack() as stack:
+        backend = backend_of(api)
+        is_resized = asyncio.Event()
+        resolved = await targets.find(backend, target) if isinstance(target, str) else target
+        with await resolved.open(backend, kind) as stream, contextlib.ExitStack() as stack:
             yield 1, b""  # Errors before this one are printed on a terminal that is not raw.
             if has_terminal:
                 stack.enter_context(local.on_resize(is_resized.set))

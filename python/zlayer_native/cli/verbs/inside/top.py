@@ -19,22 +19,22 @@ if TYPE_CHECKING:
 app = options.new_app()
 
 
-def _row(one: ReplicaUsage, wide: bool) -> list[Cell]:
-    cpu, memory = one["cpu"], one["memory_bytes"]
+def _row(usage: ReplicaUsage, wide: bool) -> list[Cell]:
+    cpu, memory = usage["cpu"], usage["memory_bytes"]
     is_over = [
-        0 < one["asked_cpu"] < (cpu or 0) / 1.1,
-        0 < one["asked_memory_bytes"] < (memory or 0),
+        0 < usage["asked_cpu"] < (cpu or 0) / 1.1,
+        0 < usage["asked_memory_bytes"] < (memory or 0),
     ]
     return [
-        Cell(one["name"]),
-        Cell(one["node"]),
-        Cell(None if cpu is None else f"{cpu:.2f}", "yellow" * is_over[0]),
-        Cell(one["asked_cpu"] or None),
-        Cell(None if memory is None else text.size(memory), "yellow" * is_over[1]),
-        Cell(text.size(one["asked_memory_bytes"]) if one["asked_memory_bytes"] else None),
-        Cell(one["gpus"] or None),
-        Cell(one["detail"]),
-        *[Cell(one["node_id"])] * wide,
+        Cell(usage["name"]),
+        Cell(usage["node"]),
+        Cell(None if cpu is None else f"{cpu:.2f}", "yellow" if is_over[0] else ""),
+        Cell(usage["asked_cpu"] or None),
+        Cell(None if memory is None else text.size(memory), "yellow" if is_over[1] else ""),
+        Cell(text.size(usage["asked_memory_bytes"]) if usage["asked_memory_bytes"] else None),
+        Cell(usage["gpus"] or None),
+        Cell(usage["detail"]),
+        *([Cell(usage["node_id"])] if wide else []),
     ]
 
 
@@ -60,7 +60,7 @@ def command(
     ] = None,
     all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show the cores and the memory that replicas and tasks use, next to what they reserved.
 
@@ -73,4 +73,4 @@ def command(
     with remote.connect(all_projects=all_projects) as api:
         listing = _USAGE if names else projects.across(_USAGE, api, all_projects)
         fetch = partial(api.usage_index, name=names, all_projects=all_projects)
-        watching.show(api, watch, form, fetch, partial(listing.show, form))
+        watching.show(api, watch, output_format, fetch, partial(listing.show, output_format))

@@ -17,16 +17,16 @@ def has_unused_input() -> bool:
     that a `while read` loop has begun to read, or the rest of the calling shell's script.
     """
     try:
-        found = os.fstat(0)
-        if stat.S_ISREG(found.st_mode):
-            is_waiting = found.st_size > 0 and os.lseek(0, 0, os.SEEK_CUR) == 0
-        elif stat.S_ISFIFO(found.st_mode) or stat.S_ISSOCK(found.st_mode):
+        status = os.fstat(0)
+        if stat.S_ISREG(status.st_mode):
+            is_waiting = status.st_size > 0 and os.lseek(0, 0, os.SEEK_CUR) == 0
+        elif stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode):
             is_waiting = _waiting_bytes() > 0
         else:
             return False
     except OSError:
         return False
-    return is_waiting and not (sys.platform == "linux" and _is_script(found))
+    return is_waiting and not (sys.platform == "linux" and _is_script(status))
 
 
 def _waiting_bytes() -> int:
@@ -40,11 +40,11 @@ def _waiting_bytes() -> int:
     return int.from_bytes(fcntl.ioctl(0, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
-def _is_script(own: os.stat_result) -> bool:
+def _is_script(input_status: os.stat_result) -> bool:
     """Whether the input is inherited from a shell that reads commands from it: `ssh HOST sh <x`."""
     pid = os.getppid()
     try:
-        while os.path.samestat(own, Path(f"/proc/{pid}/fd/0").stat()):
+        while os.path.samestat(input_status, Path(f"/proc/{pid}/fd/0").stat()):
             words = _words(pid)
             if _reads_commands(words) and words != _words(_parent(pid)):  # Not a subshell.
                 return True

@@ -19,8 +19,8 @@ def size() -> tuple[int, int]:
     """Return the rows and columns of the window."""
     for descriptor in (1, 2):
         with contextlib.suppress(OSError, ValueError):
-            if all(found := os.get_terminal_size(descriptor)):
-                return found.lines, found.columns
+            if all(size := os.get_terminal_size(descriptor)):
+                return size.lines, size.columns
     return 24, 80
 
 
@@ -45,7 +45,8 @@ def on_resize(callback: Callable[[], object]) -> Iterator[None]:
 
 async def read_input() -> bytes:
     """Wait for standard input; return nothing at its end. An event loop can't wait for it."""
-    loop, arrived = asyncio.get_running_loop(), asyncio.Queue[bytes]()
+    loop = asyncio.get_running_loop()
+    arrived = asyncio.Queue[bytes]()
 
     def read() -> None:
         try:

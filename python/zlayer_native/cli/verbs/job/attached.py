@@ -67,12 +67,15 @@ class AttachedRun:
     ) -> None:
         self.run: RunSummary | None = None
         self._number = new.run
-        self._api, self._name, self._label = api, name, label
+        self._api = api
+        self._name = name
+        self._label = label
         self._is_single = count == 1
         # With a start time, output that was rotated away before the first read counts as lost.
         self._reader = RunOutputReader(follow=True, run=new.run, since_ms=1)
         self._reader.position |= {"hold": True, "raw": self._is_single and not label}
-        self._began, self._said = time.monotonic(), new.note
+        self._began = time.monotonic()
+        self._said = new.note
         self._printer = LinePrinter(is_raw=True)
         #: When to stop waiting for output that can't be read.
         self._deadline: float | None = None
@@ -136,7 +139,8 @@ class AttachedRun:
 
     def _print_output(self) -> RunSummary | None:
         """Return the run as it was at the last part."""
-        run, as_it_comes = None, self._is_single and not self._label
+        run = None
+        as_it_comes = self._is_single and not self._label
         self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
         for part in parts(self._api, self._name, self._reader, follow=True):
             blocks = self._reader.take(part)
@@ -171,8 +175,8 @@ class AttachedRun:
                 self._last_errors = (self._last_errors + raw[-64:])[-64:]
             if not data and "\ufffd" in piece["text"] and not self._is_altered:
                 self._is_altered = self._reader.has_gap = True
-                why = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
-                self._printer.note(f"{self._name}: {why}")
+                reason = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
+                self._printer.note(f"{self._name}: {reason}")
 
     def _print(self, block: Piece, *, with_lines: bool) -> None:
         if block["stream"] == MISSING:
@@ -267,7 +271,7 @@ class InteractiveRun(AttachedRun):
             for job in jobs:
                 if runs.has_ended(job["run"]):
                     return
-                if ready := [one for one in job["lanes"] if one["state"] == "healthy"]:
+                if ready := [lane for lane in job["lanes"] if lane["state"] == "healthy"]:
                     break
                 self._tell_wait(run_of(job))
         try:

@@ -64,7 +64,7 @@ def cancel(
     ] = False,
     force: Force = False,
     timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Cancel runs of jobs, and stop their tasks. The jobs and their schedules are kept.
 
@@ -77,7 +77,8 @@ def cancel(
         zlayerd job cancel prep train --now
         zlayerd job cancel --owner ada --project lab
     """
-    names, limit = [*dict.fromkeys(name or ())], time_limit(timeout)
+    names = [*dict.fromkeys(name or ())]
+    limit = time_limit(timeout)
     if not (names or owner) or owner == "":
         raise typer.BadParameter("expected the names of jobs, or --owner with a token's name")
     if run is not None and (len(names) != 1 or owner):
@@ -88,14 +89,14 @@ def cancel(
         if tasks:
             body = _body(run, now)
             body["tasks"] = tasks["tasks"]
-            _cancel_tasks(api, names[0], body, form, force=force)
+            _cancel_tasks(api, names[0], body, output_format, force=force)
             return
-        targets = [*_owned(api, owner, names)] if owner else [_Target(one, run) for one in names]
+        targets = [*_owned(api, owner, names)] if owner else [_Target(item, run) for item in names]
         stopping: list[_Target] = []
         errors: list[ApiError] = []
         for target in targets:
             try:
-                stopping += _cancel(api, target, form, force=force, now=now)
+                stopping += _cancel(api, target, output_format, force=force, now=now)
             except ApiError as error:
                 errors.append(error)
         for job, number in stopping if wait else ():
@@ -129,20 +130,22 @@ def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
     queue = read_queue(api, owner=owner)
     # Without a project, the queue covers all that the token may see.
     project = queue["projects"][0]["project"] if len(queue["projects"]) == 1 else DEFAULT
-    runs = [one for one in queue["items"] if one["run"] and (not names or one["name"] in names)]
-    if others := sorted({one["project"] for one in runs} - {project}):
+    runs = [run for run in queue["items"] if run["run"] and (not names or run["name"] in names)]
+    if others := sorted({run["project"] for run in runs} - {project}):
         output.note(f"{owner} also has runs in {', '.join(others)}: choose one with --project")
-    if not (runs := [one for one in runs if one["project"] == project]):
+    if not (runs := [run for run in runs if run["project"] == project]):
         output.note(f"{owner} has no run to cancel in the project {project}")
-    for one in sorted(reversed(runs), key=lambda one: bool(one["running"])):
-        yield _Target(one["name"], one["run"])
+    for run in sorted(reversed(runs), key=lambda run: bool(run["running"])):
+        yield _Target(run["name"], run["run"])
 
 
-def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) -> list[_Target]:
+def _cancel(
+    api: Api, target: _Target, output_format: Format, *, force: bool, now: bool
+) -> list[_Target]:
     """Cancel, and return the runs whose tasks have yet to stop."""
     name, run = target
     try:
-        answer = api.jobs_cancel(name, _body(run, now), force=force)
+        response = api.jobs_cancel(name, _body(run, now), force=force)
     except ApiError as error:
         if error.code == "not_owner" and run is None:
             error.add_note(f"--run N cancels only one; `zlayerd job ls {name}` shows the owners")
@@ -157,30 +160,34 @@ def _cancel(api: Api, target: _Target, form: Format, *, force: bool, now: bool) 
     except ApiError as error:
         if error.code != "job_not_found":
             raise
-        display.change(form, answer, f"{name}: removed")  # Its removal had waited for the tasks.
+        display.change(
+            output_format, response, f"{name}: removed"
+        )  # Its removal had waited for the tasks.
         return []
-    display.change(form, answer, f"{name}: {_cancelled(answer, kept)}")
-    numbers = (one["run"] for one in kept if one["state"] == "cancelling")
+    display.change(output_format, response, f"{name}: {_cancelled(response, kept)}")
+    numbers = (item["run"] for item in kept if item["state"] == "cancelling")
     return [_Target(name, number) for number in numbers if run in (None, number)]
 
 
-def _cancel_tasks(api: Api, name: str, body: RunToCancel, form: Format, *, force: bool) -> None:
+def _cancel_tasks(
+    api: Api, name: str, body: RunToCancel, output_format: Format, *, force: bool
+) -> None:
     try:
-        answer = api.jobs_cancel(name, body, force=force)
+        response = api.jobs_cancel(name, body, force=force)
     except ApiError as error:
         if "unknown field" in str(error):
             error.add_note("--task needs version 0.4.0 on all servers")
         raise
-    summary = f"cancelled tasks {body['tasks']} of run {answer['run']}, unless they had ended"
-    display.change(form, answer, f"{name}: {summary}")
+    summary = f"cancelled tasks {body['tasks']} of run {response['run']}, unless they had ended"
+    display.change(output_format, response, f"{name}: {summary}")
 
 
-def _cancelled(answer: JobChanged, kept: list[RunSummary]) -> str:
+def _cancelled(response: JobChanged, kept: list[RunSummary]) -> str:
     meant: Sequence[int | None]
-    meant = answer.get("cancelled") or [answer["run"]]  # Releases before 0.2.0 name only one.
+    meant = response.get("cancelled") or [response["run"]]  # Releases before 0.2.0 name only one.
     states: dict[int | None, str] = {
-        one["run"]: one["state"] for one in reversed(kept) if one["run"] in meant
+        item["run"]: item["state"] for item in reversed(kept) if item["run"] in meant
     }
-    if (state := states.get(answer["run"])) in ("succeeded", "failed"):
-        return f"no run to cancel: run {answer['run']} has already {state}"
+    if (state := states.get(response["run"])) in ("succeeded", "failed"):
+        return f"no run to cancel: run {response['run']} has already {state}"
     return ", ".join(f"run {run} {state}" for run, state in states.items()) or "no run to cancel"

@@ -58,7 +58,7 @@ def apply(
     pull: options.Pull = False,
     wait: Wait = False,
     timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create or update the jobs in FILE, and start a run of each that has no schedule.
 
@@ -82,36 +82,39 @@ def apply(
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    how = How(dry_run=dry_run, force=force, only=None if only is None else only_text(only))
+    apply_options = How(
+        dry_run=dry_run, force=force, only=None if only is None else only_text(only)
+    )
     parts = of_files(file, Job)
     if pull:
         pull_again(parts)
 
     def follow_up(outcome: Outcome) -> None:
         job = cast("Job", outcome.part.workload)
-        answer = cast("JobChanged", outcome.answer)
-        if not output.is_document(form):
-            display.change(form, answer, _applied(api, job, answer, dry_run))
+        response = cast("JobChanged", outcome.answer)
+        if not output.is_document(output_format):
+            display.change(output_format, response, _applied(api, job, response, dry_run))
             if job.schedule is None and outcome.applied.action == "unchanged":
                 output.note(
                     f"{job.name}: unchanged; `zlayerd job trigger {job.name}` runs it again"
                 )
-        if wait and answer["run"] is not None:
-            waiting.wait_for_success(api, job.name, answer["run"], limit, answer["notes"])
+        if wait and response["run"] is not None:
+            waiting.wait_for_success(api, job.name, response["run"], limit, response["notes"])
 
     with remote.connect() as api:
-        one_after_another(api, parts, how, form, follow_up)
+        one_after_another(api, parts, apply_options, output_format, follow_up)
 
 
-def _applied(api: Api, job: Job, answer: JobChanged, dry_run: bool) -> str:
-    made, would = " (new)" * answer["is_new"], "would be " * dry_run
-    told = f"{job.name}{made}: {would}version {answer['version']}"
-    if answer["run"] is not None:
-        return f"{told}, run {answer['run']}, {job.count} task{'s' * (job.count != 1)}"
+def _applied(api: Api, job: Job, response: JobChanged, dry_run: bool) -> str:
+    new_mark = " (new)" if response["is_new"] else ""
+    would = "would be " if dry_run else ""
+    message = f"{job.name}{new_mark}: {would}version {response['version']}"
+    if response["run"] is not None:
+        return f"{message}, run {response['run']}, {job.count} task{'s' * (job.count != 1)}"
     if dry_run:
-        return f"{told}, on a schedule"
+        return f"{message}, on a schedule"
     next_ms = api.jobs_show(job.name, max_lanes=0)["next_run_ms"]
-    return f"{told}, next run at {text.local_time(next_ms)} ({text.until(next_ms)})"
+    return f"{message}, next run at {text.local_time(next_ms)} ({text.until(next_ms)})"
 
 
 def trigger(
@@ -119,7 +122,7 @@ def trigger(
     name: Name,
     wait: Wait = False,
     timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Start another run of a job now, whether it has a schedule or not.
 
@@ -128,10 +131,10 @@ def trigger(
     """
     limit = time_limit(timeout)
     with remote.connect() as api:
-        answer = api.jobs_trigger(name)
-        display.change(form, answer, f"{name}: run {answer['run']} added")
+        response = api.jobs_trigger(name)
+        display.change(output_format, response, f"{name}: run {response['run']} added")
         if wait:
-            waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
+            waiting.wait_for_success(api, name, response["run"], limit, response["notes"])
 
 
 def retry(
@@ -140,7 +143,7 @@ def retry(
     run: Run = None,
     wait: Wait = False,
     timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Run the failed and cancelled tasks of a run again. Successful tasks are skipped.
 
@@ -152,7 +155,7 @@ def retry(
     """
     limit = time_limit(timeout)
     with remote.connect() as api:
-        answer = api.jobs_retry(name, run_field(run))
-        display.change(form, answer, f"{name}: run {answer['run']} continues")
+        response = api.jobs_retry(name, run_field(run))
+        display.change(output_format, response, f"{name}: run {response['run']} continues")
         if wait:
-            waiting.wait_for_success(api, name, answer["run"], limit, answer["notes"])
+            waiting.wait_for_success(api, name, response["run"], limit, response["notes"])

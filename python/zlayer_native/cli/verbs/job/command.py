@@ -85,7 +85,7 @@ def list_command(
     ] = None,
     all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List jobs with their newest run, or the runs of one job.
 
@@ -123,7 +123,7 @@ def list_command(
             listing = projects.across(display.JOBS, api, all_projects)
         if is_filtered:
             listing = replace(listing, empty="nothing matches these filters")
-        watching.show(api, watch, form, fetch, partial(listing.show, form))
+        watching.show(api, watch, output_format, fetch, partial(listing.show, output_format))
 
 
 @app.command()
@@ -137,7 +137,7 @@ def ps(
         typer.Option("--why", help="Explain for each node why no more tasks are placed there."),
     ] = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show a run: its failures grouped by cause, its running tasks, and why others wait.
 
@@ -147,15 +147,15 @@ def ps(
         zlayerd job ps shards
         zlayerd job ps shards 7 --run 2
     """
-    lanes = None if form is Format.TABLE else _ALL_LANES
+    lanes = None if output_format is Format.TABLE else _ALL_LANES
 
     def show(job: JobShown) -> None:
-        output.show(form, job, [name], partial(display.draw_run, job))
+        output.show(output_format, job, [name], partial(display.draw_run, job))
 
     with remote.connect() as api:
         name, task = job_and_task(api, name, task)
         fetch = partial(api.jobs_show, name, run=run, task=task, max_lanes=lanes, why=why)
-        watching.show(api, watch, form, fetch, show)
+        watching.show(api, watch, output_format, fetch, show)
 
 
 @app.command()
@@ -164,7 +164,7 @@ def wait(
     name: Name,
     run: Run = None,
     timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Wait until a run has ended, and show its progress.
 
@@ -177,7 +177,7 @@ def wait(
     limit = time_limit(timeout)
     with remote.connect() as api:
         job = waiting.wait_for_end(api, name, run, limit)
-    output.show(form, job, [name], lambda _: None)
+    output.show(output_format, job, [name], lambda _: None)
     if not waiting.report(job):
         raise typer.Exit(exits.DEGRADED)
 
@@ -217,13 +217,13 @@ def get(
         output.note(warning)
     where = to if task is not None else to / ("INDEX" if tasks[1:] else str(tasks[0]))
     count = f"{len(tasks)} task{'s' * (len(tasks) != 1)}"
-    if len({one["by"] for one in job["runs"]} - {""}) > 1:
+    if len({item["by"] for item in job["runs"]} - {""}) > 1:
         fetched_run = run_of(job)
         count += f" of run {fetched_run['run']}, by {fetched_run['by'] or 'the schedule'},"
-    what = "checkpoint" + "s" * (len(tasks) != 1) if checkpoint else "outputs"
-    output.note(f"{name}: wrote the {what} of {count} to {where}/")
-    if not checkpoint and (why := fetched.lack_of_success):
-        output.note(f"{name}: {why}")
+    subject = "checkpoint" + ("s" if len(tasks) != 1 else "") if checkpoint else "outputs"
+    output.note(f"{name}: wrote the {subject} of {count} to {where}/")
+    if not checkpoint and (reason := fetched.lack_of_success):
+        output.note(f"{name}: {reason}")
         raise typer.Exit(exits.DEGRADED)
 
 

@@ -169,7 +169,7 @@ def draw_run(job: JobShown, wide: bool) -> None:
     elif job["failures"]:
         output.plain_line()
         output.table(
-            ("FAILED", "CAUSE", "TASKS", *["ARRAY INDICES"] * bool(indices), "FOR EXAMPLE"),
+            ("FAILED", "CAUSE", "TASKS", *(["ARRAY INDICES"] if indices else []), "FOR EXAMPLE"),
             [_failure_row(failure, indices) for failure in job["failures"]],
         )
     if live := [lane for lane in job["lanes"] if lane["state"] is not None]:
@@ -191,11 +191,12 @@ def draw_run(job: JobShown, wide: bool) -> None:
     if run:
         for remark in run.get("notes", ()):
             output.note(f"{name}: {remark}")
-        results.note(name, run, is_newest=all(one["run"] <= run["run"] for one in job["runs"]))
+        results.note(name, run, is_newest=all(item["run"] <= run["run"] for item in job["runs"]))
     if "verdict" in job and job["verdict"]["alarm"]:
         output.note(f"{name}: {verdict_cell(job).text}")
     if job["schedule"]:
-        at, rule = text.local_time(job["next_run_ms"]), _schedule_text(job["schedule"])
+        at = text.local_time(job["next_run_ms"])
+        rule = _schedule_text(job["schedule"])
         output.note(f"{name}: next run at {at}, by the schedule {rule}")
     if job["last_missed_ms"]:
         output.note(f"{name}: a scheduled run was missed {text.since(job['last_missed_ms'])}")
@@ -203,11 +204,11 @@ def draw_run(job: JobShown, wide: bool) -> None:
 
 def _usage_text(run: RunSummary, used: Usage) -> str:
     """Describe what the attempts of a run have used, as far as they have ended."""
-    told = f"used: {text.span(used['cpu_ms'])} of CPU in {text.span(run['busy_ms'])} of run time"
-    told += f", peak memory {text.size(used['peak_bytes'])}"
+    message = f"used: {text.span(used['cpu_ms'])} of CPU in {text.span(run['busy_ms'])} of run time"
+    message += f", peak memory {text.size(used['peak_bytes'])}"
     if run["count"] > 1:
-        told += f"; slowest: task {used['slowest_task']}, {text.span(used['slowest_ms'])}"
-    return told + (
+        message += f"; slowest: task {used['slowest_task']}, {text.span(used['slowest_ms'])}"
+    return message + (
         f"; outputs of {run['outputs']} of {run['count']} tasks" if run["outputs"] else ""
     )
 
@@ -220,17 +221,17 @@ def _failure_row(failure: FailureView, indices: ArrayIndices) -> list[Cell]:
         Cell(failure["text"]),
         Cell(runs.ranges_text(failure["tasks"], failure["count"])),
         *([Cell(indices.of_failure(failure))] if indices else []),
-        Cell(f"task {example['task']}" + f" on {node}" * bool(node)),
+        Cell(f"task {example['task']}" + (f" on {node}" if node else "")),
     ]
 
 
-def change(form: Format, answer: JobChanged, told: str) -> None:
+def change(output_format: Format, response: JobChanged, message: str) -> None:
     """Print what a change did, and the remarks on it."""
-    output.outcome(form, answer, answer["name"], told)
-    if not output.is_document(form):
-        draw_notes(answer)
-    if form in (Format.TABLE, Format.WIDE):
-        draw_reasons(answer["reasons"])
+    output.outcome(output_format, response, response["name"], message)
+    if not output.is_document(output_format):
+        draw_notes(response)
+    if output_format in (Format.TABLE, Format.WIDE):
+        draw_reasons(response["reasons"])
 
 
 def fail_with(errors: Sequence[Exception]) -> None:

@@ -34,7 +34,7 @@ def logs(
     ] = False,
     since: Since = None,
     tail: Tail = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Print the output of a run's tasks, or of one task with all its attempts.
 
@@ -53,8 +53,8 @@ def logs(
         name, task = job_and_task(api, name, task)
         reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
         for part in parts(api, name, reader, follow=do_follow):
-            print_run_blocks(form, reader.take(part), printer)
-            print_waiting(form, reader.take_waiting, printer)
+            print_run_blocks(output_format, reader.take(part), printer)
+            print_waiting(output_format, reader.take_waiting, printer)
     if "run" not in reader.position:
         output.note(f"{name} has not run yet")
     if not reader.is_complete:
@@ -62,7 +62,7 @@ def logs(
 
 
 def print_run_blocks(
-    form: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None
+    output_format: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None
 ) -> None:
     """Print lines with their task or node; on standard error, what is missing or repeated."""
     printer = printer or LinePrinter()
@@ -70,13 +70,15 @@ def print_run_blocks(
         if is_restart_note(block):
             printer.note(f"{block['replica']}: {block['text']}")
         else:
-            print_blocks(form, [_labelled(block, form)], printer)
+            print_blocks(output_format, [_labelled(block, output_format)], printer)
 
 
-def _labelled(block: Piece, form: Format) -> Piece:
+def _labelled(block: Piece, output_format: Format) -> Piece:
     """Add the node's name to output that belongs to a lane rather than to a task."""
     is_missing = block["stream"] == MISSING
-    is_for_people = is_missing or not (output.is_document(form) or form is Format.NAME)
+    is_for_people = is_missing or not (
+        output.is_document(output_format) or output_format is Format.NAME
+    )
     if "task" in block or not is_for_people:
         return block
     text = f"output is missing: {block['text']}" if is_missing else block["text"]

@@ -64,8 +64,8 @@ def tasks_field(task: list[str] | None) -> ChosenTasks:
     if not task:
         return {}
     if not re.fullmatch(task_ranges.PATTERN, text := ",".join(task)):
-        why = f"expected {task_ranges.EXPECTED}, got {text[:80]!r}"
-        raise typer.BadParameter(why, param_hint="--task")
+        message = f"expected {task_ranges.EXPECTED}, got {text[:80]!r}"
+        raise typer.BadParameter(message, param_hint="--task")
     return {"tasks": text}
 
 

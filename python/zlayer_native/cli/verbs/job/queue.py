@@ -26,21 +26,21 @@ _HEADERS = ("POS", "PROJECT", "OWNER", "NAME", "PRIORITY", "RESOURCES", "RUNNING
 _NODES_SHOWN, _COMMAND_SHOWN = 2, 24
 
 
-def _row(one: QueueEntry, now_ms: int, wide: bool) -> list[Cell]:
+def _row(entry: QueueEntry, now_ms: int, wide: bool) -> list[Cell]:
     return [
-        Cell(one["position"]),
-        Cell(one["project"]),
-        Cell(one["owner"]),
-        Cell(one["name"]),
-        Cell("service" if one["run"] is None else one["priority"]),
-        Cell(resources.listed(one["resources"])),
-        Cell(one["running"], "cyan" * bool(one["running"])),
-        Cell(one["waiting"], "yellow" * bool(one["waiting"])),
-        Cell(text.span(max(0, now_ms - one["created_ms"]))),
-        *([Cell(one["run"]), Cell(one["preemptible"])] if wide else []),
-        Cell(_nodes(one.get("nodes", ()), wide)),
-        Cell(_cut(shown_command(one.get("command", "")), wide)),
-        advice_cell(one["reason"] and one["reason"].removeprefix("waiting for room: ")),
+        Cell(entry["position"]),
+        Cell(entry["project"]),
+        Cell(entry["owner"]),
+        Cell(entry["name"]),
+        Cell("service" if entry["run"] is None else entry["priority"]),
+        Cell(resources.listed(entry["resources"])),
+        Cell(entry["running"], "cyan" if entry["running"] else ""),
+        Cell(entry["waiting"], "yellow" if entry["waiting"] else ""),
+        Cell(text.span(max(0, now_ms - entry["created_ms"]))),
+        *([Cell(entry["run"]), Cell(entry["preemptible"])] if wide else []),
+        Cell(_nodes(entry.get("nodes", ()), wide)),
+        Cell(_cut(shown_command(entry.get("command", "")), wide)),
+        advice_cell(entry["reason"] and entry["reason"].removeprefix("waiting for room: ")),
     ]
 
 
@@ -56,12 +56,12 @@ def _draw(view: QueueView, wide: bool) -> None:
     items = view["items"]
     output.table(
         (*_HEADERS, *("RUN", "PREEMPTIBLE") * wide, "NODE", "COMMAND", "WHY"),
-        [_row(one, view["now_ms"], wide) for one in items],
+        [_row(entry, view["now_ms"], wide) for entry in items],
         gives_way=() if wide else ("PRIORITY", "AGE", "COMMAND", "NODE"),
     )
     if (more := view["total"] - len(items)) > 0:
         output.note(f"and {more} more; see --all, --waiting and --owner")
-    shown = {one["project"] for one in items}
+    shown = {entry["project"] for entry in items}
     for totals in view["projects"]:
         is_shown = totals["project"] in shown or len(view["projects"]) == 1
         if is_shown and (quota := resources.in_use(totals["held"], totals["quota"])):
@@ -83,7 +83,7 @@ def command(
     everything: Annotated[bool, typer.Option("--all", help="List all entries.")] = False,
     all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show what runs and what waits, in the scheduler's order, and why it waits.
 
@@ -99,8 +99,10 @@ def command(
         return read_queue(api, None if everything else limit, owner=owner, waiting=waiting)
 
     def show(view: QueueView) -> None:
-        output.show(form, view, (one["name"] for one in view["items"]), partial(_draw, view))
+        output.show(
+            output_format, view, (entry["name"] for entry in view["items"]), partial(_draw, view)
+        )
         projects.note_limit(api, all_projects, unless_named=True)
 
     with remote.connect(all_projects=all_projects) as api:
-        watching.show(api, watch, form, fetch, show)
+        watching.show(api, watch, output_format, fetch, show)

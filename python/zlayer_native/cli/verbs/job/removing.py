@@ -43,7 +43,7 @@ def remove(
     ] = False,
     force: Force = False,
     timeout: WaitTimeout = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Stop all tasks of jobs, then delete the jobs, their schedules and their runs.
 
@@ -55,7 +55,9 @@ def remove(
         zlayerd job rm prep train
         zlayerd job rm --ended --owner ada --project lab
     """
-    names, limit, is_filtered = [*dict.fromkeys(name or ())], time_limit(timeout), owner or ended
+    names = [*dict.fromkeys(name or ())]
+    limit = time_limit(timeout)
+    is_filtered = owner or ended
     if not (names or is_filtered) or owner == "":
         raise typer.BadParameter("expected the names of jobs, --ended, or --owner with a name")
     check_can_ask(yes)
@@ -67,7 +69,8 @@ def remove(
                 output.note("no job of this project matches")
             elif not yes:
                 confirm(_question([job for job in jobs if job["name"] in chosen]))
-        removed, errors = [], []
+        removed = []
+        errors = []
         for job, condition in chosen.items():
             try:
                 answer = api.jobs_remove(job, force=force, if_revision=condition.get("if_revision"))
@@ -79,7 +82,7 @@ def remove(
                 if error.status not in (400, 403, 404, 409):  # The others would fail likewise.
                     break
             else:
-                display.change(form, answer, f"{job}: being removed")
+                display.change(output_format, answer, f"{job}: being removed")
                 removed.append(job)
         for job in removed if wait else ():
             waiting.wait_until_gone(api, job, limit)
@@ -96,9 +99,13 @@ def _read(api: Api, names: list[str]) -> list[JobSummary]:
 
 
 def _question(jobs: list[JobSummary]) -> str:
-    named = ", ".join(job["name"] for job in jobs[:_NAMED_MAX]) + ", ..." * (len(jobs) > _NAMED_MAX)
-    what, whose = (f"{len(jobs)} jobs ({named})", "their") if jobs[1:] else (f"job {named}", "its")
+    named = ", ".join(job["name"] for job in jobs[:_NAMED_MAX]) + (
+        ", ..." if len(jobs) > _NAMED_MAX else ""
+    )
+    subject, whose = (
+        (f"{len(jobs)} jobs ({named})", "their") if jobs[1:] else (f"job {named}", "its")
+    )
     if len(owners := sorted({job["owner"] for job in jobs if job.get("owner")})) > 1:
-        what += f" of {len(owners)} owners ({', '.join(owners[:_NAMED_MAX])})"
+        subject += f" of {len(owners)} owners ({', '.join(owners[:_NAMED_MAX])})"
     active = sum(job["active_runs"] for job in jobs)
-    return f"Remove {what}{f' and cancel {active} of {whose} runs' * bool(active)}?"
+    return f"Remove {subject}{f' and cancel {active} of {whose} runs' * bool(active)}?"

@@ -15,7 +15,7 @@ def requeue(
     task: Tasks = None,
     run: Run = None,
     force: Force = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Stop running tasks, and start them again without using a retry.
 
@@ -29,5 +29,7 @@ def requeue(
     if run is not None:
         body["run"] = run
     with remote.connect() as api:
-        answer = api.jobs_requeue(name, body, force=force)
-    display.change(form, answer, f"{name}: requeued running tasks of run {answer['run']}")
+        response = api.jobs_requeue(name, body, force=force)
+    display.change(
+        output_format, response, f"{name}: requeued running tasks of run {response['run']}"
+    )

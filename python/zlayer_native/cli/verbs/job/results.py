@@ -28,17 +28,17 @@ def note(
         output.note(f"{name}: left {_files(left)} ({text.size(left['bytes'])}) on {where}")
         example = names[0] if names and "`" not in names[0] else "PATH"
         source = shlex.quote(f"{name}.{left['task']}:{example}")
-        one = "it" if left["files"] == 1 else "one"
-        output.note(f"`zlayerd cp {source} .{which}` copies {one} here")
+        pronoun = "it" if left["files"] == 1 else "one"
+        output.note(f"`zlayerd cp {source} .{which}` copies {pronoun} here")
     if left and left["deleted"]:
         output.note(f"{name}: a node has deleted files that its tasks had left, to make room")
     if (saved := run.get("checkpoints")) and run["ended_ms"]:
-        has = (
+        contents = (
             "its checkpoint is"
             if run["count"] == 1
             else f"the checkpoints of {saved} of its tasks are"
         )
-        output.note(f"{name}: {has} stored, and a retry goes on from there")
+        output.note(f"{name}: {contents} stored, and a retry goes on from there")
     has_outputs = bool(run.get("outputs")) and not are_outputs_fetched
     if (until := run.get("kept_until_ms")) and (has_files or has_outputs or saved):
         output.note(f"{name}: its results are kept until {text.local_time(until)}")
@@ -48,7 +48,7 @@ def _files(left: LeftView) -> str:
     names, count = left["names"], int(left["files"])
     if not names:
         return f"{count} file{'s' * (count != 1)}"
-    return ", ".join(names) + f" and {count - len(names)} more" * (count > len(names))
+    return ", ".join(names) + (f" and {count - len(names)} more" if count > len(names) else "")
 
 
 def note_short_life(api: Api, name: str) -> None:
@@ -69,7 +69,8 @@ def fetch_here(
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.client.inside.outputs import fetch
 
-    run, task = which[0], 0 if which[1] == 1 else None
+    run = which[0]
+    task = 0 if which[1] == 1 else None
     try:
         fetched = complete(fetch(backend_of(api), name, Path(), task, run, artifact=artifact))
     except ZLayerError as error:
@@ -80,5 +81,5 @@ def fetch_here(
         return
     for warning in fetched.warnings:
         output.note(warning)
-    if why := fetched.lack_of_success:
-        output.note(f"{name}: the fetched files may be partial: {why}")
+    if reason := fetched.lack_of_success:
+        output.note(f"{name}: the fetched files may be partial: {reason}")

@@ -40,8 +40,8 @@ def _count(word: str | int) -> int:
     try:
         return int(word)
     except ValueError:
-        why = f"{word!r} is not a number of tasks; 4 runs them with TASK_INDEX 0 to 3"
-        raise typer.BadParameter(why) from None
+        message = f"{word!r} is not a number of tasks; 4 runs them with TASK_INDEX 0 to 3"
+        raise typer.BadParameter(message) from None
 
 
 @app.command(context_settings={"allow_interspersed_args": False})
@@ -280,8 +280,8 @@ def run(
         "logs": {"files": _LOG_FILES} if count == 1 and not detach else {},
         **run_keys.keeping(keep_for, is_detached=detach),
     }
-    outputs = [one.replace(os.sep, "/") for one in fetch or ()]
-    saved = [one.replace(os.sep, "/") for one in checkpoint or ()]
+    outputs = [item.replace(os.sep, "/") for item in fetch or ()]
+    saved = [item.replace(os.sep, "/") for item in checkpoint or ()]
     # Left out unless they are given: an older server does not know them.
     newer = {"outputs": outputs, "checkpoint": saved, "interactive": has_caller}
     job |= {key: value for key, value in newer.items() if value}
@@ -343,12 +343,12 @@ def run(
 @contextlib.contextmanager
 def _noting_unused_input() -> Iterator[None]:
     """Say once that input is not used: at the start, or at the end if it came late."""
-    told = (
+    message = (
         "standard input is not passed to the command: add -i to pass it on, or </dev/null to"
         " hide this warning"
     )
     if is_told := has_unused_input():
-        output.note(told)
+        output.note(message)
     yield
     if not is_told and has_unused_input():
-        output.note(told)
+        output.note(message)

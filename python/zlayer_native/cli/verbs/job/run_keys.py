@@ -39,13 +39,13 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
         job["place"]["node"] = Directory(api).node(node)["id"]
     if like is not None:
         service = api.services_show(like)["spec"]
-        own = job["env"].keys() | job["env_from_secret"].keys()
+        own_names = job["env"].keys() | job["env_from_secret"].keys()
         variables = {
             "env": service.get("env", {}),
             "env_from_secret": service.get("env_from_secret", {}),
         }
         for key, inherited in variables.items():
-            job[key] |= {name: value for name, value in inherited.items() if name not in own}
+            job[key] |= {name: value for name, value in inherited.items() if name not in own_names}
         job |= {
             key: value
             for key, value in service.items()
@@ -66,7 +66,7 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
         # Its variables may name them.
         job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
         declared = service.get("volumes", {})
-        if shared := {name: one for name, one in declared.items() if one.get("shared")}:
+        if shared := {name: item for name, item in declared.items() if item.get("shared")}:
             job["volumes"] = shared | job.get("volumes", {})
         if volumes := ", ".join(name for name in declared if name not in shared):
             output.note(
@@ -108,13 +108,17 @@ def volumes_of(words: list[str], job: dict[str, Any]) -> dict[str, Any]:
     """Read each `PATH[:AT][:ro]` as a folder of the host; they are named by number."""
     volumes = {}
     for number, word in enumerate(words, 1):
-        if (found := re.fullmatch("(/[^:]*)(?::(/[^:]*))?(?::(ro|rw))?", word)) is None:
-            why = f"expected an absolute path on the node, as in /data:/mnt:ro, got {word[:80]!r}"
-            raise typer.BadParameter(why, param_hint="--volume")
-        host, at, is_read_only = found[1], found[2], found[3] == "ro"
+        if (match := re.fullmatch("(/[^:]*)(?::(/[^:]*))?(?::(ro|rw))?", word)) is None:
+            message = (
+                f"expected an absolute path on the node, as in /data:/mnt:ro, got {word[:80]!r}"
+            )
+            raise typer.BadParameter(message, param_hint="--volume")
+        host = match[1]
+        at = match[2]
+        is_read_only = match[3] == "ro"
         if (at or is_read_only) and not (job.get("image") or job.get("sandbox")):
-            why = "another path and ro need --image or --sandbox"
-            raise typer.BadParameter(why, param_hint="--volume")
+            message = "another path and ro need --image or --sandbox"
+            raise typer.BadParameter(message, param_hint="--volume")
         volumes[str(number)] = {"host": host, "at": at, "read_only": is_read_only}
     return volumes
 
@@ -126,24 +130,24 @@ def gpus_of(gpu: str | None) -> dict[str, str]:
 
 def variables_of(values: list[str]) -> dict[str, str]:
     """Read `NAME=VALUE`, and `NAME` for this process's own value."""
-    found = {}
+    variables = {}
     for value in values:
         name, equals, wanted = value.partition("=")
         if not equals and name not in os.environ:
             raise typer.BadParameter(f"{name} is not set; write {name}=VALUE", param_hint="--env")
-        found[name] = wanted if equals else os.environ[name]
-    return found
+        variables[name] = wanted if equals else os.environ[name]
+    return variables
 
 
 def requirements_of(file: str, artifact: Path | None) -> str | list[str]:
     """Return the job's `requirements`. A file in the artifact may be given by its local path."""
     if artifact is None:
         return _packages(file)
-    given = Path(file)
+    path = Path(file)
     # ValueError: it is outside the artifact. The worker reports a file that it can't find.
     with contextlib.suppress(OSError, ValueError):
-        if given.is_file() and (given.is_absolute() or not (artifact / given).exists()):
-            return (given.parent.resolve().relative_to(artifact.resolve()) / given.name).as_posix()
+        if path.is_file() and (path.is_absolute() or not (artifact / path).exists()):
+            return (path.parent.resolve().relative_to(artifact.resolve()) / path.name).as_posix()
     return file.replace(os.sep, "/")
 
 
@@ -160,8 +164,8 @@ def _packages(file: str) -> str | list[str]:
     if re.search(r"(pyproject\.toml|setup\.(py|cfg)|(uv|poetry)\.lock)$", file) or any(
         names_files(line) and "://" not in line for line in lines
     ):
-        told = f"{file} needs other files of its project: add --artifact {Path(file).parent}"
-        raise typer.BadParameter(told, param_hint="--requirements")
+        message = f"{file} needs other files of its project: add --artifact {Path(file).parent}"
+        raise typer.BadParameter(message, param_hint="--requirements")
     is_entry = re.compile(rf"(?!-|.* --)[ -~]{{1,{requirements_file.ENTRY_BYTES_MAX}}}").fullmatch
     is_list = len(lines) <= requirements_file.ENTRIES_MAX and all(map(is_entry, lines))
     return lines if is_list and not file.endswith(".toml") else Path(file).name

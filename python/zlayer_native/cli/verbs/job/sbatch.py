@@ -34,7 +34,7 @@ class _WithSlurmOptions(TyperCommand):
     """Leaves Slurm's options to the command, which reads them as it reads directives."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        flags = {flag for one in self.params for flag in one.opts if flag.startswith("--")}
+        flags = {flag for param in self.params for flag in param.opts if flag.startswith("--")}
         try:
             read = arguments.read_words(args, own=flags)
         except ConfigError as error:
@@ -42,14 +42,15 @@ class _WithSlurmOptions(TyperCommand):
                 ctx.fail(str(error))
             return super().parse_args(ctx, [])
         slurm = [
-            f"--{one.option.name}" + f"={one.value}" * (one.option.value != "none")
-            for one in read.given
+            f"--{parameter.option.name}"
+            + (f"={parameter.value}" if parameter.option.value != "none" else "")
+            for parameter in read.given
         ]
         return super().parse_args(ctx, [*read.own, "--", *slurm, "--", *read.rest])
 
 
 def _honoured() -> str:
-    names = (one.name for group in GROUPS for one in group if one.treatment == "honoured")
+    names = (entry.name for group in GROUPS for entry in group if entry.treatment == "honoured")
     return f"Slurm's options that are honoured: --{', --'.join(names)}."
 
 
@@ -105,23 +106,23 @@ def _submit(remote: Remote, line: arguments.CommandLine, *, as_slurm: bool) -> N
             draw_notes(submission.check())
             output.note("the job can be submitted")
             return
-        number, answer = submission.submit()
+        number, response = submission.submit()
         is_quiet = "quiet" in request.given
         if "parsable" in request.given:
             output.plain_line(number)
         elif not is_quiet:
             output.plain_line(f"Submitted batch job {number}")
         sys.stdout.flush()
-        draw_notes(answer)
+        draw_notes(response)
         if "wait" in request.given:
             from zlayer_native.cli.verbs.job.waiting import states, wait_for_end
 
             forever = float("inf")
             if is_quiet:
                 with contextlib.closing(states(api, number, None, forever)) as jobs:
-                    job = next(one for one in jobs if run_of(one)["ended_ms"] is not None)
+                    job = next(item for item in jobs if run_of(item)["ended_ms"] is not None)
             else:
-                job = wait_for_end(api, number, None, forever, answer["notes"])
+                job = wait_for_end(api, number, None, forever, response["notes"])
             raise SystemExit(_report(job, request))
 
 
@@ -133,7 +134,8 @@ def _read(line: arguments.CommandLine, *, as_slurm: bool) -> Request:
     if wrap := arguments.merged(typed).get("wrap"):
         if rest:
             raise wrap.error("can't be combined with a script or arguments")
-        script, rest = wrapped(wrap.value), ["wrap"]
+        script = wrapped(wrap.value)
+        rest = ["wrap"]
     else:
         file = rest[0] if rest else "-"
         if file == "-" and sys.stdin is not None and sys.stdin.isatty():
@@ -164,14 +166,18 @@ def _report(job: JobShown, request: Request) -> int:
     """Say why a job did not succeed. Return Slurm's code: the highest, or 1 without an exit."""
     from zlayer_native.model.jobs import runs
 
-    number, run = job["name"], run_of(job)
+    number = job["name"]
+    run = run_of(job)
     if run["state"] == "succeeded":
         return 0
     output.note(f"{number}: {runs.progress(run)}")
-    indices, codes = request.array.indices() if request.array else [], [1]
+    indices = request.array.indices() if request.array else []
+    codes = [1]
     for failure in job["failures"]:
-        failed = [one for first, last in failure["tasks"] for one in indices[first : last + 1]]
-        listed = ",".join(map(str, failed[:_LISTED_MAX])) + ",…" * (len(failed) > _LISTED_MAX)
+        failed = [index for first, last in failure["tasks"] for index in indices[first : last + 1]]
+        listed = ",".join(map(str, failed[:_LISTED_MAX])) + (
+            ",…" if len(failed) > _LISTED_MAX else ""
+        )
         which = f"array {'indices' if failed[1:] else 'index'} {listed}: " if failed else ""
         output.note(f"{number}: {which}{failure['text']}")
         if isinstance(failure["end"], dict) and "exit" in failure["end"]:

@@ -31,7 +31,8 @@ def srun(words: list[str], remote: Remote) -> int:
     if "help" in options.given:
         print(srun_options.usage())
         return 0
-    request, has_terminal = _request(options), "pty" in options.given
+    request = _request(options)
+    has_terminal = "pty" in options.given
     is_interactive = has_terminal or (_is_input_redirected() and not request.keys.get("gang"))
     request.keys["interactive" if is_interactive else "wait_for_reader"] = True
     if not is_interactive and has_unused_input():
@@ -46,8 +47,8 @@ def srun(words: list[str], remote: Remote) -> int:
         new = Submitted(1, str(answer["notes"][-1]) if answer["notes"] else "")
         if not is_interactive:
             return AttachedRun(api, number, new, count=1, label=False).follow(signals)
-        how = {"has_input": sys.stdin is not None, "has_terminal": has_terminal}
-        return InteractiveRun(api, number, new, **how).follow(signals)
+        input_options = {"has_input": sys.stdin is not None, "has_terminal": has_terminal}
+        return InteractiveRun(api, number, new, **input_options).follow(signals)
 
 
 def _request(options: srun_options.Options) -> Request:

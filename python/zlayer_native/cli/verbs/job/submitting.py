@@ -66,20 +66,20 @@ def submit(
 ) -> Submitted:
     """Create the job. An error about a key names its option."""
     try:
-        answer = _put(api, name, job, is_generated=is_generated, dry_run=dry_run)
+        response = _put(api, name, job, is_generated=is_generated, dry_run=dry_run)
     except UnicodeEncodeError:
         raise typer.BadParameter("the command and its variables must be valid UTF-8") from None
     except ApiError as error:
         if error.code == UNKNOWN_CODE:
             error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
         if error.code == "revision_mismatch":
-            why = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
-            raise typer.BadParameter(suggested.completed(why), param_hint="--name") from None
+            reason = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
+            raise typer.BadParameter(suggested.completed(reason), param_hint="--name") from None
         if error.code != "invalid_request":
             raise
         raise _as_usage_error(error, job) from None
-    draw_notes(answer)
-    return Submitted(answer["run"] or 1, str(answer["notes"][-1]) if answer["notes"] else "")
+    draw_notes(response)
+    return Submitted(response["run"] or 1, str(response["notes"][-1]) if response["notes"] else "")
 
 
 def _put(

@@ -24,21 +24,21 @@ def _hours(seconds: float) -> Cell:
 
 def _draw(report: UsageReport) -> None:
     items = report["items"]
-    kinds = sorted({"gpu"}.union(*(one["device_seconds"] for one in items)))
+    kinds = sorted({"gpu"}.union(*(item["device_seconds"] for item in items)))
     rows = [
         [
-            Cell(one["project"]),
-            Cell(one["owner"]),
-            _hours(one["cpu_seconds"]),
-            _hours(one["memory_gib_seconds"]),
-            *(_hours(one["device_seconds"].get(kind, 0)) for kind in kinds),
+            Cell(item["project"]),
+            Cell(item["owner"]),
+            _hours(item["cpu_seconds"]),
+            _hours(item["memory_gib_seconds"]),
+            *(_hours(item["device_seconds"].get(kind, 0)) for kind in kinds),
         ]
-        for one in items
+        for item in items
     ]
     hours = (f"{unit.upper()} HOURS" for unit in ("cpu", "memory gib", *kinds))
     output.table(("PROJECT", "OWNER", *hours), rows)
-    told = "reserved" if items else "no CPU, memory or device was reserved"
-    output.note(f"{told} since {text.local_time(report['since_ms'])}")
+    message = "reserved" if items else "no CPU, memory or device was reserved"
+    output.note(f"{message} since {text.local_time(report['since_ms'])}")
 
 
 @app.command()
@@ -46,7 +46,7 @@ def command(
     remote: Remote,
     since: Annotated[str, typer.Option(metavar="DURATION", help="How far to look back.")] = "7d",
     all_projects: projects.AllProjects = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show the CPU, memory and GPU time that was reserved, by project and owner.
 
@@ -62,5 +62,7 @@ def command(
     with remote.connect(all_projects=all_projects) as api:
         since_ms = max(0, int(api.now() - seconds) * 1000)
         report = api.queue_accounting(since_ms=since_ms)
-    output.show(form, report, (one["owner"] for one in report["items"]), lambda _: _draw(report))
+    output.show(
+        output_format, report, (item["owner"] for item in report["items"]), lambda _: _draw(report)
+    )
     projects.note_limit(api, all_projects, unless_named=True)

@@ -62,9 +62,9 @@ def wait_for_end(
             if job["run"] is None:
                 hint = f"`zlayerd job trigger {name} --wait` starts one"
                 raise ApiError(f"{name} has not run yet", code="no_run", hint=hint)
-            for told in set(job["run"].get("notes", ())) - noted:
-                noted.add(told)
-                output.note(f"{name}: {told}")
+            for note in set(job["run"].get("notes", ())) - noted:
+                noted.add(note)
+                output.note(f"{name}: {note}")
             if runs.has_ended(job["run"]):
                 return job
             show(job["run"])
@@ -113,7 +113,7 @@ def report(job: JobShown, *, with_results: bool = True) -> bool:
         output.note(f"{name}: {runs.failure_text(failure)}{of_array}")
     for line in runs.avoided_texts(job):
         output.note(f"{name}: {line}")
-    is_newest = all(one["run"] <= run["run"] for one in job["runs"])
+    is_newest = all(item["run"] <= run["run"] for item in job["runs"])
     which = "" if is_newest else f" --run {run['run']}"
     if run.get("outputs"):
         output.note(f"`zlayerd job get {name}{which}` downloads the outputs")
@@ -150,9 +150,9 @@ def _progress(name: str) -> Iterator[Callable[[RunSummary], None]]:
 
     def show(run: RunSummary) -> None:
         is_plain = run["state"] == "running" and not run["message"]
-        told = text.plain((runs.counts if is_plain else runs.progress)(run) + _time_left(run))
+        message = text.plain((runs.counts if is_plain else runs.progress)(run) + _time_left(run))
         done = run["succeeded"] + run["failed"]
-        bar.update(task, total=run["count"], completed=done, description=told)
+        bar.update(task, total=run["count"], completed=done, description=message)
 
     with bar:
         yield show
@@ -167,11 +167,16 @@ class _Lines:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._state, self._told, self._told_at = "", "", 0.0
+        self._state = ""
+        self._told = ""
+        self._told_at = 0.0
 
     def show(self, run: RunSummary) -> None:
-        told, now = runs.progress(run), time.monotonic()
+        message = runs.progress(run)
+        now = time.monotonic()
         is_due = (state := _state_of(run)) != self._state or now - self._told_at >= _LINE_SECS
-        if is_due and told != self._told:
-            self._state, self._told, self._told_at = state, told, now
-            output.note(f"{self._name}: {told}{_time_left(run)}")
+        if is_due and message != self._told:
+            self._state = state
+            self._told = message
+            self._told_at = now
+            output.note(f"{self._name}: {message}{_time_left(run)}")

@@ -84,11 +84,11 @@ def states_of(values: Iterable[str] | None) -> list[str]:
         typer.BadParameter: there is no such state.
     """
     known = {state.lower(): state.value for state in State}
-    for value in (found := listed(values)):
+    for value in (states := listed(values)):
         if value.lower() not in known:
             expected = f"{value!r} is not one of {', '.join(State)}"
             raise typer.BadParameter(expected, param_hint="--state")
-    return [known[value.lower()] for value in found]
+    return [known[value.lower()] for value in states]
 
 
 @dataclass
@@ -178,21 +178,21 @@ class NodeChoice:
 
     def find_named(self, look_up: Callable[[str], _Identity]) -> Found[_Identity]:
         """Look up each name that was given; raises as `find`."""
-        found: Found[_Identity] = Found(is_one=len(self._names) == 1)
+        selection: Found[_Identity] = Found(is_one=len(self._names) == 1)
         nodes = {}
         for name in self._names:
             try:
                 node = look_up(name)
                 nodes[node["id"]] = node
             except ApiError as error:
-                found.fail(error)
-        found.nodes += nodes.values()
-        return found
+                selection.fail(error)
+        selection.nodes += nodes.values()
+        return selection
 
 
 def change_each(
-    found: Found[_Identity],
-    form: Format,
+    selection: Found[_Identity],
+    output_format: Format,
     change: Callable[[_Identity], tuple[Any, str]],
     *,
     verb: str = "change",
@@ -201,8 +201,8 @@ def change_each(
     """Change the nodes one at a time, and print each result.
 
     Args:
-        found: the nodes. Errors of the search stay with the result.
-        form: the wanted format.
+        selection: the nodes. Errors of the search stay with the result.
+        output_format: the wanted format.
         change: changes a node; returns the API's response and a message.
         verb: what is done, for the remark that there is no node.
         as_list: the document has the list `items` also where a single node was named.
@@ -214,28 +214,28 @@ def change_each(
         ApiError: the only one could not be changed, or no node could any more: a note names those
             that were not tried.
     """
-    changed: Found[_Identity] = Found(found.is_one, errors=found.errors)
+    changed: Found[_Identity] = Found(selection.is_one, errors=selection.errors)
     answers = []
     end: ApiError | None = None
-    for index, node in enumerate(found.nodes):
+    for index, node in enumerate(selection.nodes):
         try:
-            answer, told = change(node)
+            response, message = change(node)
         except ApiError as error:
-            if not found.is_one and _is_common(error):
-                left = named(found.nodes[index + 1 :]) or "none"
-                error.add_note(f"stopped at {id_and_name(node)}; not tried: {left}")
+            if not selection.is_one and _is_common(error):
+                remaining = named(selection.nodes[index + 1 :]) or "none"
+                error.add_note(f"stopped at {id_and_name(node)}; not tried: {remaining}")
                 end = error
                 break
             changed.fail(error, node)
             continue
         changed.nodes.append(node)
-        answers.append(answer)
-        if not output.is_document(form):
-            output.outcome(form, answer, node["id"], told)
-    if output.is_document(form):
-        listing = {"items": answers} if as_list or not found.is_one else {}
-        output.document(form, {**answers[0], **listing} if found.is_one else listing)
-    elif not found.nodes and not found.errors:
+        answers.append(response)
+        if not output.is_document(output_format):
+            output.outcome(output_format, response, node["id"], message)
+    if output.is_document(output_format):
+        listing = {"items": answers} if as_list or not selection.is_one else {}
+        output.document(output_format, {**answers[0], **listing} if selection.is_one else listing)
+    elif not selection.nodes and not selection.errors:
         output.note(f"no nodes to {verb}")
     if end is not None:
         raise end

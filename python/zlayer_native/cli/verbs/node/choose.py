@@ -43,7 +43,7 @@ def choose(
             " replicas, and admits the other one.",
         ),
     ],
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Choose between two machines that have claimed one node.
 
@@ -51,6 +51,8 @@ def choose(
         zlayerd node choose worker-1 current
     """
     with remote.connect() as api:
-        found = Directory(api).identity(node)
-        answer = api.nodes_choose_machine(found["id"], {"machine": machine.value})
-    output.outcome(form, answer, answer["id"], f"{named([found])} {_OUTCOMES[machine]}")
+        identity = Directory(api).identity(node)
+        response = api.nodes_choose_machine(identity["id"], {"machine": machine.value})
+    output.outcome(
+        output_format, response, response["id"], f"{named([identity])} {_OUTCOMES[machine]}"
+    )

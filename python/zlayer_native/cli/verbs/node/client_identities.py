@@ -25,7 +25,7 @@ app = options.new_app(
 
 @app.command("ls")
 def list_command(
-    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote, watch: options.Watch = False, output_format: options.Output = Format.TABLE
 ) -> None:
     """List clients, sorted by ID.
 
@@ -33,7 +33,13 @@ def list_command(
         zlayerd client ls -o wide
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: list_clients(api), partial(_CLIENTS.show, form))
+        watching.show(
+            api,
+            watch,
+            output_format,
+            lambda: list_clients(api),
+            partial(_CLIENTS.show, output_format),
+        )
 
 
 def _row(client: ClientView, wide: bool) -> list[Cell]:
@@ -73,7 +79,7 @@ def remove(
             help="IDs or unique names of clients.",
         ),
     ],
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Remove clients permanently: their certificates stop working.
 
@@ -83,10 +89,10 @@ def remove(
         zlayerd client remove reporter
     """
     with remote.connect() as api:
-        found = NodeChoice(clients, None, None).find_named(Directory(api).client)
-        found.check()
+        selection = NodeChoice(clients, None, None).find_named(Directory(api).client)
+        selection.check()
 
         def change(client: ClientView) -> tuple[Any, str]:
             return api.nodes_remove(client["id"]), f"removed {id_and_name(client)}"
 
-        change_each(found, form, change, verb="remove").check()
+        change_each(selection, output_format, change, verb="remove").check()

@@ -55,7 +55,7 @@ def list_command(
         int | None, options.number("Maximum number of nodes to list; all by default.", min=1)
     ] = None,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List nodes, sorted by ID.
 
@@ -63,14 +63,15 @@ def list_command(
         zlayerd node ls --status Suspect,Unreachable
         zlayerd node ls --selector 'gpu=a100,zone in (eu-1,eu-2)' --watch
     """
-    selects, states = selector_of(selector), states_of(state)
+    selects = selector_of(selector)
+    states = states_of(state)
     labels = options.labels(old_labels, "--label")
 
     def fetch() -> NodesListed:
         return list_nodes(api, selector=selects, labels=labels, states=states, limit=limit)
 
     with remote.connect() as api:
-        watching.show(api, watch, form, fetch, partial(_show_nodes, form))
+        watching.show(api, watch, output_format, fetch, partial(_show_nodes, output_format))
 
 
 def _state(node: Node) -> Cell:
@@ -80,11 +81,11 @@ def _state(node: Node) -> Cell:
 
 def _drain(drain: Drain) -> str:
     """Say who drains a node, how, and why."""
-    how = "drained by force" if drain["force"] else "drained"
+    verb = "drained by force" if drain["force"] else "drained"
     if drain.get("keep_serving"):
-        how += " with --keep-serving"
-    told = f"{how} by {drain['by']}" if drain["by"] else how
-    return f"{told}: {drain['reason']}" if drain["reason"] else told
+        verb += " with --keep-serving"
+    message = f"{verb} by {drain['by']}" if drain["by"] else verb
+    return f"{message}: {drain['reason']}" if drain["reason"] else message
 
 
 def _cause(node: Node) -> str:
@@ -105,13 +106,14 @@ def _gpus(node: Node) -> str:
     """Say how many of a node's GPUs are in use, and who holds them; nothing if it has none."""
     inventory = node.get("inventory")
     count = sum(device["kind"] == "gpu" for device in inventory["devices"]) if inventory else 0
-    held: Counter[str] = Counter()
-    for one in node.get("devices_in_use", ()):
-        held[one["holder"]] += one["thousandths"] * (one["kind"] == "gpu")
-    return text.gpus(count, +held) if count else ""
+    by_holder: Counter[str] = Counter()
+    for in_use in node.get("devices_in_use", ()):
+        if in_use["kind"] == "gpu":
+            by_holder[in_use["holder"]] += in_use["thousandths"]
+    return text.gpus(count, +by_holder) if count else ""
 
 
-def _show_nodes(form: Format, page: NodesListed) -> None:
+def _show_nodes(output_format: Format, page: NodesListed) -> None:
     """Print the nodes; with a last column for GPUs, if any of them has some."""
     listing = _NODES
     if any(map(_gpus, page["items"])):
@@ -121,7 +123,7 @@ def _show_nodes(form: Format, page: NodesListed) -> None:
             return [*(cells := _row(node, wide))[:at], Cell(_gpus(node)), *cells[at:]]
 
         listing = replace(_NODES, headers=(*_NODES.headers, "GPUS"), row=row)
-    listing.show(form, page)
+    listing.show(output_format, page)
 
 
 def _row(node: Node, wide: bool) -> list[Cell]:
@@ -174,7 +176,7 @@ def inspect(
     selector: Selector = None,
     state: States = None,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show full details of nodes.
 
@@ -186,18 +188,24 @@ def inspect(
     choice = NodeChoice(nodes, selector, state)
 
     def fetch() -> Node | Page[Node]:
-        found = choice.find(api, fresh=False)
-        found.check()
-        return found.nodes[0] if found.is_one else {"items": found.nodes}
+        selection = choice.find(api, fresh=False)
+        selection.check()
+        return selection.nodes[0] if selection.is_one else {"items": selection.nodes}
 
     with remote.connect() as api:
         ahead_ms = cluster_time_ms(api) - time.time() * 1000
         watching.show(
-            api, watch, form, fetch, partial(_show, form, ahead_ms, None if watch else api)
+            api,
+            watch,
+            output_format,
+            fetch,
+            partial(_show, output_format, ahead_ms, None if watch else api),
         )
 
 
-def _show(form: Format, ahead_ms: float, api: Api | None, content: Node | Page[Node]) -> None:
+def _show(
+    output_format: Format, ahead_ms: float, api: Api | None, content: Node | Page[Node]
+) -> None:
     nodes = cast("Page[Node]", content)["items"] if "items" in content else [content]
 
     def draw(_: bool) -> None:
@@ -208,7 +216,7 @@ def _show(form: Format, ahead_ms: float, api: Api | None, content: Node | Page[N
         if api is not None and len(nodes) == 1:
             _print_checks(api, nodes[0])
 
-    output.show(form, content, [node["id"] for node in nodes], draw)
+    output.show(output_format, content, [node["id"] for node in nodes], draw)
 
 
 def _print_checks(api: Api, node: Node) -> None:
@@ -216,49 +224,49 @@ def _print_checks(api: Api, node: Node) -> None:
     if not (node.get("inventory") and node["connected"]):
         return
     try:
-        found = api.node_checks_show(node["id"])
+        checks = api.node_checks_show(node["id"])
     except ApiError as error:  # An older server, or a token that may only list nodes.
-        found = {"items": [], "unavailable": str(error)}
-    others = [check for check in found["items"] if check["status"] != "ok"]
-    passed = f"{len(found['items']) - len(others)} of {len(found['items'])} passed"
-    summary = f"not known: {found['unavailable']}" if found["unavailable"] else passed
+        checks = {"items": [], "unavailable": str(error)}
+    others = [check for check in checks["items"] if check["status"] != "ok"]
+    passed = f"{len(checks['items']) - len(others)} of {len(checks['items'])} passed"
+    summary = f"not known: {checks['unavailable']}" if checks["unavailable"] else passed
     output.fixed([Cell("checks", "bold"), Cell(summary)], (len("next beat in"), 0))
     print_checks(others)
 
 
-def _print(found: Node, now_ms: float) -> None:
-    profile, resources = found["profile"], found["resources"]
+def _print(node: Node, now_ms: float) -> None:
+    profile, resources = node["profile"], node["resources"]
     machine = " ".join(filter(None, (profile.get("os"), profile.get("arch"))))
     memory = resources["memory_bytes"] if resources else None
     disk = resources["disk_bytes"] if resources else None
     output.facts(
         [
-            ("id", Cell(found["id"])),
-            ("name", Cell(found["name"])),
-            ("role", Cell(found["role"])),
-            ("health", verdict_cell(found)),
-            ("state", _state(found)),
-            ("reason", Cell(_reason(found, now_ms))),
-            ("since", _moment(_since_ms(found))),
-            ("enrolled", _moment(found["enrolled_ms"])),
-            ("draining", Cell(_draining(found))),
-            ("labels", Cell(text.labels(found["labels"]))),
-            ("connected", Cell(_CONNECTED[found["connected"]])),
-            ("address", Cell(found["address"])),
-            ("ip", Cell(found.get("ip"))),
-            ("last beat", Cell(text.ago(found["last_beat_ago_ms"]))),
-            ("next beat in", Cell(text.span(found["next_beat_in_ms"]))),
-            ("lease left", Cell(text.span(found["lease_remaining_ms"]))),
-            ("ttl", Cell(text.span(found["ttl_ms"]))),
+            ("id", Cell(node["id"])),
+            ("name", Cell(node["name"])),
+            ("role", Cell(node["role"])),
+            ("health", verdict_cell(node)),
+            ("state", _state(node)),
+            ("reason", Cell(_reason(node, now_ms))),
+            ("since", _moment(_since_ms(node))),
+            ("enrolled", _moment(node["enrolled_ms"])),
+            ("draining", Cell(_draining(node))),
+            ("labels", Cell(text.labels(node["labels"]))),
+            ("connected", Cell(_CONNECTED[node["connected"]])),
+            ("address", Cell(node["address"])),
+            ("ip", Cell(node.get("ip"))),
+            ("last beat", Cell(text.ago(node["last_beat_ago_ms"]))),
+            ("next beat in", Cell(text.span(node["next_beat_in_ms"]))),
+            ("lease left", Cell(text.span(node["lease_remaining_ms"]))),
+            ("ttl", Cell(text.span(node["ttl_ms"]))),
             ("cpu", Cell(_cpu(profile, resources))),
             ("memory", Cell(_of(memory, profile.get("memory_bytes")))),
             ("disk", Cell(_of(disk, profile.get("disk_bytes")))),
             ("machine", Cell(machine)),
             ("version", Cell(profile.get("version"))),
-            ("certificate", Cell(text.until(found["certificate_not_after_ms"]))),
-            ("grants", Cell(" ".join(found["grants"]))),
-            ("token", Cell(found["token_jti"])),
-            ("incarnation", Cell(found["incarnation"])),
+            ("certificate", Cell(text.until(node["certificate_not_after_ms"]))),
+            ("grants", Cell(" ".join(node["grants"]))),
+            ("token", Cell(node["token_jti"])),
+            ("incarnation", Cell(node["incarnation"])),
         ]
     )
 
@@ -294,8 +302,8 @@ def _cpu(profile: Profile, resources: ResourceUse | None) -> str:
     return cores if used is None else f"{used / 1000:.2f} of {cores}"
 
 
-def _of(used: float | None, whole: float | None) -> str:
-    return f"{text.size(used)} of {text.size(whole or None)}"
+def _of(used: float | None, total: float | None) -> str:
+    return f"{text.size(used)} of {text.size(total or None)}"
 
 
 for _verb in (

@@ -29,10 +29,12 @@ class Preview:
     keep_serving: bool
     move_volumes: bool
 
-    def show(self, nodes: Sequence[Node], form: Format) -> None:
+    def show(self, nodes: Sequence[Node], output_format: Format) -> None:
         """Print the result of a dry run."""
         preview = self._fetch(nodes)
-        output.show(form, preview, map(self._name, preview["items"]), lambda _: self._draw(preview))
+        output.show(
+            output_format, preview, map(self._name, preview["items"]), lambda _: self._draw(preview)
+        )
 
     def warn(self, nodes: Sequence[Node], state: str) -> bool:
         """Warn of each replica that goes down, with `state` as the verb.

@@ -39,7 +39,7 @@ def grant(
     words: _Words,
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Grant additional permissions to clients, or to the programs on workers.
 
@@ -47,7 +47,7 @@ def grant(
         zlayerd node grant worker-1 reporter lock:jobs/ kv:rw:conf/
         zlayerd node grant --selector pool=batch lock:jobs/
     """
-    _change(remote, "add", words, selector, state, form)
+    _change(remote, "add", words, selector, state, output_format)
 
 
 def ungrant(
@@ -55,23 +55,23 @@ def ungrant(
     words: _Words,
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Revoke grants, and end the access that they allowed.
 
     Example:
         zlayerd node ungrant worker-1 kv:rw:conf/
     """
-    _change(remote, "remove", words, selector, state, form)
+    _change(remote, "remove", words, selector, state, output_format)
 
 
 def _change(
     remote: Remote,
-    how: Literal["add", "remove"],
+    action: Literal["add", "remove"],
     words: _Words,
     selector: Selector,
     state: States,
-    form: Format,
+    output_format: Format,
 ) -> None:
     names, grants = split(words, ":")
     if not grants:
@@ -79,12 +79,12 @@ def _change(
     choice = NodeChoice(names, selector, state)
 
     def change_one(identity: Node | ClientView) -> tuple[Any, str]:
-        body: GrantsChange = {"add": [*grants]} if how == "add" else {"remove": [*grants]}
-        answer = api.nodes_grant(identity["id"], body)
+        body: GrantsChange = {"add": [*grants]} if action == "add" else {"remove": [*grants]}
+        response = api.nodes_grant(identity["id"], body)
         directory = Directory(api)
         look_up = directory.node if "state" in identity else directory.client
         changed = look_up(str(identity["id"]))
-        return answer, f"grants of {named([identity])}: {' '.join(changed['grants']) or 'none'}"
+        return response, f"grants of {named([identity])}: {' '.join(changed['grants']) or 'none'}"
 
     with remote.connect() as api:
-        change_each(choice.find_with_clients(api), form, change_one).check()
+        change_each(choice.find_with_clients(api), output_format, change_one).check()

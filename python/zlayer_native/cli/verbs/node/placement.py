@@ -51,7 +51,7 @@ def drain(
     reason: Annotated[
         str, typer.Option(metavar="TEXT", help="Reason for the drain, shown by `node ls`.")
     ] = "",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     move_volumes: Annotated[
         bool,
         typer.Option(
@@ -103,13 +103,14 @@ def drain(
     if reason:
         body["reason"] = reason
     with remote.connect() as api:
-        found, preview = choice.find(api), Preview(api, force, keep_serving, move_volumes)
+        selection = choice.find(api)
+        preview = Preview(api, force, keep_serving, move_volumes)
         if dry_run:
-            preview.show(found.nodes, form)
-            found.check()
+            preview.show(selection.nodes, output_format)
+            selection.check()
             return
-        has_preview = preview.warn(found.nodes, "will be down")
-        drained = _set_draining(api, found, body, form)
+        has_preview = preview.warn(selection.nodes, "will be down")
+        drained = _set_draining(api, selection, body, output_format)
         for node in drained.nodes:
             if not move_volumes:
                 _note_volumes(api, node, force=force)
@@ -153,16 +154,19 @@ def _wait_until_empty(api: Api, nodes: list[Node], limit: int | None) -> bool:
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.waits import Late, busy_nodes
 
-    told, ids = "", [node["id"] for node in nodes]
-    with suppress(Late), closing(each(busy_nodes(backend_of(api), ids, limit))) as looks:
-        while left := next(looks):
-            counts = ", ".join(f"{one['replicas']} on {one['id']} ({one['name']})" for one in left)
-            if counts != told:
-                told = counts
+    last_message = ""
+    ids = [node["id"] for node in nodes]
+    with suppress(Late), closing(each(busy_nodes(backend_of(api), ids, limit))) as polls:
+        while remaining := next(polls):
+            counts = ", ".join(
+                f"{item['replicas']} on {item['id']} ({item['name']})" for item in remaining
+            )
+            if counts != last_message:
+                last_message = counts
                 output.note(
                     f"replicas left: {counts}; see `zlayerd service ls -A` and `zlayerd job ls -A`"
                 )
-        if told:
+        if last_message:
             output.note("drained")
         return True
     return False
@@ -173,7 +177,7 @@ def undrain(
     nodes: Nodes = None,
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Stop draining nodes, so that replicas can be placed there again.
 
@@ -182,7 +186,7 @@ def undrain(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _set_draining(api, choice.find(api), {"draining": False}, form).check()
+        _set_draining(api, choice.find(api), {"draining": False}, output_format).check()
 
 
 def cordon(
@@ -190,7 +194,7 @@ def cordon(
     nodes: Nodes = None,
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Place no new replicas on nodes; existing replicas keep running.
 
@@ -199,7 +203,7 @@ def cordon(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _set_cordoned(api, choice.find(api), {"cordoned": True}, form).check()
+        _set_cordoned(api, choice.find(api), {"cordoned": True}, output_format).check()
 
 
 def uncordon(
@@ -207,7 +211,7 @@ def uncordon(
     nodes: Nodes = None,
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Allow new replicas on cordoned nodes again.
 
@@ -216,7 +220,7 @@ def uncordon(
     """
     choice = NodeChoice(nodes, selector, state)
     with remote.connect() as api:
-        _set_cordoned(api, choice.find(api), {"cordoned": False}, form).check()
+        _set_cordoned(api, choice.find(api), {"cordoned": False}, output_format).check()
 
 
 def label(
@@ -231,7 +235,7 @@ def label(
     ],
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Set labels on nodes.
 
@@ -248,7 +252,7 @@ def label(
     change: LabelsChange = {"set": options.labels(labels, "KEY=VALUE")}
     choice = NodeChoice(names, selector, state)
     with remote.connect() as api:
-        _change_labels(api, choice, change, form)
+        _change_labels(api, choice, change, output_format)
 
 
 def unlabel(
@@ -267,7 +271,7 @@ def unlabel(
     ] = None,
     selector: Selector = None,
     state: States = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Remove labels from nodes.
 
@@ -275,38 +279,44 @@ def unlabel(
         zlayerd node unlabel worker-1,worker-2 disk
         zlayerd node unlabel --selector pool=spot disk zone
     """
-    names, found = ([], [node, *(keys or ())]) if selector or state else ([node], keys)
-    if not found:
+    names, label_keys = ([], [node, *(keys or ())]) if selector or state else ([node], keys)
+    if not label_keys:
         raise typer.BadParameter("expected label keys after the nodes")
     choice = NodeChoice(names, selector, state)
     with remote.connect() as api:
-        _change_labels(api, choice, {"unset": found}, form)
+        _change_labels(api, choice, {"unset": label_keys}, output_format)
 
 
-def _set_draining(api: Api, found: Found[Node], body: Draining, form: Format) -> Found[Node]:
+def _set_draining(
+    api: Api, selection: Found[Node], body: Draining, output_format: Format
+) -> Found[Node]:
     def change(node: Node) -> tuple[Any, str]:
-        answer = api.nodes_drain(node["id"], body)
-        state = "draining" if answer["draining"] else "no longer draining"
-        return answer, f"{state} {named([node])}"
+        response = api.nodes_drain(node["id"], body)
+        state = "draining" if response["draining"] else "no longer draining"
+        return response, f"{state} {named([node])}"
 
-    return change_each(found, form, change)
+    return change_each(selection, output_format, change)
 
 
-def _set_cordoned(api: Api, found: Found[Node], body: Cordoned, form: Format) -> Found[Node]:
+def _set_cordoned(
+    api: Api, selection: Found[Node], body: Cordoned, output_format: Format
+) -> Found[Node]:
     def change(node: Node) -> tuple[Any, str]:
-        answer = api.nodes_cordon(node["id"], body)
-        state = "cordoned" if answer["cordoned"] else "no longer cordoned"
-        return answer, f"{state} {named([node])}"
+        response = api.nodes_cordon(node["id"], body)
+        state = "cordoned" if response["cordoned"] else "no longer cordoned"
+        return response, f"{state} {named([node])}"
 
-    return change_each(found, form, change)
+    return change_each(selection, output_format, change)
 
 
-def _change_labels(api: Api, choice: NodeChoice, change: LabelsChange, form: Format) -> None:
+def _change_labels(
+    api: Api, choice: NodeChoice, change: LabelsChange, output_format: Format
+) -> None:
     def change_one(node: Node) -> tuple[Any, str]:
-        answer = api.nodes_label(node["id"], change)
+        response = api.nodes_label(node["id"], change)
         # A follower may not have the change yet.
         after = api.nodes_show(node["id"], consistency="linearizable")
         labels = ", ".join(f"{key}={value}" for key, value in after["labels"].items())
-        return answer, f"labels of {named([node])}: {labels or 'none'}"
+        return response, f"labels of {named([node])}: {labels or 'none'}"
 
-    change_each(choice.find(api), form, change_one).check()
+    change_each(choice.find(api), output_format, change_one).check()

@@ -50,7 +50,7 @@ def remove(
     state: States = None,
     yes: options.Yes = False,
     dry_run: _DryRun = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     force: _Force = False,
 ) -> None:
     """Remove nodes permanently, by ID, name, state or labels.
@@ -70,9 +70,9 @@ def remove(
     choice = NodeChoice(nodes, selector, state)
     check_can_ask(yes or dry_run)
     with remote.connect() as api:
-        found = choice.find(api)
-        found.check()
-        with_volumes, unreported = pruning.data_on(api, found.nodes)
+        selection = choice.find(api)
+        selection.check()
+        with_volumes, unreported = pruning.data_on(api, selection.nodes)
         if unreported:
             output.note(
                 f"warning: nothing was heard of {named(unreported)} since the restore. A volume"
@@ -84,7 +84,7 @@ def remove(
                 " wait until the volumes are adopted, imported or removed. Data that is only"
                 " `found` is forgotten, and its slots may start empty"
             )
-        _remove(api, choice, found, yes, dry_run, form, force=force)
+        _remove(api, choice, selection, yes, dry_run, output_format, force=force)
 
 
 def prune(
@@ -99,7 +99,7 @@ def prune(
     state: States = None,
     yes: options.Yes = False,
     dry_run: _DryRun = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Remove workers that have been Left or Unreachable for a long time, as `remove` does.
 
@@ -114,16 +114,16 @@ def prune(
     """
     age_secs = options.seconds(older_than, "--older-than")
     choice = NodeChoice(None, selector, state or pruning.GONE)
-    for one in choice.states:
-        if one not in pruning.GONE:
+    for item in choice.states:
+        if item not in pruning.GONE:
             raise typer.BadParameter(
-                f"{one} nodes are still live and can't be pruned; use `node remove`"
+                f"{item} nodes are still live and can't be pruned; use `node remove`"
             )
     check_can_ask(yes or dry_run)
     with remote.connect() as api:
-        found = choice.find(api)
-        found.nodes, awaited, with_volumes, unreported = pruning.prunable(
-            api, found.nodes, age_secs
+        selection = choice.find(api)
+        selection.nodes, awaited, with_volumes, unreported = pruning.prunable(
+            api, selection.nodes, age_secs
         )
         if awaited:
             output.note(
@@ -137,27 +137,27 @@ def prune(
                 f"kept {named(unreported)}: not heard from since the restore, so there may be"
                 " volumes; if the machine is gone for good, use `zlayerd node remove NODE`"
             )
-        _remove(api, choice, found, yes, dry_run, form)
+        _remove(api, choice, selection, yes, dry_run, output_format)
 
 
 def _remove(
     api: Api,
     choice: NodeChoice,
-    found: Found[Node],
+    selection: Found[Node],
     yes: bool,
     dry_run: bool,
-    form: Format,
+    output_format: Format,
     *,
     force: bool = False,
 ) -> None:
     """Confirm, then remove the nodes. Nodes selected by state are kept if it has changed."""
-    _warn_of_replicas(found.nodes, force=force)
+    _warn_of_replicas(selection.nodes, force=force)
     if dry_run:
-        _show(found.nodes, form)
+        _show(selection.nodes, output_format)
         return
-    if found.nodes and not yes:
-        count = f"{len(found.nodes)} nodes: " if len(found.nodes) > 1 else "node "
-        confirm(f"Remove {count}{named(found.nodes, _with_state)} for good?")
+    if selection.nodes and not yes:
+        count = f"{len(selection.nodes)} nodes: " if len(selection.nodes) > 1 else "node "
+        confirm(f"Remove {count}{named(selection.nodes, _with_state)} for good?")
 
     def change(node: Node) -> tuple[Any, str]:
         try:
@@ -167,18 +167,20 @@ def _remove(
             answer = api.nodes_remove(node["id"], force=force)
             return answer, f"removed {id_and_name(node)}"
         except ApiError as error:
-            if found.is_one or error.code != "node_not_found":
+            if selection.is_one or error.code != "node_not_found":
                 raise
-            gone = f"{id_and_name(node)} was removed meanwhile"
-            return {"id": node["id"], "removed": False}, gone
+            already_removed = f"{id_and_name(node)} was removed meanwhile"
+            return {"id": node["id"], "removed": False}, already_removed
 
-    change_each(found, form, change, verb="remove", as_list=True).check()
+    change_each(selection, output_format, change, verb="remove", as_list=True).check()
 
 
 def _warn_of_replicas(nodes: list[Node], *, force: bool) -> None:
     """Warn of nodes on which replicas may still be running."""
     unseen = [
-        one for one in nodes if pruning.is_lost_with_replicas(one) or (force and one["replicas"])
+        node
+        for node in nodes
+        if pruning.is_lost_with_replicas(node) or (force and node["replicas"])
     ]
     if unseen:
         output.note(
@@ -187,7 +189,7 @@ def _warn_of_replicas(nodes: list[Node], *, force: bool) -> None:
         )
 
 
-def _show(nodes: list[Node], form: Format) -> None:
+def _show(nodes: list[Node], output_format: Format) -> None:
     def draw(_: bool) -> None:
         for node in nodes:
             since = f"{node['state']} since {text.local_time(node['since_ms'])}"
@@ -195,7 +197,7 @@ def _show(nodes: list[Node], form: Format) -> None:
         if not nodes:
             output.note("no nodes to remove")
 
-    output.show(form, {"items": nodes}, (node["id"] for node in nodes), draw)
+    output.show(output_format, {"items": nodes}, (node["id"] for node in nodes), draw)
 
 
 def _with_state(node: Node) -> str:

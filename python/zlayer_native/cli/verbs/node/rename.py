@@ -26,7 +26,7 @@ def rename(
     name: Annotated[
         str, typer.Argument(metavar="NEW-NAME", help="The new name; it does not have to be unique.")
     ],
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Rename a worker or a client; its ID does not change.
 
@@ -34,6 +34,8 @@ def rename(
         zlayerd node rename worker-1 gpu-7
     """
     with remote.connect() as api:
-        found = Directory(api).identity(node)
-        answer = api.nodes_rename(found["id"], {"name": name})
-    output.outcome(form, answer, answer["id"], f"{named([found])} is {answer['name']} now")
+        identity = Directory(api).identity(node)
+        response = api.nodes_rename(identity["id"], {"name": name})
+    output.outcome(
+        output_format, response, response["id"], f"{named([identity])} is {response['name']} now"
+    )

@@ -42,7 +42,7 @@ _Id = Annotated[
 
 @app.command()
 def peers(
-    remote: Remote, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote, watch: options.Watch = False, output_format: options.Output = Format.TABLE
 ) -> None:
     """List the servers, as reported by the leader.
 
@@ -50,11 +50,11 @@ def peers(
         zlayerd raft peers --watch
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, api.servers_index, partial(_show, form))
+        watching.show(api, watch, output_format, api.servers_index, partial(_show, output_format))
 
 
-def _show(form: Format, seen: ServerList) -> None:
-    output.show(form, seen, (item["id"] for item in seen["items"]), lambda _: _print(seen))
+def _show(output_format: Format, seen: ServerList) -> None:
+    output.show(output_format, seen, (item["id"] for item in seen["items"]), lambda _: _print(seen))
 
 
 def _print(seen: ServerList) -> None:
@@ -68,12 +68,12 @@ def _print(seen: ServerList) -> None:
         output.note("the cluster has no leader; this is the local view of the server that answered")
     if seen.get("is_changing"):
         output.note("the members are being changed")
-    for told in seen.get("notes", ()):
-        output.note(told)
-    for each in seen.get("joining", ()):
+    for note in seen.get("notes", ()):
+        output.note(note)
+    for joining in seen.get("joining", ()):
         output.note(
-            f"server {each['id']} has enrolled but is not a member yet: is it up, and can the "
-            f"others connect to {each['raft_addr']}?"
+            f"server {joining['id']} has enrolled but is not a member yet: is it up, and can the "
+            f"others connect to {joining['raft_addr']}?"
         )
     voters = sum(item["voter"] for item in seen["items"])
     if voters and voters % 2 == 0:
@@ -125,7 +125,7 @@ def add(
             help="Add the server as a non-voter: it receives the log but does not vote.",
         ),
     ] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Add a running server that has this cluster's CA and is not yet a member of any cluster.
 
@@ -138,9 +138,9 @@ def add(
     """
     body: NewServer = {"id": server, "raft_addr": raft, "api_addr": api_addr, "learner": learner}
     with remote.connect() as api:
-        answer = api.servers_add(body)
-    told = f"server {server} {'gets the log' if learner else 'votes'}"
-    output.outcome(form, answer, server, told)
+        response = api.servers_add(body)
+    message = f"server {server} {'gets the log' if learner else 'votes'}"
+    output.outcome(output_format, response, server, message)
 
 
 @app.command()
@@ -156,7 +156,7 @@ def remove(
             " then fail until enough servers are reachable.",
         ),
     ] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     abandon_volumes: Annotated[
         bool,
         typer.Option(
@@ -185,7 +185,7 @@ def remove(
         answer = api.servers_remove(
             server, even_without_quorum=even_without_quorum, abandon_volumes=abandon_volumes
         )
-    output.outcome(form, answer, server, f"removed server {server}")
+    output.outcome(output_format, answer, server, f"removed server {server}")
 
 
 @app.command()
@@ -268,7 +268,7 @@ def transfer_leadership(
             "ID of the new leader; defaults to the most up-to-date voter.", min=1, max=999
         ),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Transfer leadership to another server, for example before maintenance on the leader.
 
@@ -276,5 +276,7 @@ def transfer_leadership(
         zlayerd raft transfer-leadership --to 2
     """
     with remote.connect() as api:
-        answer = api.servers_transfer({} if to is None else {"to": to})
-    output.outcome(form, answer, answer["leader"], f"server {answer['leader']} is the leader")
+        response = api.servers_transfer({} if to is None else {"to": to})
+    output.outcome(
+        output_format, response, response["leader"], f"server {response['leader']} is the leader"
+    )

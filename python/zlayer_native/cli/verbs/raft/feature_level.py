@@ -17,19 +17,19 @@ app = options.new_app(
 
 
 @app.command()
-def show(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def show(remote: Remote, output_format: options.Output = Format.TABLE) -> None:
     """Show the active feature level, and the levels that each server supports.
 
     Example:
         zlayerd raft feature-level show
     """
     with remote.connect() as api:
-        found = api.servers_feature_level()
-    _print(found, form)
+        levels = api.servers_feature_level()
+    _print(levels, output_format)
 
 
 @app.command()
-def hold(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def hold(remote: Remote, output_format: options.Output = Format.TABLE) -> None:
     """Hold the feature level, so that you can roll back to the previous version.
 
     Run this command before you upgrade the first server. `release` ends the hold; once the level
@@ -38,43 +38,43 @@ def hold(remote: Remote, form: options.Output = Format.TABLE) -> None:
     Example:
         zlayerd raft feature-level hold
     """
-    _set_held(True, form, remote)
+    _set_held(True, output_format, remote)
 
 
 @app.command()
-def release(remote: Remote, form: options.Output = Format.TABLE) -> None:
+def release(remote: Remote, output_format: options.Output = Format.TABLE) -> None:
     """Let the feature level rise to the highest that all servers support. It never decreases.
 
     Example:
         zlayerd raft feature-level release
     """
-    _set_held(False, form, remote)
+    _set_held(False, output_format, remote)
 
 
-def _set_held(held: bool, form: Format, remote: Remote) -> None:
+def _set_held(held: bool, output_format: Format, remote: Remote) -> None:
     with remote.connect() as api:
-        found = api.servers_hold_feature_level({"held": held})
-    _print(found, form)
+        levels = api.servers_hold_feature_level({"held": held})
+    _print(levels, output_format)
 
 
-def _print(found: FeatureLevel, form: Format) -> None:
-    output.show(form, found, [found["level"]], lambda _: _draw(found))
+def _print(levels: FeatureLevel, output_format: Format) -> None:
+    output.show(output_format, levels, [levels["level"]], lambda _: _draw(levels))
 
 
-def _draw(found: FeatureLevel) -> None:
-    level, servers = found["level"], found["servers"]
-    output.facts([("level", Cell(level)), ("held", Cell("yes" if found["held"] else "no"))])
+def _draw(levels: FeatureLevel) -> None:
+    level, servers = levels["level"], levels["servers"]
+    output.facts([("level", Cell(level)), ("held", Cell("yes" if levels["held"] else "no"))])
     if servers:
         output.table(
             ("SERVER", "SPEAKS"),
-            [[Cell(each["id"]), Cell(f"{each['min']}-{each['max']}")] for each in servers],
+            [[Cell(server["id"]), Cell(f"{server['min']}-{server['max']}")] for server in servers],
         )
-        common = min(each["max"] for each in servers)
-        behind = [str(each["id"]) for each in servers if each["max"] == common]
-        if common > level and found["held"]:
+        common = min(server["max"] for server in servers)
+        behind = [str(server["id"]) for server in servers if server["max"] == common]
+        if common > level and levels["held"]:
             output.note(
                 f"every server speaks level {common}; `zlayerd raft feature-level release` lets it"
                 " rise, and versions that speak less can't be started from then on"
             )
-        elif common < max(each["max"] for each in servers):
+        elif common < max(server["max"] for server in servers):
             output.note(f"level {common} is the highest of server {', '.join(behind)}")

@@ -47,27 +47,27 @@ def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = Fals
             f"--data-dir {data_dir} is not the data folder of a server: {folder} holds no keys."
             f" {_ELSEWHERE}"
         )
-    own, cluster_id = _server(folder, server.node_id)
-    members = stopped_members(data_dir / "control", cluster_id, own)
-    others = {server_id: addr for server_id, addr in members.items() if server_id != own}
+    own_id, cluster_id = _server(folder, server.node_id)
+    members = stopped_members(data_dir / "control", cluster_id, own_id)
+    others = {server_id: addr for server_id, addr in members.items() if server_id != own_id}
     if not (others or is_copy):
         raise ConfigError(
-            f"server {own} is already the only server of its cluster: start it. If this folder is"
-            " an old copy, add --from-copy"
+            f"server {own_id} is already the only server of its cluster: start it. If this folder"
+            " is an old copy, add --from-copy"
         )
-    if found := _reachable(others):
+    if reachable := _reachable(others):
         raise ConfigError(
-            f"{found}: start this server normally to restore quorum; use recover only if the other"
-            " servers are permanently lost"
+            f"{reachable}: start this server normally to restore quorum; use recover only if the"
+            " other servers are permanently lost"
         )
     if others and not insists:
-        told = ", ".join(f"{server_id} at {addr}" for server_id, addr in others.items())
+        listed = ", ".join(f"{server_id} at {addr}" for server_id, addr in others.items())
         raise ConfigError(
-            f"recovery removes the servers {told}: data that only they had is lost, and starting"
+            f"recovery removes the servers {listed}: data that only they had is lost, and starting"
             " them again would create a second cluster; to confirm, add"
             " --yes-i-lose-what-others-have"
         )
-    return recover_alone(data_dir / "control", cluster_id, own, is_copy=is_copy)
+    return recover_alone(data_dir / "control", cluster_id, own_id, is_copy=is_copy)
 
 
 def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
@@ -86,7 +86,8 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
         IdentityError: the folder's files can't be used.
         CoreError: the backup can't be used.
     """
-    header, trust = inspect_backup(file), read_trust(file)
+    header = inspect_backup(file)
+    trust = read_trust(file)
     data_dir, folder, control = server.data_dir, server.ca_dir, server.data_dir / "control"
     if not has_authority(folder):
         raise ConfigError(
@@ -98,14 +99,14 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
             f"{control} is not empty; a restore overwrites nothing. If the log is intact, keep "
             f"it: `zlayerd raft recover --data-dir {data_dir}`; otherwise move it away"
         )
-    own, cluster_id = _server(folder, server.node_id)
+    own_id, cluster_id = _server(folder, server.node_id)
     _check_authority(folder, cluster_id, header, trust["cas"])
     if not insists:
         servers = {int(server_id): addrs for server_id, addrs in trust["servers"].items()}
         # A server that was always the only one may have no record of itself.
-        _check_stopped(servers or {own: []})
-    resume_backup(file, control, own)
-    return own
+        _check_stopped(servers or {own_id: []})
+    resume_backup(file, control, own_id)
+    return own_id
 
 
 def _server(folder: Path, node_id: int | None) -> tuple[int, str]:
@@ -124,8 +125,8 @@ def _check_authority(folder: Path, cluster_id: str, header: BackupHeader, cas: l
         )
     path = folder / CA_PEM
     with files.judged_as_after_start():
-        own, *_ = parse_pem(files.read_public(path), str(path))
-    if any(cas) and all(own != parse_pem(ca.encode(), "the backup")[0] for ca in cas):
+        own_certificate, *_ = parse_pem(files.read_public(path), str(path))
+    if any(cas) and all(own_certificate != parse_pem(ca.encode(), "the backup")[0] for ca in cas):
         raise ConfigError(
             f"{path} is not the CA that was in use when the backup was saved; use a copy of"
             " cluster/ that is at least as recent as the backup"
@@ -168,13 +169,13 @@ def _answers(addr: str) -> bool | None:
     """
     host, port = split(addr)
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError:
         return None
     with contextlib.suppress(OSError):
-        asyncio.run(first_of(ips_of(found), lambda ip: _connect(ip, port)))
+        asyncio.run(first_of(ips_of(addresses), lambda ip: _connect(ip, port)))
         return True
-    hosts = [str(address[0]) for *_, address in found]
+    hosts = [str(address[0]) for *_, address in addresses]
     return None if any(is_loopback(host) or is_wildcard(host) for host in hosts) else False
 
 

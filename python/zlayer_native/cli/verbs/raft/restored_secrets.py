@@ -34,16 +34,18 @@ class RestoredSecrets:
         self._records = read_secrets(backup)
         self._key = None if keys is None else _open(keys, ca).secret_key
         #: Names of those that have to be put again.
-        self.lost = [one["name"] for one in self._records if not self._opens(one, one["value"])]
+        self.lost = [
+            record["name"] for record in self._records if not self._opens(record, record["value"])
+        ]
         #: Whether one of them belongs to a job, and so can't be put again.
         self.is_any_lost_for_job = any(
-            one["value"].get("for_job") and not self._opens(one, one["value"])
-            for one in self._records
+            record["value"].get("for_job") and not self._opens(record, record["value"])
+            for record in self._records
         )
         if self.lost and not may_lose:
-            why = "no key" if keys is None else f"{keys} does not have the key"
+            cause = "no key" if keys is None else f"{keys} does not have the key"
             raise ConfigError(
-                f"{why} for {len(self.lost)} of the backup's secrets: pass the old cluster's keys"
+                f"{cause} for {len(self.lost)} of the backup's secrets: pass the old cluster's keys"
                 " with --keys, or add --without-secrets and set the secrets again with `zlayerd"
                 " secret put NAME`"
             )

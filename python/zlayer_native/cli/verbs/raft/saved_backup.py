@@ -41,7 +41,7 @@ def checked(file: Path, api: Api) -> BackupHeader:
 
 def _volumes_now(api: Api) -> list[str]:
     try:
-        return [one["name"] for one in api.everywhere().volumes_index()["items"]]
+        return [item["name"] for item in api.everywhere().volumes_index()["items"]]
     except ApiError as error:
         output.note(f"the backup contains no data of volumes, which could not be listed: {error}")
         return []

@@ -56,7 +56,7 @@ def save(
             "Also save the services' artifacts in this directory; backups can share one."
         ),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Save a backup of the current cluster state.
 
@@ -80,7 +80,7 @@ def save(
         size = backups.download(api, file, artifacts, output.note)
         header = saved_backup.checked(file, api)
     summary = f"{file}: {text.size(size)}, {_summary(header)}"
-    output.outcome(form, {"file": str(file), "bytes": size, **header}, file, summary)
+    output.outcome(output_format, {"file": str(file), "bytes": size, **header}, file, summary)
 
 
 def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
@@ -133,7 +133,7 @@ def _plain_file(file: Path) -> Iterator[Path]:
 
 
 @app.command()
-def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
+def inspect(file: _File, output_format: options.Output = Format.TABLE) -> None:
     """Verify a backup and summarize its contents.
 
     Example:
@@ -141,9 +141,11 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
     """
     with _plain_file(file) as plain:
         if optional_core.has_core():
-            header, volumes = _inspect(plain), RestoredWork(plain, []).volumes
+            header = _inspect(plain)
+            volumes = RestoredWork(plain, []).volumes
         else:
-            header, volumes = backup_frame.read_header(plain), None
+            header = backup_frame.read_header(plain)
+            volumes = None
             output.note(
                 "its checksum is right; only Linux can verify its contents, or list volumes"
             )
@@ -160,7 +162,7 @@ def inspect(file: _File, form: options.Output = Format.TABLE) -> None:
     if "saved_hash" in header:
         facts.append(("hash when saved", Cell(header["saved_hash"])))
     output.show(
-        form,
+        output_format,
         {**header, "volumes": volumes},
         [header["cluster_id"]],
         lambda _: output.facts(facts),
@@ -230,7 +232,7 @@ def restore(
         ),
     ] = False,
     config: options.ConfigFile = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create a new cluster, with a new CA, from a backup.
 
@@ -259,23 +261,32 @@ def restore(
         if artifacts and not allow_missing_artifacts:
             work.require_artifacts(artifacts)
         if same_cluster:
-            _resume(plain, server, even_if_reachable, form, work)
+            _resume(plain, server, even_if_reachable, output_format, work)
         else:
-            _restore(plain, server, cluster_id, form, keys, work, without_secrets=without_secrets)
+            _restore(
+                plain,
+                server,
+                cluster_id,
+                output_format,
+                keys,
+                work,
+                without_secrets=without_secrets,
+            )
     backup_artifacts.restore(saved, server.data_dir)
     work.print_notes(is_same_cluster=same_cluster)
 
 
 def _resume(
-    file: Path, server: StoppedServer, insists: bool, form: Format, work: RestoredWork
+    file: Path, server: StoppedServer, insists: bool, output_format: Format, work: RestoredWork
 ) -> None:
     from zlayer_native.cli.verbs.raft.recovery import resume_cluster
 
-    own = resume_cluster(file, server, insists=insists)
-    header, data_dir = _inspect(file), server.data_dir
-    made = {"cluster_id": header["cluster_id"], "data_dir": str(data_dir), "restored": header}
-    told = f"server {own} goes on alone with {_summary(header)}"
-    output.outcome(form, made | work.document(), header["cluster_id"], told)
+    own_id = resume_cluster(file, server, insists=insists)
+    header = _inspect(file)
+    data_dir = server.data_dir
+    report = {"cluster_id": header["cluster_id"], "data_dir": str(data_dir), "restored": header}
+    message = f"server {own_id} goes on alone with {_summary(header)}"
+    output.outcome(output_format, report | work.document(), header["cluster_id"], message)
     output.note(RESTART_WARNING)
     output.note(
         "singletons start again when each node has reconnected and stopped its old replicas. Stop"
@@ -293,7 +304,7 @@ def _restore(
     file: Path,
     server: StoppedServer,
     cluster_id: str | None,
-    form: Format,
+    output_format: Format,
     keys: Path | None,
     work: RestoredWork,
     *,
@@ -306,7 +317,8 @@ def _restore(
     from zlayer_native.node.identity.names import new_cluster_id
     from zlayer_native.system.files import private_files as files
 
-    header, data_dir = _inspect(file), server.data_dir
+    header = _inspect(file)
+    data_dir = server.data_dir
     new_id = cluster_id or new_cluster_id()
     if new_id == header["cluster_id"]:
         raise ConfigError(
@@ -314,14 +326,15 @@ def _restore(
             " different id, so that the old cluster's certificates are not valid in it. To bring"
             " the same cluster back, leave it out and add --same-cluster"
         )
-    if found := _contents(data_dir):
+    if contents := _contents(data_dir):
         raise ConfigError(
-            f"--data-dir {data_dir} is not empty: it holds {found}; a restore overwrites nothing"
+            f"--data-dir {data_dir} is not empty: it holds {contents}; a restore overwrites nothing"
         )
-    if found := _contents(server.ca_dir):
+    if contents := _contents(server.ca_dir):
         raise ConfigError(
-            f"cluster.worker_ca_dir {server.ca_dir} is not empty: it holds {found}; a new cluster"
-            " needs new keys. Move these files away, or keep the cluster with --same-cluster"
+            f"cluster.worker_ca_dir {server.ca_dir} is not empty: it holds {contents}; a new"
+            " cluster needs new keys. Move these files away, or keep the cluster with"
+            " --same-cluster"
         )
     secrets = RestoredSecrets(file, keys, server.ca, may_lose=without_secrets)
     files.make_private_dir(data_dir)
@@ -329,9 +342,9 @@ def _restore(
     resealed = secrets.under(authority.secret_key) or None
     restore_backup(file, data_dir / "control", authority.cluster_id, server.node_id or 1, resealed)
     api_tokens(data_dir)
-    made = {"cluster_id": authority.cluster_id, "data_dir": str(data_dir), "restored": header}
-    told = f"cluster {authority.cluster_id} with {_summary(header)}"
-    output.outcome(form, made | work.document(), authority.cluster_id, told)
+    report = {"cluster_id": authority.cluster_id, "data_dir": str(data_dir), "restored": header}
+    message = f"cluster {authority.cluster_id} with {_summary(header)}"
+    output.outcome(output_format, report | work.document(), authority.cluster_id, message)
     output.note(
         "the old workers may still run their replicas, so services treat them as lost nodes and"
         " singletons wait, as do new volumes. Once they and the old servers are stopped or have"

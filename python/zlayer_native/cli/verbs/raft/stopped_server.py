@@ -32,12 +32,12 @@ class StoppedServer:
         """
         from zlayer_native.node.daemon.settings import is_chosen, resolved, single_server_defaults
 
-        found = resolved(config, {"data_dir": str(data_dir)}, implied=single_server_defaults())
-        cluster = found.config.cluster
-        if node_id is None and is_chosen(found, "cluster", "node_id"):
+        settings = resolved(config, {"data_dir": str(data_dir)}, implied=single_server_defaults())
+        cluster = settings.config.cluster
+        if node_id is None and is_chosen(settings, "cluster", "node_id"):
             node_id = getattr(cluster, "node_id", None)
         ca_dir = getattr(cluster, "worker_ca_dir", None) or data_dir / "cluster"
-        return cls(data_dir, ca_dir, node_id, config, found.config.ca)
+        return cls(data_dir, ca_dir, node_id, config, settings.config.ca)
 
     @property
     def start_command(self) -> str:

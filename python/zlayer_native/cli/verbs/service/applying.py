@@ -23,30 +23,37 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
 
 
-def outcomes(api: Api, parts: Sequence[Part], how: How) -> Generator[Outcome]:
+def outcomes(api: Api, parts: Sequence[Part], apply_options: How) -> Generator[Outcome]:
     """Yield each part once it is applied. Uploads have a progress bar."""
-    how = replace(how, store=functools.partial(uploading.upload, api))
-    return each(apply_all(backend_of(api), parts, how))
+    apply_options = replace(apply_options, store=functools.partial(uploading.upload, api))
+    return each(apply_all(backend_of(api), parts, apply_options))
 
 
-def released(api: Api, app: str, parts: Sequence[Part], how: How, *, prune: bool) -> Released:
+def released(
+    api: Api, app: str, parts: Sequence[Part], apply_options: How, *, prune: bool
+) -> Released:
     """Make the parts a release. Uploads have a progress bar."""
-    how = replace(how, store=functools.partial(uploading.upload, api))
-    return complete(release(backend_of(api), app, parts, how, prune=prune))
+    apply_options = replace(apply_options, store=functools.partial(uploading.upload, api))
+    return complete(release(backend_of(api), app, parts, apply_options, prune=prune))
 
 
 def _left_after(failed: Outcome) -> str:
     """Name the parts that are left. They were never sent, so `job retry` can't start them."""
-    left, name = not_applied(failed.left), failed.part.name
+    remaining = not_applied(failed.left)
+    name = failed.part.name
     if failed.part.kind != "jobs":
-        return left
-    return f"{left}; once {name} has succeeded, apply the file again to run the rest"
+        return remaining
+    return f"{remaining}; once {name} has succeeded, apply the file again to run the rest"
 
 
 def one_after_another(
-    api: Api, parts: Sequence[Part], how: How, form: Format, follow_up: Callable[[Outcome], None]
+    api: Api,
+    parts: Sequence[Part],
+    apply_options: How,
+    output_format: Format,
+    follow_up: Callable[[Outcome], None],
 ) -> None:
-    """Apply parts, and print the document of the cluster's answers if `form` is one.
+    """Apply parts, and print the document of the cluster's answers if `output_format` is one.
 
     `follow_up` gets each outcome before the next part is applied. If it fails, the parts that are
     left are named.
@@ -54,20 +61,20 @@ def one_after_another(
     answers: list[dict[str, object]] = []
     try:
         with contextlib.closing(
-            outcomes(api, parts, replace(how, on_packed=uploading.warn))
+            outcomes(api, parts, replace(apply_options, on_packed=uploading.warn))
         ) as applied:
             for outcome in applied:
                 answers.append({**outcome.answer})
-                if how.dry_run and (packed := outcome.part.shipment.artifact):
+                if apply_options.dry_run and (packed := outcome.part.shipment.artifact):
                     answers[-1]["artifact"] = uploading.described(packed)
-                    if not output.is_document(form) and form is not Format.NAME:
+                    if not output.is_document(output_format) and output_format is not Format.NAME:
                         uploading.show_files(outcome.part.name, packed)
                 try:
                     follow_up(outcome)
                 except (ZLayerError, typer.Exit):
-                    if outcome.left and not how.dry_run:
+                    if outcome.left and not apply_options.dry_run:
                         output.note(_left_after(outcome))
                     raise
     finally:
-        if output.is_document(form) and answers:
-            output.document(form, {"items": answers})
+        if output.is_document(output_format) and answers:
+            output.document(output_format, {"items": answers})

@@ -41,7 +41,7 @@ def scale(
     ],
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Change the number of replicas of a service. This does not create a new version.
 
@@ -56,7 +56,12 @@ def scale(
     by = {"+": count, "-": -count}.get(match["sign"])
     body: NewScale = {"replicas": count} if by is None else {"by": by}
     _change(
-        "scale", lambda api: api.services_scale(match["name"], body), form, wait, timeout, remote
+        "scale",
+        lambda api: api.services_scale(match["name"], body),
+        output_format,
+        wait,
+        timeout,
+        remote,
     )
 
 
@@ -65,14 +70,14 @@ def restart(
     name: Name,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Replace all replicas, a few at a time, as an update does.
 
     Example:
         zlayerd service restart web
     """
-    _change("restart", lambda api: api.services_restart(name), form, wait, timeout, remote)
+    _change("restart", lambda api: api.services_restart(name), output_format, wait, timeout, remote)
 
 
 def stop(
@@ -80,14 +85,14 @@ def stop(
     name: Name,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Stop all replicas. The service's definition is kept, and `start` runs it again.
 
     Example:
         zlayerd service stop web
     """
-    _change("stop", lambda api: api.services_stop(name), form, wait, timeout, remote)
+    _change("stop", lambda api: api.services_stop(name), output_format, wait, timeout, remote)
 
 
 def start(
@@ -95,24 +100,24 @@ def start(
     name: Name,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Start the replicas of a stopped service.
 
     Example:
         zlayerd service start web
     """
-    _change("start", lambda api: api.services_start(name), form, wait, timeout, remote)
+    _change("start", lambda api: api.services_start(name), output_format, wait, timeout, remote)
 
 
-def pause(remote: ChangingRemote, name: Name, form: options.Output = Format.TABLE) -> None:
+def pause(remote: ChangingRemote, name: Name, output_format: options.Output = Format.TABLE) -> None:
     """Pause an update: no more replicas are updated until `resume`.
 
     Example:
         zlayerd service pause web
     """
     with remote.connect() as api:
-        service_output.change(form, api.services_pause(name))
+        service_output.change(output_format, api.services_pause(name))
 
 
 def resume(
@@ -120,14 +125,14 @@ def resume(
     name: Name,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Resume an update that is paused or held.
 
     Example:
         zlayerd service resume web
     """
-    _change("resume", lambda api: api.services_resume(name), form, wait, timeout, remote)
+    _change("resume", lambda api: api.services_resume(name), output_format, wait, timeout, remote)
 
 
 def rollback(
@@ -144,7 +149,7 @@ def rollback(
     ] = None,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Undo the last update, or return to any version that `inspect` lists.
 
@@ -156,7 +161,14 @@ def rollback(
         zlayerd service rollback web --to 3
     """
     body: Target = {} if to is None else {"to": to}
-    _change("rollback", lambda api: api.services_roll_back(name, body), form, wait, timeout, remote)
+    _change(
+        "rollback",
+        lambda api: api.services_roll_back(name, body),
+        output_format,
+        wait,
+        timeout,
+        remote,
+    )
 
 
 def rebalance(
@@ -172,7 +184,7 @@ def rebalance(
     ] = False,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Move replicas to nodes that have fewer, a few at a time, as an update does.
 
@@ -184,12 +196,17 @@ def rebalance(
     body: Moves = {"max_moves": max_moves}
     if not dry_run:
         _change(
-            "rebalance", lambda api: api.services_rebalance(name, body), form, wait, timeout, remote
+            "rebalance",
+            lambda api: api.services_rebalance(name, body),
+            output_format,
+            wait,
+            timeout,
+            remote,
         )
         return
     with remote.connect() as api:
-        answer = api.services_rebalance(name, body, dry_run=True)
-    service_output.change(form, answer, dry_run=True)
+        response = api.services_rebalance(name, body, dry_run=True)
+    service_output.change(output_format, response, dry_run=True)
 
 
 def remove(
@@ -208,7 +225,7 @@ def remove(
             metavar="DURATION", help="Time limit for --wait; the removal continues afterwards."
         ),
     ] = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
     force: Annotated[
         bool, typer.Option("--force", help="Even if other owners' runs wait for it.")
     ] = False,
@@ -225,11 +242,13 @@ def remove(
             running = api.services_show(name)["running"]
             confirm(f"Remove service {name} and stop its {running} replicas?")
         answer = api.services_remove(name, force=force)
-        output.outcome(form, answer, name, f"{name}: being removed, {answer['stop']} to stop")
-        if not output.is_document(form):
+        output.outcome(
+            output_format, answer, name, f"{name}: being removed, {answer['stop']} to stop"
+        )
+        if not output.is_document(output_format):
             # Older servers also give advice on updates here.
-            own = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
-            answer["notes"] = [note for note in answer["notes"] if note.startswith(own)]
+            own_notes = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
+            answer["notes"] = [note for note in answer["notes"] if note.startswith(own_notes)]
             service_output.draw_notes(answer)
         if wait:
             wait_until_gone(api, name, limit)
@@ -238,7 +257,7 @@ def remove(
 def _change(
     verb: str,
     request: Callable[[Api], ServiceChanged],
-    form: Format,
+    output_format: Format,
     wait: bool,
     timeout: str,
     remote: Remote,
@@ -246,7 +265,7 @@ def _change(
     """Change a service; with `wait` return once its replicas are as they should be."""
     limit = options.seconds(timeout, "--timeout")
     with remote.connect() as api:
-        answer = request(api)
-        service_output.change(form, answer)
+        response = request(api)
+        service_output.change(output_format, response)
         if wait:
-            wait_until_done(api, answer, limit, verb)
+            wait_until_done(api, response, limit, verb)

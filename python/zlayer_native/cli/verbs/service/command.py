@@ -58,7 +58,7 @@ def list_command(
     ] = None,
     all_projects: projects.AllProjects = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List services, sorted by name.
 
@@ -77,12 +77,15 @@ def list_command(
 
     with remote.connect(all_projects=all_projects) as api:
         listing = projects.across(service_output.SERVICES, api, all_projects)
-        watching.show(api, watch, form, fetch, partial(listing.show, form))
+        watching.show(api, watch, output_format, fetch, partial(listing.show, output_format))
 
 
 @app.command()
 def inspect(
-    remote: Remote, name: Name, watch: options.Watch = False, form: options.Output = Format.TABLE
+    remote: Remote,
+    name: Name,
+    watch: options.Watch = False,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Show a service's definition, including all defaults, and its status.
 
@@ -90,34 +93,43 @@ def inspect(
         zlayerd service inspect web -o yaml
     """
     with remote.connect() as api:
-        watching.show(api, watch, form, lambda: api.services_show(name), partial(_show, form))
+        watching.show(
+            api,
+            watch,
+            output_format,
+            lambda: api.services_show(name),
+            partial(_show, output_format),
+        )
 
 
-def _show(form: Format, found: ServiceShown) -> None:
-    output.show(form, found, [found["name"]], lambda _: _print(found))
+def _show(output_format: Format, service: ServiceShown) -> None:
+    output.show(output_format, service, [service["name"]], lambda _: _print(service))
 
 
-def _print(found: ServiceShown) -> None:
+def _print(service: ServiceShown) -> None:
     versions = [
-        f"{one['version']} ({text.since(one['at_ms'])} by {one['by']}"
-        f"{service_output.version_note(one)})"
-        for one in found["versions"]
+        f"{version['version']} ({text.since(version['at_ms'])} by {version['by']}"
+        f"{service_output.version_note(version)})"
+        for version in service["versions"]
     ]
-    spec = {**found["spec"]}
-    if (command := found["spec"].get("exec")) is not None:
+    spec = {**service["spec"]}
+    if (command := service["spec"].get("exec")) is not None:
         spec["exec"] = shlex.join(command)
     output.facts(
         [
-            ("health", verdict_cell(found)),
-            ("state", service_output.state(found)),
-            ("ready", Cell(f"{ready_of(found)} of {found['wanted']}, {found['pending']} pending")),
-            ("rollout", Cell(found["phase"])),
-            ("waits for", Cell("; ".join(found["waits"]))),
-            ("changes waiting", Cell(found["changes_waiting"] or None)),
-            ("superseded", Cell(service_output.superseded(found["superseded"]))),
-            ("version", Cell(found["version"])),
+            ("health", verdict_cell(service)),
+            ("state", service_output.state(service)),
+            (
+                "ready",
+                Cell(f"{ready_of(service)} of {service['wanted']}, {service['pending']} pending"),
+            ),
+            ("rollout", Cell(service["phase"])),
+            ("waits for", Cell("; ".join(service["waits"]))),
+            ("changes waiting", Cell(service["changes_waiting"] or None)),
+            ("superseded", Cell(service_output.superseded(service["superseded"]))),
+            ("version", Cell(service["version"])),
             ("versions", Cell(", ".join(versions))),
-            ("revision", Cell(found["revision"])),
+            ("revision", Cell(service["revision"])),
             *((dotted(path), Cell(_shown(value))) for path, value in leaves(spec)),
         ]
     )
@@ -138,7 +150,7 @@ def ps(
         typer.Option("--why", help="Explain for each node why no more replicas are placed there."),
     ] = False,
     watch: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List a service's replicas, what the service is waiting for, and why any are not placed.
 
@@ -149,9 +161,9 @@ def ps(
         watching.show(
             api,
             watch,
-            form,
+            output_format,
             lambda: api.services_show(name, why=why),
-            partial(service_output.replicas, form),
+            partial(service_output.replicas, output_format),
         )
 
 

@@ -178,10 +178,10 @@ _NO_WORKERS = (
 )
 
 
-def replicas(form: Format, service: ServiceShown) -> None:
+def replicas(output_format: Format, service: ServiceShown) -> None:
     """Print a service's replicas, what is waited for, and why some have no place."""
-    names = (one["name"] for one in service["replicas"])
-    output.show(form, service, names, lambda wide: _draw_replicas(service, wide))
+    names = (replica["name"] for replica in service["replicas"])
+    output.show(output_format, service, names, lambda wide: _draw_replicas(service, wide))
 
 
 def _draw_replicas(service: ServiceShown, wide: bool) -> None:
@@ -246,32 +246,35 @@ def superseded(lost: SupersededShown | None) -> str | None:
     """Describe a change that was made during a network partition, and then discarded."""
     if lost is None:
         return None
-    what = "removed it" if lost["spec"] is None else "declared something else"
-    return f"node {lost['leader']} {what} during a network partition; -o yaml shows it"
+    action = "removed it" if lost["spec"] is None else "declared something else"
+    return f"node {lost['leader']} {action} during a network partition; -o yaml shows it"
 
 
-def change(form: Format, answer: ServiceChanged, *, dry_run: bool = False) -> None:
+def change(output_format: Format, response: ServiceChanged, *, dry_run: bool = False) -> None:
     """Print what a change did, or would do."""
-    output.show(form, answer, [answer["name"]], lambda _: _draw_change(answer, dry_run))
-    if form is Format.NAME:  # The other formats have the notes.
-        draw_notes(answer)
-
-
-def _draw_change(answer: ServiceChanged, dry_run: bool) -> None:
-    made = " (new)" if answer["is_new"] else ""
-    would = "would be " if dry_run else ""
-    moves = f" {answer['move']} to move," if answer["move"] else ""
-    output.plain_line(
-        f"{answer['name']}{made}: {would}version {answer['version']}, {answer['wanted']} wanted,"
-        f" {answer['start']} to start, {answer['stop']} to stop,{moves} {answer['pending']} pending"
+    output.show(
+        output_format, response, [response["name"]], lambda _: _draw_change(response, dry_run)
     )
-    draw_notes(answer)
-    draw_reasons(answer["reasons"])
+    if output_format is Format.NAME:  # The other formats have the notes.
+        draw_notes(response)
 
 
-def draw_notes(answer: Changed) -> None:
+def _draw_change(response: ServiceChanged, dry_run: bool) -> None:
+    new_mark = " (new)" if response["is_new"] else ""
+    would = "would be " if dry_run else ""
+    moves = f" {response['move']} to move," if response["move"] else ""
+    output.plain_line(
+        f"{response['name']}{new_mark}: {would}version {response['version']}, {response['wanted']}"
+        f" wanted, {response['start']} to start, {response['stop']} to stop,{moves}"
+        f" {response['pending']} pending"
+    )
+    draw_notes(response)
+    draw_reasons(response["reasons"])
+
+
+def draw_notes(response: Changed) -> None:
     """Print the remarks on a change, on standard error."""
-    for note in answer["notes"]:
-        output.note(f"{answer['name']}: {note}")
-    for node in answer.get("partial", ()):
+    for note in response["notes"]:
+        output.note(f"{response['name']}: {note}")
+    for node in response.get("partial", ()):
         output.note(f"node {node} does not have the change yet: it gets it when it is back")

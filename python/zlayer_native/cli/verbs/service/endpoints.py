@@ -47,7 +47,7 @@ def endpoints(
             " printing them.",
         ),
     ] = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Print the host:port of each replica that can receive requests.
 
@@ -61,84 +61,88 @@ def endpoints(
     """
     with remote.connect() as api:
         if watch and command is not None:
-            _run_at_each_change(command, form, follow_endpoints(api, name, port))
+            _run_at_each_change(command, output_format, follow_endpoints(api, name, port))
         elif watch:
-            for found in follow_endpoints(api, name, port):
-                _print_change(form, found)
+            for endpoints in follow_endpoints(api, name, port):
+                _print_change(output_format, endpoints)
         elif command is not None:
-            if failure := _run(command, _input(form, api.discovery_endpoints(name, port=port))):
+            if failure := _run(
+                command, _input(output_format, api.discovery_endpoints(name, port=port))
+            ):
                 raise ZLayerError(failure)
         else:
-            _print(form, api.discovery_endpoints(name, port=port))
+            _print(output_format, api.discovery_endpoints(name, port=port))
 
 
-def _lines(found: EndpointsShown) -> list[str]:
-    return [item["endpoint"] for item in found["items"]]
+def _lines(endpoints: EndpointsShown) -> list[str]:
+    return [item["endpoint"] for item in endpoints["items"]]
 
 
-def _print(form: Format, found: EndpointsShown) -> None:
-    output.show(form, found, _lines(found), lambda wide: _draw(found, wide))
+def _print(output_format: Format, endpoints: EndpointsShown) -> None:
+    output.show(output_format, endpoints, _lines(endpoints), lambda wide: _draw(endpoints, wide))
 
 
-def _print_change(form: Format, found: EndpointsShown) -> None:
-    if output.is_document(form):
-        output.line(form, found)
+def _print_change(output_format: Format, endpoints: EndpointsShown) -> None:
+    if output.is_document(output_format):
+        output.line(output_format, endpoints)
     else:
-        _print(form, found)
+        _print(output_format, endpoints)
         output.plain_line()
     sys.stdout.flush()
 
 
-def _draw(found: EndpointsShown, wide: bool) -> None:
-    if not found["items"]:
-        name = found["service"]
+def _draw(endpoints: EndpointsShown, wide: bool) -> None:
+    if not endpoints["items"]:
+        name = endpoints["service"]
         output.note(f"{name} has no endpoints; `zlayerd service ps {name}` shows its replicas")
     elif wide:
         keys: Final = ("endpoint", "replica", "version", "node")
-        rows = [[Cell(item[key]) for key in keys] for item in found["items"]]
+        rows = [[Cell(item[key]) for key in keys] for item in endpoints["items"]]
         output.table([key.upper() for key in keys], rows)
     else:
-        output.names(_lines(found))
-    _draw_notes(found)
+        output.names(_lines(endpoints))
+    _draw_notes(endpoints)
 
 
-def _draw_notes(found: EndpointsShown) -> None:
-    notes = found.get("notes", [])
+def _draw_notes(endpoints: EndpointsShown) -> None:
+    notes = endpoints.get("notes", [])
     for note in notes[:_NOTES_MAX]:
         output.note(note)
     if len(notes) > _NOTES_MAX:
         output.note(f"and {len(notes) - _NOTES_MAX} more nodes; -o json lists all")
 
 
-def _input(form: Format, found: EndpointsShown) -> str:
-    lines = [json.dumps(found)] if output.is_document(form) else _lines(found)
+def _input(output_format: Format, endpoints: EndpointsShown) -> str:
+    lines = [json.dumps(endpoints)] if output.is_document(output_format) else _lines(endpoints)
     return "".join(f"{line}\n" for line in lines)
 
 
 def _run(command: str, text: str) -> str:
     """Run the command; return how it failed, or nothing."""
     code = subprocess.run(command, shell=True, input=text.encode(), check=False).returncode  # noqa: S602 - the operator's own
-    how = f"was killed by signal {-code}" if code < 0 else f"ended with exit code {code}"
-    return f"the command of --exec {how}" if code else ""
+    ending = f"was killed by signal {-code}" if code < 0 else f"ended with exit code {code}"
+    return f"the command of --exec {ending}" if code else ""
 
 
-def _run_at_each_change(command: str, form: Format, changes: Iterator[EndpointsShown]) -> None:
+def _run_at_each_change(
+    command: str, output_format: Format, changes: Iterator[EndpointsShown]
+) -> None:
     """Run the command with the latest endpoints; what changes while it runs leads to one run."""
-    news: queue.SimpleQueue[EndpointsShown | Exception] = queue.SimpleQueue()
+    updates: queue.SimpleQueue[EndpointsShown | Exception] = queue.SimpleQueue()
 
     def read() -> None:
         try:
-            for found in changes:
-                news.put(found)
+            for endpoints in changes:
+                updates.put(endpoints)
         except Exception as error:  # Raised by the main thread.
-            news.put(error)
+            updates.put(error)
 
     threading.Thread(target=read, name="zlayer-endpoints", daemon=True).start()
     wanted, done = "", None
     retry: float | None = None
     while True:
-        if (found := _latest(news, retry)) is not None:
-            wanted = _input(form, found)
+        if (endpoints := _latest(updates, retry)) is not None:
+            wanted = _input(output_format, endpoints)
         if wanted == done:
             continue
         if failure := _run(command, wanted):
@@ -149,15 +153,15 @@ def _run_at_each_change(command: str, form: Format, changes: Iterator[EndpointsS
 
 
 def _latest(
-    news: queue.SimpleQueue[EndpointsShown | Exception], secs: float | None
+    updates: queue.SimpleQueue[EndpointsShown | Exception], secs: float | None
 ) -> EndpointsShown | None:
     """Wait for updates, and return the latest; None after `secs`. Re-raises the reader's error."""
     try:
-        found = news.get(timeout=secs)
+        endpoints = updates.get(timeout=secs)
     except queue.Empty:
         return None
-    while not news.empty():
-        found = news.get()
-    if isinstance(found, Exception):
-        raise found
-    return found
+    while not updates.empty():
+        endpoints = updates.get()
+    if isinstance(endpoints, Exception):
+        raise endpoints
+    return endpoints

@@ -57,7 +57,7 @@ def apply(
     pull: options.Pull = False,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create or update the services in FILE, one after another.
 
@@ -86,13 +86,15 @@ def apply(
         pull_again(parts)
 
     def follow_up(outcome: Outcome) -> None:
-        if not output.is_document(form):
-            service_output.change(form, cast("ServiceChanged", outcome.answer), dry_run=dry_run)
+        if not output.is_document(output_format):
+            service_output.change(
+                output_format, cast("ServiceChanged", outcome.answer), dry_run=dry_run
+            )
         if wait:
             wait_until_done(api, outcome.answer, seconds, "apply")
 
     with remote.connect() as api:
-        one_after_another(api, parts, How(dry_run=dry_run), form, follow_up)
+        one_after_another(api, parts, How(dry_run=dry_run), output_format, follow_up)
 
 
 def diff(remote: ChangingRemote, file: _Files) -> None:
@@ -125,12 +127,13 @@ def _print_differences(files: list[str], remote: Remote) -> list[str]:
     from zlayer_native.client.apply.parts import of_files
     from zlayer_native.model.services.declaration import Service
 
-    parts, differing = of_files(files, Service), []
+    parts = of_files(files, Service)
+    differing = []
     with remote.connect() as api:
         for part, lines in each(differences(backend_of(api), parts)):
             if part.shipment.artifact is not None:
                 uploading.warn(part.name, part.shipment.artifact)
             for line in lines:
                 output.plain_line(line)
-            differing += [part.name] * bool(lines)
+            differing += [part.name] if lines else []
     return differing

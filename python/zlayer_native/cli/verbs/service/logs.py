@@ -62,7 +62,7 @@ def logs(
             help="Show the output of the replicas that exited most recently, such as failed ones.",
         ),
     ] = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Print the output of the replicas of services. This works through any server.
 
@@ -79,10 +79,13 @@ def logs(
     from zlayer_native.client.following.output import merged, service_output
 
     readers = [(name, OutputReader(tail)) for name in dict.fromkeys(names)]
-    printer, errors = LinePrinter(), []
+    printer = LinePrinter()
+    errors = []
     with remote.connect() as api:
         which = {"since_ms": since and since_ms(api, since), "slot": replica, "previous": previous}
-        flows = [service_output(backend_of(api), *one, which, follow=do_follow) for one in readers]
+        flows = [
+            service_output(backend_of(api), *item, which, follow=do_follow) for item in readers
+        ]
         try:
             with closing(each(merged(flows))) as parts:
                 for index, part in parts:
@@ -97,12 +100,12 @@ def logs(
                             printer.note("if the service was removed, its logs went with it")
                             printer.note(f"if it is a job, run `zlayerd job logs {name}`")
                         continue
-                    print_blocks(form, reader.take(part), printer)
+                    print_blocks(output_format, reader.take(part), printer)
                     if do_follow:
-                        print_waiting(form, reader.take_waiting, printer)
+                        print_waiting(output_format, reader.take_waiting, printer)
         finally:
             for _, reader in readers:
-                print_blocks(form, reader.end(), printer)
+                print_blocks(output_format, reader.end(), printer)
     if errors:
         raise errors[0] if len(readers) == 1 else typer.Exit(exits.code_of(errors[0]))
     if not all(reader.is_complete for _, reader in readers):
@@ -115,17 +118,19 @@ def since_ms(api: Api, since: str) -> int:
     return max(0, int((api.now() - age) * 1000))
 
 
-def print_blocks(form: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None) -> None:
+def print_blocks(
+    output_format: Format, blocks: Iterable[Piece], printer: LinePrinter | None = None
+) -> None:
     """Print lines with the name of their replica; on standard error, what is missing."""
     printer = printer or LinePrinter()
     for block in blocks:
         replica = block["replica"]
         if block["stream"] == MISSING:
             printer.note(f"{replica}: {block['text']}")
-        elif output.is_document(form):
+        elif output.is_document(output_format):
             for line in lines_of(block):
-                output.line(form, line)
-        elif form is Format.NAME:
+                output.line(output_format, line)
+        elif output_format is Format.NAME:
             output.names(replica for _ in lines_of(block))
         elif block["stream"] == "guard":
             printer.lines(writer_of(block), f"{replica} * ", readable(block["text"]), sys.stdout)
@@ -134,11 +139,13 @@ def print_blocks(form: Format, blocks: Iterable[Piece], printer: LinePrinter | N
 
 
 def print_waiting(
-    form: Format, take: Callable[[Callable[[Piece], bool]], list[Piece]], printer: LinePrinter
+    output_format: Format,
+    take: Callable[[Callable[[Piece], bool]], list[Piece]],
+    printer: LinePrinter,
 ) -> None:
     """Print the lines that have no end yet. Documents are whole lines, but for a progress bar."""
-    if output.is_document(form) or form is Format.NAME:
-        print_blocks(form, take(is_progress_bar))
+    if output.is_document(output_format) or output_format is Format.NAME:
+        print_blocks(output_format, take(is_progress_bar))
         return
     for line in take(lambda line: line["stream"] != "guard"):
         printer.unfinished(writer_of(line), f"{line['replica']} | ", line["text"], sys.stdout)

@@ -58,32 +58,33 @@ def wait_until_done(api: Api, changed: AwaitedChange, timeout: float, verb: str)
         ApiError: it takes longer; the message names what is waited for.
     """
     name, version = changed["name"], changed["version"]
-    causes, told = ReplicaCauses(api, name, version), ""
+    causes = ReplicaCauses(api, name, version)
+    last_message = ""
     with closing(_states(api, name, timeout, causes.show_last)) as states:
-        for found in states:
-            if found["revision"] < changed["revision"]:
+        for service in states:
+            if service["revision"] < changed["revision"]:
                 continue
-            if overruled := rollout.overruled(found, version, verb):
+            if overruled := rollout.overruled(service, version, verb):
                 output.note(overruled)
                 raise typer.Exit(exits.DEGRADED)
-            if rollout.is_done(found, version):
-                causes.show_remarks(found)
-                ready = f"{ready_of(found)} of {found['wanted']} ready"
+            if rollout.is_done(service, version):
+                causes.show_remarks(service)
+                ready = f"{ready_of(service)} of {service['wanted']} ready"
                 output.note(f"{name}: done, {'stopped' if verb == 'stop' else ready}")
                 return
-            if failed := rollout.failure(found, version):
-                causes.show_last(found)
+            if failed := rollout.failure(service, version):
+                causes.show_last(service)
                 output.note(failed)
-                if found["former"] and not rollout.waiting(found, version):
+                if service["former"] and not rollout.waiting(service, version):
                     output.note(
                         f"`zlayerd service logs {name} --previous` shows the output of replicas "
                         "that ended"
                     )
                 raise typer.Exit(exits.DEGRADED)
-            if (progress := _progress(found)) != told:
-                told = progress
+            if (progress := _progress(service)) != last_message:
+                last_message = progress
                 output.note(progress)
-            causes.show_new(found)
+            causes.show_new(service)
 
 
 def wait_until_gone(api: Api, name: str, timeout: float) -> None:
@@ -95,7 +96,7 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
     try:
         with closing(_states(api, name, timeout)) as states:
             next(
-                found for found in states if found["intent"] != "remove"
+                service for service in states if service["intent"] != "remove"
             )  # A new service has taken the name.
     except ApiError as error:
         if error.code != "service_not_found":
@@ -141,12 +142,12 @@ def _progress(service: ServiceShown) -> str:
     return f"{status_line}, {stopping} stopping" if stopping and phase == "waiting" else status_line
 
 
-def _late(name: str, timeout: float, found: ServiceShown | None, trouble: str) -> ApiError:
+def _late(name: str, timeout: float, service: ServiceShown | None, trouble: str) -> ApiError:
     """Return the error for a wait that timed out."""
     span = text.span(timeout * 1000)
-    if found is None:
+    if service is None:
         message = f"timed out after {span} waiting for {name}, whose status is unknown: {trouble}"
     else:
-        message = f"timed out after {span} waiting for {name}: {rollout.awaited(found)}"
+        message = f"timed out after {span} waiting for {name}: {rollout.awaited(service)}"
     hint = f"the cluster keeps trying; `zlayerd service ps {name}` shows its replicas"
     return ApiError(message, code="timeout", hint=hint)

@@ -66,7 +66,7 @@ class ReplicaCauses:
 
     def show_last(self, service: ServiceShown) -> None:
         """At the end of a wait that failed, print the last lines of a replica that is to blame."""
-        unwell = [one for one in service["replicas"] if one["state"] != "healthy"]
+        unwell = [item for item in service["replicas"] if item["state"] != "healthy"]
         candidates: list[ReplicaView | FormerReplica] = [*unwell, *reversed(service["former"])]
         for replica in candidates:
             if replica["version"] == self._version:
@@ -95,14 +95,15 @@ class ReplicaCauses:
 
     def _last_lines(self, read_after: Callable[[str], Output]) -> list[str] | None:
         """Return the last lines that the program wrote; None if its log is too long to read."""
-        reader, cursors = OutputLines(), ""
+        reader = OutputLines()
+        cursors = ""
         last: deque[Piece] = deque(maxlen=_LINES_MAX)
         for _ in range(_PARTS_MAX):
             part = read_after(cursors)
             if not part["items"]:
                 last.extend(reader.end())
                 return [text.plain(line["text"][:_LINE_CHARACTERS_MAX]) for line in last]
-            written = [one for one in part["items"] if one["stream"] in ("stdout", "stderr")]
+            written = [item for item in part["items"] if item["stream"] in ("stdout", "stderr")]
             last.extend(reader.take(written, ()))
             cursors = part["cursors"]
         return None

@@ -26,7 +26,7 @@ def described(packed: Packed) -> dict[str, Any]:
 
     parents = {entry.name.rpartition("/")[0] for entry in packed.entries}
     files = [
-        {"path": entry.name + "/" * (entry.kind == tarfile.DIRTYPE), "size": entry.size}
+        {"path": entry.name + ("/" if entry.kind == tarfile.DIRTYPE else ""), "size": entry.size}
         for entry in packed.entries
         if entry.name not in parents
     ]
@@ -40,8 +40,8 @@ def show_files(label: str, packed: Packed) -> None:
     count = f"{len(files)} {'entry' if len(files) == 1 else 'entries'}"
     facts = f"{count}, {text.size(packed.size)}, sha256 {packed.sha256[:12]}"
     output.plain_line(f"{label}: would send {packed.source} ({facts})")
-    for one in files:
-        output.plain_line(f"{text.size(one['size']):>8}  {one['path']}")
+    for file in files:
+        output.plain_line(f"{text.size(file['size']):>8}  {file['path']}")
 
 
 async def upload(api: Api, label: str, packed: Packed) -> None:
@@ -53,5 +53,6 @@ async def upload(api: Api, label: str, packed: Packed) -> None:
 
         was_sent = await backend_of(api).store(packed, on_progress)
     if was_sent:
-        size, short = text.size(packed.size), packed.sha256[:12]
+        size = text.size(packed.size)
+        short = packed.sha256[:12]
         output.note(f"{label}: uploaded {packed.source} ({size}, sha256 {short})")

@@ -40,7 +40,11 @@ def install(
     write_programs(folder)
     output.plain_line(f"installed {', '.join(SLURM_COMMANDS)}")
     for name in SLURM_COMMANDS:
-        if not (found := shutil.which(name)) or not (folder / name).samefile(found):
-            why = f"{found} comes first on PATH" if found else "the folder is not on PATH"
-            output.note(f'{why}: export PATH={shlex.quote(str(folder))}:"$PATH"')
+        if not (first_on_path := shutil.which(name)) or not (folder / name).samefile(first_on_path):
+            reason = (
+                f"{first_on_path} comes first on PATH"
+                if first_on_path
+                else "the folder is not on PATH"
+            )
+            output.note(f'{reason}: export PATH={shlex.quote(str(folder))}:"$PATH"')
             break

@@ -78,7 +78,7 @@ class GuardedCommand:
             typer.BadParameter: the command can't be started.
             ZLayerError: the guard failed; the command's processes were killed.
         """
-        ignored = [each for each in _PASSED_ON if signal.getsignal(each) == signal.SIG_IGN]
+        ignored = [number for number in _PASSED_ON if signal.getsignal(number) == signal.SIG_IGN]
         # What the caller ignores is handled only after the start, so that the command inherits it.
         with self._channel, self._passing_on(set(_PASSED_ON) - set(ignored)):
             inherited = _adopt_orphans()

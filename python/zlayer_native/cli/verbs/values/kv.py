@@ -45,7 +45,7 @@ _IfRevision = Annotated[
 
 
 @app.command()
-def get(remote: Remote, key: _Key, form: options.Output = Format.TABLE) -> None:
+def get(remote: Remote, key: _Key, output_format: options.Output = Format.TABLE) -> None:
     """Print a value exactly as stored, without adding a newline.
 
     Exits with code 4 if the key does not exist.
@@ -54,12 +54,12 @@ def get(remote: Remote, key: _Key, form: options.Output = Format.TABLE) -> None:
         zlayerd kv get conf/rate
     """
     with remote.connect() as api:
-        found = api.values_show(key)
-    output.show(form, found, [key], lambda _: _print_value(found))
+        stored = api.values_show(key)
+    output.show(output_format, stored, [key], lambda _: _print_value(stored))
 
 
-def _print_value(found: ValueDocument) -> None:
-    sys.stdout.buffer.write(base64.b64decode(found["value"]))
+def _print_value(stored: ValueDocument) -> None:
+    sys.stdout.buffer.write(base64.b64decode(stored["value"]))
     sys.stdout.flush()
 
 
@@ -79,7 +79,7 @@ def put(
         options.file("Read the value from this file; - for standard input.", "--file", "-f"),
     ] = None,
     if_revision: _IfRevision = None,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Write a value from the argument, a file or standard input, and print the new revision.
 
@@ -94,8 +94,8 @@ def put(
     if if_revision is not None:
         body["if_revision"] = if_revision
     with remote.connect() as api:
-        answer = api.values_put(key, body)
-    output.outcome(form, answer, key, str(answer["revision"]))
+        response = api.values_put(key, body)
+    output.outcome(output_format, response, key, str(response["revision"]))
 
 
 def _read_value(file: Path) -> bytes:
@@ -113,7 +113,10 @@ def _read_value(file: Path) -> bytes:
 
 @app.command("del")
 def delete(
-    remote: Remote, key: _Key, if_revision: _IfRevision = None, form: options.Output = Format.TABLE
+    remote: Remote,
+    key: _Key,
+    if_revision: _IfRevision = None,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Delete a key and print its last revision.
 
@@ -123,10 +126,10 @@ def delete(
         zlayerd kv del conf/rate
     """
     with remote.connect() as api:
-        answer = api.values_delete(key, if_revision=if_revision)
-    if not answer["revision"]:
+        response = api.values_delete(key, if_revision=if_revision)
+    if not response["revision"]:
         raise ApiError(f"there is no key {key}", status=404, code="value_not_found")
-    output.outcome(form, answer, key, str(answer["revision"]))
+    output.outcome(output_format, response, key, str(response["revision"]))
 
 
 @app.command("ls")
@@ -136,7 +139,7 @@ def list_command(
         str, typer.Argument(metavar="PREFIX", help="List only keys with this prefix.")
     ] = "",
     is_watching: options.Watch = False,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """List keys in sorted order, with their sizes and revisions.
 
@@ -144,8 +147,8 @@ def list_command(
         zlayerd kv ls conf/
     """
     with remote.connect() as api:
-        draw = partial(_KEYS.show, form)
-        watching.show(api, is_watching, form, lambda: {"items": _list(api, prefix)}, draw)
+        draw = partial(_KEYS.show, output_format)
+        watching.show(api, is_watching, output_format, lambda: {"items": _list(api, prefix)}, draw)
 
 
 def _row(item: ValueDocument, _: bool) -> list[Cell]:
@@ -177,7 +180,7 @@ def watch(
     after: Annotated[
         int, options.number("Print only changes made after this revision.", min=0)
     ] = 0,
-    form: options.Output = Format.TABLE,
+    output_format: options.Output = Format.TABLE,
 ) -> None:
     """Print the current values, then every change, one per line, until Ctrl-C.
 
@@ -190,5 +193,5 @@ def watch(
             content = b"" if value is None else base64.b64decode(value["value"])
             shown = content.decode(errors="backslashreplace")
             kind = "deleted" if value is None else "put"
-            told = f"{kind} {change['key']} {change['revision']} {shown}"
-            output.item(form, change, change["key"], partial(output.plain_line, told))
+            message = f"{kind} {change['key']} {change['revision']} {shown}"
+            output.item(output_format, change, change["key"], partial(output.plain_line, message))

@@ -28,16 +28,18 @@ def follow_values(api: Api, prefix: str, after: int) -> Iterator[ValueChange]:
     """
     known = KnownValues()
     listed: set[str] | None = None  # The keys of a listing, while it lasts.
-    held: list[ValueChange] = []  # Buffered until the `revision` frame; resent after a reconnect.
+    pending: list[
+        ValueChange
+    ] = []  # Buffered until the `revision` frame; resent after a reconnect.
 
     def is_news(change: ValueChange) -> bool:
         value = None if change["value"] is None else change["value"]["value"]
         return known.is_news(change["key"], value, change["revision"])
 
     def note_break(error: ApiError | None, revision: int) -> None:
-        held.clear()
-        why = "the stream ended" if error is None else str(error)
-        output.note(f"{why}; resuming after revision {revision}")
+        pending.clear()
+        reason = "the stream ended" if error is None else str(error)
+        output.note(f"{reason}; resuming after revision {revision}")
 
     for frame in follow(
         api,
@@ -59,15 +61,16 @@ def follow_values(api: Api, prefix: str, after: int) -> Iterator[ValueChange]:
         elif frame.kind in _CHANGES:
             change = cast("ValueChange", frame.document)
             if listed is None:
-                held.append(change)
+                pending.append(change)
                 continue
             listed.add(change["key"])
             if is_news(change):
                 yield change
         elif frame.kind == "revision":
             if listed is not None:
-                gone, revision = known.missing_from(listed), frame.revision
-                held.extend({"key": key, "revision": revision, "value": None} for key in gone)
+                deleted = known.missing_from(listed)
+                revision = frame.revision
+                pending.extend({"key": key, "revision": revision, "value": None} for key in deleted)
                 listed, after = None, 0  # From here on, all that the reader has is known.
-            yield from filter(is_news, held)
-            held.clear()
+            yield from filter(is_news, pending)
+            pending.clear()

@@ -63,7 +63,9 @@ def unsupported_field(name: str, option: str) -> ConfigError:
 
 def fields_help(fields: Iterable[Field[Any]]) -> str:
     """Return the paragraph of `--help` that lists the fields."""
-    names = (f"{one.name or one.title}{f'=%{one.letter}' * len(one.letter)}" for one in fields)
+    names = (
+        f"{field.name or field.title}{f'=%{field.letter}' * len(field.letter)}" for field in fields
+    )
     return f"Fields: {', '.join(names)}."
 
 
@@ -90,7 +92,7 @@ class Table(Generic[_Row]):
     """
 
     def __init__(self, fields: Sequence[Field[_Row]], line: CommandLine, default: str) -> None:
-        self._by_letter = {one.letter: one for one in fields if one.letter}
+        self._by_letter = {field.letter: field for field in fields if field.letter}
         self._has_header = "noheader" not in line
         self._prefix = ""
         self._columns: list[_Column[_Row]] = []
@@ -122,7 +124,7 @@ class Table(Generic[_Row]):
             self._columns.append(_Column(self._field(letter, "--format"), bool(dot), width, suffix))
 
     def _read_names(self, items: list[str], fields: Sequence[Field[_Row]]) -> None:
-        by_name = {one.name.lower(): one for one in fields if one.name}
+        by_name = {field.name.lower(): field for field in fields if field.name}
         for item in items:
             name, colon, form = item.partition(":")
             if name.lower() not in by_name:
@@ -144,8 +146,8 @@ class Table(Generic[_Row]):
                 column.width = max(map(len, [column.field.title, *texts]))
         if self._has_header:
             yield self._prefix + "".join(
-                one.cell(one.field.title, is_title=True) for one in columns
+                item.cell(item.field.title, is_title=True) for item in columns
             )
         for row in rows:
-            cells = (one.cell(escaped(one.field.value(row), separator)) for one in columns)
+            cells = (item.cell(escaped(item.field.value(row), separator)) for item in columns)
             yield self._prefix + "".join(cells)

@@ -24,7 +24,8 @@ class Node:
     """A worker that runs tasks. Its memory is in MiB."""
 
     def __init__(self, view: documents.Node) -> None:
-        self.view, self.name = view, str(view["name"])
+        self.view = view
+        self.name = str(view["name"])
         self.inventory = offered = cast("documents.Inventory", view["inventory"])
         reserved = view.get("reserved") or {"cpu_millicores": 0, "memory_bytes": 0, "devices": {}}
         self.partitions = partitions_of(view["labels"]) or [NO_PARTITION]
@@ -93,7 +94,7 @@ def read_partitions(api: Api) -> list[Partition]:
     """Return the partitions and their nodes, both sorted by name."""
     views = list_nodes(api.everywhere())["items"]
     nodes = [
-        Node(one) for one in views if one["inventory"] and not one["inventory"].get("attached")
+        Node(view) for view in views if view["inventory"] and not view["inventory"].get("attached")
     ]
     members: dict[str, list[Node]] = {}
     for node in sorted(nodes, key=lambda node: host_order(node.name)):

@@ -24,7 +24,7 @@ def duration(seconds: int | None) -> str:
     if seconds is None:
         return "UNLIMITED"
     days, rest = divmod(seconds, 86_400)
-    return f"{days}-" * bool(days) + f"{rest // 3600:02}:{rest // 60 % 60:02}:{rest % 60:02}"
+    return (f"{days}-" if days else "") + f"{rest // 3600:02}:{rest // 60 % 60:02}:{rest % 60:02}"
 
 
 def short_duration(seconds: int | None) -> str:

@@ -61,7 +61,7 @@ def of_job(row: Row) -> Record:
 
 def of_node(node: Node) -> Record:
     """Describe a node."""
-    flags = "+DRAIN" * node.is_closed + "+NOT_RESPONDING" * bool(node.mark)
+    flags = ("+DRAIN" if node.is_closed else "") + ("+NOT_RESPONDING" if node.mark else "")
     return [
         {"NodeName": node.name, "Arch": node.inventory["arch"]},
         {"CPUAlloc": node.reserved_cpus, "CPUTot": node.cpus},
@@ -80,7 +80,8 @@ def of_node(node: Node) -> Record:
 def of_partition(partition: Partition) -> Record:
     """Describe a partition."""
     nodes = partition.nodes
-    cpus, memory = sum(node.cpus for node in nodes), sum(node.memory for node in nodes)
+    cpus = sum(node.cpus for node in nodes)
+    memory = sum(node.memory for node in nodes)
     return [
         {"PartitionName": partition.name},
         {"Default": "YES" if partition.is_default else "NO"},

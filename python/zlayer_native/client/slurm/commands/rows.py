@@ -58,10 +58,10 @@ class Job:
         timeout_ms = view["declared"]["timeout_ms"]
         self.limit_secs: int | None = timeout_ms // 1000 if timeout_ms else None
         self.node_count: int = self.run["count"] if view["gang"] else 1
-        each = self.run["resources"]
-        self.cpus: int = -(-each["cpu_millicores"] // 1000) * self.node_count
-        self.node_memory: int = each["memory_bytes"]
-        self.node_gpus: int = -(-each["devices"].get("gpu", 0) // 1000)
+        resources = self.run["resources"]
+        self.cpus: int = -(-resources["cpu_millicores"] // 1000) * self.node_count
+        self.node_memory: int = resources["memory_bytes"]
+        self.node_gpus: int = -(-resources["devices"].get("gpu", 0) // 1000)
         self.indices: Sequence[int] = ()
         self.parallel = 0
         if "array" in self.facts:
@@ -119,7 +119,7 @@ class Job:
 
     def _whole(self) -> Row:
         spans = self.view["tasks"]
-        span = min(spans, key=lambda one: (_PRECEDENCE.index(one["state"]), "end" not in one))
+        span = min(spans, key=lambda item: (_PRECEDENCE.index(item["state"]), "end" not in item))
         return Row(self, state_of(span), (), span, _nodes(spans))
 
 

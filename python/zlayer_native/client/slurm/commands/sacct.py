@@ -57,7 +57,7 @@ class _Column(NamedTuple):
 def _raw_id(row: Row) -> str:
     """The last task has the array's own number, as under Slurm. Snakemake waits for that row."""
     is_last = row.tasks and row.tasks[-1] == len(row.job.indices) - 1
-    return (row.job.number if is_last else row.raw_id) + ".batch" * row.is_step
+    return (row.job.number if is_last else row.raw_id) + (".batch" if row.is_step else "")
 
 
 def _state(row: Row) -> str:
@@ -103,7 +103,7 @@ _COLUMNS = (
     _Column("ElapsedRaw", 10, lambda row: row.elapsed_secs),
     _Column("End", 19, lambda row: moment(row.ended_ms)),
     _Column("ExitCode", 8, lambda row: row.exit),
-    _Column("JobID", -12, lambda row: row.id + ".batch" * row.is_step),
+    _Column("JobID", -12, lambda row: row.id + (".batch" if row.is_step else "")),
     _Column("JobIDRaw", -12, _raw_id),
     _Column("JobName", 10, lambda row: "batch" if row.is_step else row.job.name),
     _Column("MaxRSS", 10, _peak_memory),
@@ -172,7 +172,7 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
         raise ConfigError(f"--units: expected K, M, G, T or P, got {quoted(unit)}")
     rows = _rows(line, context)
     is_parsable = "parsable" in line or "parsable2" in line
-    delimiter, end = line.text("delimiter", "|"), [""] * ("parsable2" not in line)
+    delimiter, end = line.text("delimiter", "|"), [""] if "parsable2" not in line else []
 
     def joined(texts: Iterable[str]) -> str:
         if is_parsable:
@@ -181,7 +181,7 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
         return "".join(f"{column.padded(escaped(text))} " for column, text in cells)
 
     if "noheader" not in line:
-        yield joined(one.name if is_parsable else one.name[: abs(one.width)] for one in columns)
+        yield joined(item.name if is_parsable else item.name[: abs(item.width)] for item in columns)
         if not is_parsable:
             yield joined("-" * abs(column.width) for column in columns)
     for row in rows:
@@ -189,10 +189,10 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
 
 
 def _read_column(text: str) -> _Column:
-    if found := re.fullmatch(r"(\w+)(?:%(-?)([0-9]+))?", text):
+    if match := re.fullmatch(r"(\w+)(?:%(-?)([0-9]+))?", text):
         for column in _COLUMNS:
-            if column.name.lower().startswith(found[1].lower()):
-                width = read_width(found[3] or "") * (-1 if found[2] else 1)
+            if column.name.lower().startswith(match[1].lower()):
+                width = read_width(match[3] or "") * (-1 if match[2] else 1)
                 return column._replace(width=width or column.width)
     raise unsupported_field(text, "--format")
 
@@ -205,11 +205,12 @@ def _rows(line: CommandLine, context: Context) -> list[Row]:
         selection.users = set()
     elif not ids and not selection.users and context.user != "root":
         selection.users = {context.user}
-    start, end = line.text("starttime", "" if ids else "today"), line.text("endtime", "now")
+    start = line.text("starttime", "" if ids else "today")
+    end = line.text("endtime", "now")
     since_ms = read_moment(start, "--starttime", selection.now_ms) if start else 0
     until_ms = None if end == "now" else read_moment(end, "--endtime", selection.now_ms)
     selected = selection.rows(states, since_ms)
-    steps = {number: {one.step for one in named} for number, named in selection.ids.items()}
+    steps = {number: {item.step for item in named} for number, named in selection.ids.items()}
     rows = []
     for row in selected:
         is_later = until_ms is not None and row.job.run["created_ms"] // 1000 > until_ms // 1000

@@ -39,7 +39,8 @@ SYNTAX = Syntax(
 
 def run(line: CommandLine, context: Context) -> list[str]:
     """Cancel or signal. As under Slurm, cancelling a job that is gone is no error."""
-    ids, signal = read_ids(line.words), _read_signal(line)
+    ids = read_ids(line.words)
+    signal = _read_signal(line)
     if not ids and not any(name in line for name in _FILTERS):
         raise ConfigError("No job identification provided: name a job, or use --me or --name")
     states = read_states(line.items("state") or ["all"]) & UNFINISHED

@@ -62,8 +62,8 @@ def run(line: CommandLine, context: Context) -> list[str]:
             if word and subject.startswith(word.lower()):
                 return _show(subject, [name] * len(equals) + words[1:], line, context)
         verb = f"show {word}"
-    why = f"{quoted(verb)} is not supported" if verb else "a command is missing"
-    raise ConfigError(f"{why}; the commands are: {_COMMANDS}")
+    reason = f"{quoted(verb)} is not supported" if verb else "a command is missing"
+    raise ConfigError(f"{reason}; the commands are: {_COMMANDS}")
 
 
 def _show(subject: str, names: list[str], line: CommandLine, context: Context) -> list[str]:
@@ -73,17 +73,17 @@ def _show(subject: str, names: list[str], line: CommandLine, context: Context) -
         if not (hosts := read_hosts(names or os.environ.get("SLURM_JOB_NODELIST", "").split())):
             raise ConfigError(f"show {subject}: expected a list of nodes, such as gpu[1-3]")
         return hosts if subject == "hostnames" else [hostlist(hosts)]
-    found: Iterable[records.Record]
+    shown: Iterable[records.Record]
     if subject == "partitions":
-        partitions = {one.name: one for one in read_partitions(context.api())}
-        found = map(records.of_partition, _named(partitions, names, "Partition"))
+        partitions = {item.name: item for item in read_partitions(context.api())}
+        shown = map(records.of_partition, _named(partitions, names, "Partition"))
     elif subject == "nodes":
-        nodes = {node.name: node for one in read_partitions(context.api()) for node in one.nodes}
-        found = map(records.of_node, _named(nodes, read_hosts(names), "Node"))
+        nodes = {node.name: node for item in read_partitions(context.api()) for node in item.nodes}
+        shown = map(records.of_node, _named(nodes, read_hosts(names), "Node"))
     else:
-        found = map(records.of_job, _rows(names, line, context))
+        shown = map(records.of_job, _rows(names, line, context))
     is_one_line = "oneliner" in line
-    lines = [text for one in found for text in records.lines_of(one, is_one_line=is_one_line)]
+    lines = [text for item in shown for text in records.lines_of(item, is_one_line=is_one_line)]
     return lines or [f"No {subject} in the system"]
 
 
@@ -109,7 +109,8 @@ def _requeue(ids: list[str], line: CommandLine, context: Context) -> None:
     def requeue(job: Job, rows: list[Row]) -> None:
         if job.facts.get("requeue") == "no":
             raise Refused("it was submitted with --no-requeue", code="failed")
-        states, run = {row.state for row in rows}, job.run
+        states = {row.state for row in rows}
+        run = job.run
         task_count = sum(len(row.tasks) for row in rows) or run["count"]
         if states <= UNFINISHED:
             if not (started := [row for row in rows if row.state != "PENDING"]):

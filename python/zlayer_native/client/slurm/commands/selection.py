@@ -50,15 +50,15 @@ def read_ids(words: Iterable[str], *, takes_steps: bool = False) -> list[JobId]:
     ids = []
     for text in (item for word in words for item in split_list(word) or [word]):
         invalid = f"Invalid job id {quoted(text)}"
-        if (found := _ID.fullmatch(text)) is None:
+        if (match := _ID.fullmatch(text)) is None:
             raise ConfigError(f"{invalid}: expected one such as 41, 41_3 or 41_[1-3]")
-        if found[3] and not takes_steps:
+        if match[3] and not takes_steps:
             raise ConfigError(f"{invalid}: single steps are not supported; name the job")
         try:
-            indices = read_indices(found[2].strip("[]")).indices() if found[2] else None
+            indices = read_indices(match[2].strip("[]")).indices() if match[2] else None
         except ConfigError as error:
             raise ConfigError(invalid + str(error).removeprefix("--array")) from None
-        ids.append(JobId(text, found[1], indices, found[3] or ""))
+        ids.append(JobId(text, match[1], indices, match[3] or ""))
     return ids
 
 
@@ -117,10 +117,12 @@ class Selection:
 
     def is_whole(self, job: Job) -> bool:
         """Return whether the ids select a job as a whole, and not just tasks of it."""
-        return not self._given_ids or any(one.indices is None for one in self.ids[job.number])
+        return not self._given_ids or any(item.indices is None for item in self.ids[job.number])
 
     def _read_jobs(self, ended_since_ms: int | None) -> Iterator[Job]:
-        names = sorted({each.number for one in self._given_ids for each in (one, one.as_task())})
+        names = sorted(
+            {entry.number for item in self._given_ids for entry in (item, item.as_task())}
+        )
         batches = [names[at : at + _NAMES_MAX] for at in range(0, len(names), _NAMES_MAX)]
         for batch in batches or [[]]:
             for view in self._read_views(batch, ended_since_ms):
@@ -165,7 +167,9 @@ class Selection:
     def _tasks(self, job: Job) -> list[int] | None:
         if self.is_whole(job):
             return None
-        return job.tasks_of({index for one in self.ids[job.number] for index in one.indices or ()})
+        return job.tasks_of(
+            {index for item in self.ids[job.number] for index in item.indices or ()}
+        )
 
     def _matches(self, job: Job) -> bool:
         return (

@@ -68,7 +68,9 @@ _SUMS: tuple[Field[Partition], ...] = (
     Field("C", "CPUsState", "CPUS(A/I/O/T)", _cpu_counts),
 )
 _FIELDS: tuple[Field[Partition], ...] = (
-    Field("P", "Partition", "PARTITION", lambda group: group.name + "*" * group.is_default),
+    Field(
+        "P", "Partition", "PARTITION", lambda group: group.name + ("*" if group.is_default else "")
+    ),
     Field("R", "PartitionName", "PARTITION", lambda group: group.name),
     # A partition is only a label, so it is never down and has no time limit.
     Field("a", "Available", "AVAIL", lambda _: "up"),
@@ -114,8 +116,9 @@ SYNTAX = Syntax(
 
 def run(line: CommandLine, context: Context) -> Iterator[str]:
     """Yield the table."""
-    default = next(form for names, form in _FORMATS.items() if all(one in line for one in names))
-    table, is_wanted = Table(_FIELDS, line, default), _node_filter(line)
+    default = next(form for names, form in _FORMATS.items() if all(name in line for name in names))
+    table = Table(_FIELDS, line, default)
+    is_wanted = _node_filter(line)
     partitions = line.items("partition")
     shared = [field for field in table.fields if field not in _SUMS]
     groups: dict[object, Partition] = {}
@@ -137,7 +140,8 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
 
 
 def _node_filter(line: CommandLine) -> Callable[[Node], bool]:
-    names, states = {*read_hosts(line.items("nodes"))}, set[str]()
+    names = {*read_hosts(line.items("nodes"))}
+    states = set[str]()
     for word in map(str.lower, line.items("states") or ["all"]):
         named = {state for state, short in SHORT_STATES.items() if word in (state, short, "all")}
         if not named:

@@ -30,7 +30,7 @@ def _gpus(row: Row) -> str:
 
 def _duration(letter: str, name: str, title: str, secs: Callable[[Row], int | None]) -> Field[Row]:
     def order(row: Row) -> float:
-        return math.inf if (found := secs(row)) is None else found
+        return math.inf if (value := secs(row)) is None else value
 
     return Field(letter, name, title, lambda row: short_duration(secs(row)), order, is_cut=False)
 
@@ -119,7 +119,7 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
     if len(ids) == 1 and selection.missing:
         raise ConfigError(f"{INVALID_ID}: {ids[0].text}; sacct lists the jobs that have ended")
     if "array" in line:
-        rows = [each for row in rows for each in row.split()]
+        rows = [item for row in rows for item in row.split()]
     rows.sort(key=lambda row: (row.job.partition, SHORT[row.state], -row.job.view["priority"]))
     if "long" in line and "noheader" not in line:
         yield time.strftime("%a %b %d %H:%M:%S %Y")

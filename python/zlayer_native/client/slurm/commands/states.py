@@ -35,11 +35,11 @@ def state_of(tasks: TaskRow) -> str:
 
 def read_states(names: Iterable[str]) -> frozenset[str]:
     """Read long or short names of states, or `all`."""
-    found: set[str] = set()
+    states: set[str] = set()
     for name in names:
         named = {state for state, short in SHORT.items() if name.upper() in (state, short, "ALL")}
         if not named:
             known = ", ".join(SHORT)
             raise ConfigError(f"{quoted(name)} is not a job state; expected all, or one of {known}")
-        found |= named
-    return frozenset(found)
+        states |= named
+    return frozenset(states)

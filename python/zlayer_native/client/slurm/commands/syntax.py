@@ -40,10 +40,10 @@ class CommandLine:
         Raises:
             ConfigError: it has none. An unset shell variable must not select every job.
         """
-        found = [item for value in self._values.get(name, ()) for item in split_list(value)]
-        if name in self and not found:
+        items = [item for value in self._values.get(name, ()) for item in split_list(value)]
+        if name in self and not items:
             raise ConfigError(f"--{name}: its value is empty")
-        return found
+        return items
 
 
 def split_list(text: str) -> list[str]:
@@ -77,7 +77,8 @@ class Syntax(NamedTuple):
         """Read a command line; raise `ConfigError` with the name of what is not supported."""
         names: dict[str, str] = {}
         defaults: dict[str, list[str]] = {}
-        letters, long_names = "", list[str]()
+        letters = ""
+        long_names = list[str]()
         for form in (*self.options, *_COMMON):
             declared, _, variable = form.partition(" $")
             spellings, equals, _ = declared.partition("=")
@@ -93,8 +94,8 @@ class Syntax(NamedTuple):
         try:
             given, others = getopt.gnu_getopt([*words], letters, long_names)
         except getopt.GetoptError as error:
-            why = error.msg.replace("not recognized", "is not supported")
-            raise ConfigError(f"{why}; {advice}") from None
+            reason = error.msg.replace("not recognized", "is not supported")
+            raise ConfigError(f"{reason}; {advice}") from None
         if others and not arguments:
             raise ConfigError(f"unexpected argument {quoted(others[0])}; {advice}")
         values: dict[str, list[str]] = {}
@@ -102,8 +103,8 @@ class Syntax(NamedTuple):
             values.setdefault(names[flag], []).append(value)
         line = CommandLine(defaults | values, others)
         if unknown := {*line.items("clusters")} - {"all", CLUSTER}:
-            why = f"expected all or {CLUSTER}, got {quoted(min(unknown))}"
-            raise ConfigError(f"--clusters: {why}; ZLAYER_CONTEXT chooses another cluster")
+            reason = f"expected all or {CLUSTER}, got {quoted(min(unknown))}"
+            raise ConfigError(f"--clusters: {reason}; ZLAYER_CONTEXT chooses another cluster")
         return line
 
     def help(self) -> list[str]:

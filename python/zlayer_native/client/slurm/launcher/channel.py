@@ -35,7 +35,8 @@ class Channel:
     ) -> None:
         self.receive, self.is_open = receive, True
         self._loop, self._socket = loop, connection
-        self._incoming, self._outgoing = bytearray(), bytearray()
+        self._incoming = bytearray()
+        self._outgoing = bytearray()
         connection.setblocking(False)
         loop.readers[connection.fileno()] = self._read
 
@@ -86,13 +87,14 @@ class Channel:
             self.close()
         if len(self._incoming) < end:
             return None
-        text, data = self._incoming[_HEADER.size : middle], bytes(self._incoming[middle:end])
+        text = self._incoming[_HEADER.size : middle]
+        data = bytes(self._incoming[middle:end])
         del self._incoming[:end]
         return {**json.loads(text), "data": data}
 
 
 def accept_all(
-    loop: Loop, listener: socket.socket, take: Callable[[socket.socket], object]
+    loop: Loop, listener: socket.socket, on_connection: Callable[[socket.socket], object]
 ) -> None:
     """Call `on_connection` with each connection that a listener accepts."""
 
@@ -102,7 +104,7 @@ def accept_all(
 
     def accept() -> None:
         try:
-            take(listener.accept()[0])
+            on_connection(listener.accept()[0])
         except OSError:  # The caller has gone, or there is no descriptor until a step ends.
             loop.forget(listener.fileno())
             loop.after(0.1, watch)

@@ -39,14 +39,14 @@ def run_locally(name: str, words: list[str], folder: str | None) -> int | None:
 
             return srun(words, folder)
         if name == "scontrol" and words[:-1] == ["requeue"]:
-            return _ask(folder, {"kind": "requeue", "job": words[1]})
+            return _request(folder, {"kind": "requeue", "job": words[1]})
         return _scancel(words, folder) if name == "scancel" else None
     except Refusal as refusal:
         return _fail(name, str(refusal))
 
 
-def _fail(name: str, why: str) -> int:
-    print(f"{name}: error: {why}", file=sys.stderr)
+def _fail(name: str, reason: str) -> int:
+    print(f"{name}: error: {reason}", file=sys.stderr)
     return 1
 
 
@@ -78,18 +78,19 @@ def _scancel(words: list[str], folder: str) -> int | None:
         raise Refusal(f"--signal: expected a signal such as USR1, got {text[:60]!r}")
     whom = "full" if "f" in given else "batch" if "b" in given else "steps"
     kind = "signal" if "s" in given else "cancel"
-    return _ask(folder, {"kind": kind, "job": jobs[0], "number": number, "whom": whom})
+    return _request(folder, {"kind": kind, "job": jobs[0], "number": number, "whom": whom})
 
 
-def _ask(folder: str, request: dict[str, Any]) -> int | None:
+def _request(folder: str, request: dict[str, Any]) -> int | None:
     from zlayer_native.client.slurm.launcher.channel import Channel
     from zlayer_native.client.slurm.launcher.loop import Loop
 
     # Block signals: the requested one may reach this process too, and the caller checks the exit
     # code.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-    loop, answers = Loop(), list[dict[str, Any]]()
-    channel = Channel(loop, open_socket(folder), lambda _, answer: answers.append(answer))
+    loop = Loop()
+    answers = list[dict[str, Any]]()
+    channel = Channel(loop, open_socket(folder), lambda _, response: answers.append(response))
     channel.send(request)
     loop.run_until(lambda: answers)
     channel.close()

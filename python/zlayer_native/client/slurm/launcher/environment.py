@@ -30,17 +30,19 @@ def read_variables(path: str = "/proc/self/environ") -> dict[str, str]:
 
 def node_variables(plan: Plan, task: dict[str, str], folder: str) -> dict[str, str]:
     """Return those of the task's variables that the job's programs get."""
-    found = {name: one for name, one in task.items() if not name.startswith(_NOT_OF_SLURM)}
+    result = {name: value for name, value in task.items() if not name.startswith(_NOT_OF_SLURM)}
     if plan.get("as_slurm") and GPU_NUMBERS in task:
-        found[VISIBLE_GPUS] = task[GPU_NUMBERS]
-    return {**found, FOLDER: folder}
+        result[VISIBLE_GPUS] = task[GPU_NUMBERS]
+    return {**result, FOLDER: folder}
 
 
 def slurm_variables(plan: Plan, task: dict[str, str]) -> dict[str, str]:
     """Return Slurm's variables, except for those that depend on the other nodes."""
     import pwd
 
-    found, job, host = dict(plan["slurm"]), task["JOB_NAME"], os.uname().nodename
+    result = dict(plan["slurm"])
+    job = task["JOB_NAME"]
+    host = os.uname().nodename
     if plan["array"]:
         position = int(task["TASK_INDEX"])
         for first, stop, step in plan["array"]:
@@ -48,20 +50,20 @@ def slurm_variables(plan: Plan, task: dict[str, str]) -> dict[str, str]:
                 break
             position -= len(indices)
         index = indices[position]
-        found.update(SLURM_ARRAY_JOB_ID=job, SLURM_ARRAY_TASK_ID=str(index))
+        result.update(SLURM_ARRAY_JOB_ID=job, SLURM_ARRAY_TASK_ID=str(index))
         job += f"{index:07d}"  # Each task has a number of its own, far above those of other jobs.
     try:
         user = pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
         user = str(os.getuid())
-    found.update(SLURM_JOB_ID=job, SLURM_JOBID=job, SLURMD_NODENAME=host.partition(".")[0])
-    found.update(SLURM_JOB_USER=user, SLURM_JOB_UID=str(os.getuid()))
-    found.update(SLURM_JOB_GID=str(os.getgid()), HOSTNAME=host, ENVIRONMENT="BATCH")
+    result.update(SLURM_JOB_ID=job, SLURM_JOBID=job, SLURMD_NODENAME=host.partition(".")[0])
+    result.update(SLURM_JOB_USER=user, SLURM_JOB_UID=str(os.getuid()))
+    result.update(SLURM_JOB_GID=str(os.getgid()), HOSTNAME=host, ENVIRONMENT="BATCH")
     if GPU_NUMBERS in task:
-        found["SLURM_JOB_GPUS"] = task[GPU_NUMBERS]
+        result["SLURM_JOB_GPUS"] = task[GPU_NUMBERS]
     if task.get("TASK_RESTARTS", "0") != "0":
-        found["SLURM_RESTART_COUNT"] = task["TASK_RESTARTS"]
-    return found
+        result["SLURM_RESTART_COUNT"] = task["TASK_RESTARTS"]
+    return result
 
 
 def host_variables(hosts: list[Host]) -> dict[str, str]:
@@ -75,30 +77,34 @@ def host_variables(hosts: list[Host]) -> dict[str, str]:
 
 def script_variables(plan: Plan, node: dict[str, str]) -> dict[str, str]:
     """Return the script's variables, without Slurm's."""
-    found = {**node, **(_login_variables(node) if plan.get("login") else {})}
+    result = {**node, **(_login_variables(node) if plan.get("login") else {})}
     if plan.get("keeps_path"):
-        found["PATH"] = node.get("PATH", os.defpath)
-    found = _on_node({**found, **plan["variables"]}, node)
-    path, commands = found.get("PATH", os.defpath), f"{node[FOLDER]}/bin"
-    found["PATH"] = f"{commands}:{path}" if plan.get("as_slurm") else f"{path}:{commands}"
-    return {**found, "PWD": os.getcwd()}
+        result["PATH"] = node.get("PATH", os.defpath)
+    result = _on_node({**result, **plan["variables"]}, node)
+    path = result.get("PATH", os.defpath)
+    commands = f"{node[FOLDER]}/bin"
+    result["PATH"] = f"{commands}:{path}" if plan.get("as_slurm") else f"{path}:{commands}"
+    return {**result, "PWD": os.getcwd()}
 
 
 def step_variables(exported: dict[str, str], node: dict[str, str]) -> dict[str, str]:
     """Return the variables of `srun` as they must be on this node."""
-    found = _on_node(exported, node)
+    result = _on_node(exported, node)
     if VISIBLE_GPUS in exported:  # The script's choice, unless the job has GPUs to hand out.
-        found[VISIBLE_GPUS] = exported[VISIBLE_GPUS]
+        result[VISIBLE_GPUS] = exported[VISIBLE_GPUS]
     if "PATH" in exported and FOLDER in exported:
-        found["PATH"] = exported["PATH"].replace(exported[FOLDER], node[FOLDER])
-    return found
+        result["PATH"] = exported["PATH"].replace(exported[FOLDER], node[FOLDER])
+    return result
 
 
 def _on_node(variables: dict[str, str], node: dict[str, str]) -> dict[str, str]:
-    found = {**variables, **{name: one for name, one in node.items() if name.startswith(_OF_NODE)}}
-    if not os.access(found.get("TMPDIR", ""), os.W_OK):  # The path belongs to another machine.
-        found["TMPDIR"] = node["TMPDIR"]
-    return found
+    result = {
+        **variables,
+        **{name: value for name, value in node.items() if name.startswith(_OF_NODE)},
+    }
+    if not os.access(result.get("TMPDIR", ""), os.W_OK):  # The path belongs to another machine.
+        result["TMPDIR"] = node["TMPDIR"]
+    return result
 
 
 def _login_variables(node: dict[str, str]) -> dict[str, str]:
@@ -118,13 +124,13 @@ def _login_variables(node: dict[str, str]) -> dict[str, str]:
                 timeout=_LOGIN_SECS,
                 check=False,
             )
-            found = read_variables(path)
+            result = read_variables(path)
         except OSError:
             continue
         except subprocess.TimeoutExpired:
-            why = f"the profile of {shell} has not ended within {_LOGIN_SECS} s"
-            raise Refusal(f"{why}; repair it, or submit with --export=ALL") from None
-        folders = f"{found.get('PATH', '')}:{node.get('PATH', '')}".split(":")
-        return {**found, "PATH": ":".join(filter(None, dict.fromkeys(folders)))}
+            reason = f"the profile of {shell} has not ended within {_LOGIN_SECS} s"
+            raise Refusal(f"{reason}; repair it, or submit with --export=ALL") from None
+        folders = f"{result.get('PATH', '')}:{node.get('PATH', '')}".split(":")
+        return {**result, "PATH": ":".join(filter(None, dict.fromkeys(folders)))}
     print("sbatch: warning: no login shell could be run, so its variables are missing", flush=True)
     return {}

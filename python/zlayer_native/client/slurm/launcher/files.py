@@ -15,7 +15,8 @@ def file_name(pattern: str, env: dict[str, str]) -> str:
     """Replace `%j` and the like from the variables of a script or task; a backslash prevents it."""
     if "\\" in pattern:
         return pattern.replace("\\", "")
-    job, step = env["SLURM_JOB_ID"], env.get("SLURM_STEP_ID")
+    job = env["SLURM_JOB_ID"]
+    step = env.get("SLURM_STEP_ID")
     numbers = {"A": env.get("SLURM_ARRAY_JOB_ID", job), "J": job, "j": job}
     numbers.update(n=env["SLURM_NODEID"], t=env["SLURM_PROCID"])
     numbers["a"] = env["SLURM_ARRAY_TASK_ID"] if "SLURM_ARRAY_JOB_ID" in env else _NO_INDEX
@@ -24,11 +25,11 @@ def file_name(pattern: str, env: dict[str, str]) -> str:
     texts = {"N": env["SLURMD_NODENAME"], "u": env["SLURM_JOB_USER"], "x": env["SLURM_JOB_NAME"]}
     texts.update({"s": "batch", "%": "%"})
 
-    def replaced(found: re.Match[str]) -> str:
-        if found[2] not in numbers:
-            return texts.get(found[2], found[0])
-        number = numbers[found[2]].zfill(min(int(found[1] or 0), 10))
-        return f"{number}.{step}" if step and found[2] == "J" else number
+    def replaced(match: re.Match[str]) -> str:
+        if match[2] not in numbers:
+            return texts.get(match[2], match[0])
+        number = numbers[match[2]].zfill(min(int(match[1] or 0), 10))
+        return f"{number}.{step}" if step and match[2] == "J" else number
 
     return re.sub("%([0-9]{0,9})(.)", replaced, pattern)
 
@@ -53,5 +54,5 @@ def open_output(path: str, env: dict[str, str], *, appends: bool) -> int:
 
 
 def _refusal(error: OSError, env: dict[str, str]) -> Refusal:
-    who = f"{env['SLURM_JOB_USER']} on {env['SLURMD_NODENAME']}"
-    return Refusal(f"{error.filename} can't be opened by {who}: {error.strerror}")
+    user = f"{env['SLURM_JOB_USER']} on {env['SLURMD_NODENAME']}"
+    return Refusal(f"{error.filename} can't be opened by {user}: {error.strerror}")

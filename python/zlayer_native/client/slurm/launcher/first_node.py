@@ -22,7 +22,9 @@ class FirstNode:
     """Runs the script with these resource limits, once all nodes have joined."""
 
     def __init__(self, node: Node, limits: dict[str, int]) -> None:
-        self._node, self._plan, self._limits = node, node.plan, limits
+        self._node = node
+        self._plan = node.plan
+        self._limits = limits
         self._links: dict[int, Channel] = {}
         self._hosts = [node.host()]
         self._steps = Steps(self._hosts, node.slurm, self._order)
@@ -102,22 +104,23 @@ class FirstNode:
         plan, env = self._plan, self._node.slurm
         os.umask(plan["umask"])
         patterns = plan["input"], plan["output"], plan["error"]
-        source, *targets = (os.path.abspath(files.file_name(one, env)) for one in patterns)
+        source, *targets = (os.path.abspath(files.file_name(pattern, env)) for pattern in patterns)
         opened = (files.open_output(path, env, appends=appends) for path in targets)
         self._streams = [files.open_input(source, env), *opened]
         index = f"array index {env['SLURM_ARRAY_TASK_ID']}: " if plan["array"] else ""
         print(f"{index}the output is in {' and '.join(dict.fromkeys(targets))}", flush=True)
 
     def _failed(self, error: OSError) -> int:
-        what = "sbatch: error: the script's interpreter" if self._streams else "srun: error:"
-        line = f"{what} {error.filename} can't be started: {error.strerror}"
+        subject = "sbatch: error: the script's interpreter" if self._streams else "srun: error:"
+        line = f"{subject} {error.filename} can't be started: {error.strerror}"
         self._tell(line)
         if self._streams:
             os.write(self._log, os.fsencode(f"{line}\n"))
         return 127
 
     def _ended(self, code: int) -> None:
-        self._script, self._code = [], code
+        self._script = []
+        self._code = code
 
     def _tell(self, line: str) -> None:
         with contextlib.suppress(OSError):  # A full disk must not keep the job from stopping.
@@ -196,8 +199,9 @@ class FirstNode:
 
     def _kill_later(self) -> None:
         """Schedule SIGKILL before the time limit, at which an ended or requeued job would fail."""
-        left, usual = self._node.seconds_left(), processes.KILL_AFTER_SECS
-        self._node.loop.after(left if 0 < left < usual else usual, self._kill)
+        remaining = self._node.seconds_left()
+        usual = processes.KILL_AFTER_SECS
+        self._node.loop.after(remaining if 0 < remaining < usual else usual, self._kill)
 
     def _kill(self) -> None:
         self._has_killed = True

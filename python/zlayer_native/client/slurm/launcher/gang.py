@@ -59,8 +59,10 @@ def _context(node: Node) -> ssl.SSLContext:
 
 def join(node: Node, receive: _Receiver) -> Channel:
     """Connect to the first node, which may not listen yet."""
-    host, port = node.task["MASTER_ADDR"], int(node.task["MASTER_PORT"])
-    context, began = _context(node), time.monotonic()
+    host = node.task["MASTER_ADDR"]
+    port = int(node.task["MASTER_PORT"])
+    context = _context(node)
+    began = time.monotonic()
     while True:
         try:
             with socket.create_connection((host, port), _HANDSHAKE_SECS) as plain:
@@ -68,8 +70,8 @@ def join(node: Node, receive: _Receiver) -> Channel:
         except OSError as error:
             waited = time.monotonic() - began
             if waited > _JOIN_SECS or isinstance(error, ssl.SSLCertVerificationError):
-                why = f"the job's first node can't be reached at {host}, port {port}: {error}"
-                raise Refusal(why) from None
+                message = f"the job's first node can't be reached at {host}, port {port}: {error}"
+                raise Refusal(message) from None
             time.sleep(min(0.05 + waited / 10, 1))
         else:
             link.send({"kind": "join", "rank": node.rank, "host": node.host()})
@@ -78,8 +80,10 @@ def join(node: Node, receive: _Receiver) -> Channel:
 
 def gather(node: Node, links: dict[int, Channel], receive: _Receiver) -> list[Host]:
     """Wait for the other nodes to join, unless the job stops. Fill `links`; return the hosts."""
-    count, port = int(node.task["WORLD_SIZE"]), int(node.task["MASTER_PORT"])
-    context, hosts = _context(node), {0: node.host()}
+    count = int(node.task["WORLD_SIZE"])
+    port = int(node.task["MASTER_PORT"])
+    context = _context(node)
+    hosts = {0: node.host()}
     strangers: list[Channel] = []
 
     def greet(link: Channel, message: Message) -> None:

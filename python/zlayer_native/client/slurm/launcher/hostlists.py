@@ -31,12 +31,12 @@ def expand(text: str) -> list[str]:
 def _numbers(ranges: str) -> list[str]:
     numbers: list[str] = []
     for part in ranges.split(","):
-        found = re.fullmatch("([0-9]{1,9})(?:-([0-9]{1,9}))?", part)
-        if not found or not (span := range(int(found[1]), int(found[2] or found[1]) + 1)):
+        match = re.fullmatch("([0-9]{1,9})(?:-([0-9]{1,9}))?", part)
+        if not match or not (span := range(int(match[1]), int(match[2] or match[1]) + 1)):
             raise ValueError(f"expected a rising range such as [01-04], got {part[:60]!r}")
         if len(numbers) + len(span) > NAMES_MAX:
             raise ValueError(_TOO_MANY)
-        numbers += (str(number).zfill(len(found[1])) for number in span)
+        numbers += (str(number).zfill(len(match[1])) for number in span)
     return numbers
 
 

@@ -56,7 +56,8 @@ class Share(NamedTuple):
 
 def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
     """Fill in the unspecified numbers; raise `Refusal` if the step could never run."""
-    usable, required = _usable(demand, hosts), _positions(demand.required, hosts)
+    usable = _usable(demand, hosts)
+    required = _positions(demand.required, hosts)
     for name in demand.required:
         if not _positions([name], hosts) & set(usable):
             names = ",".join(hosts[node].name for node in usable) or "none"
@@ -75,8 +76,8 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
         demand = demand._replace(gpus_per_node=0)
     # `srun -n 4` may split the cores of a job that has one task with four.
     for cpus in [demand.cpus_per_task] if demand.cpus_per_task else [demand.job_cpus_per_task, 1]:
-        if cpus and place(found := demand._replace(cpus_per_task=cpus), hosts, ()):
-            return found
+        if cpus and place(candidate := demand._replace(cpus_per_task=cpus), hosts, ()):
+            return candidate
     most = min(demand.tasks_per_node or TASKS_PER_NODE_MAX, TASKS_PER_NODE_MAX)
     if tasks > most * demand.nodes:
         raise Refusal(f"--ntasks: {tasks} is more than {demand.nodes} node(s) with {most} each")
@@ -89,12 +90,14 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
 
 def place(demand: Demand, hosts: Sequence[Host], taken: Iterable[Share]) -> list[Share]:
     """Place a settled demand next to the shares in use; return no shares if it must wait."""
-    cpus, gpus = [host.cpus for host in hosts], [[*range(host.gpus)] for host in hosts]
+    cpus = [host.cpus for host in hosts]
+    gpus = [[*range(host.gpus)] for host in hosts]
     for share in () if demand.overlaps else taken:
         cpus[share.node] -= share.cpus
         gpus[share.node] = [gpu for gpu in gpus[share.node] if gpu not in (share.gpus or ())]
     room = {node: _room(demand, cpus[node], len(gpus[node])) for node in _usable(demand, hosts)}
-    required, even = _positions(demand.required, hosts), -(-demand.tasks // demand.nodes)
+    required = _positions(demand.required, hosts)
+    even = -(-demand.tasks // demand.nodes)
     best = sorted(room, key=lambda node: (node not in required, -min(room[node], even)))
     chosen = sorted(best[: demand.nodes])
     if not all(room[node] for node in chosen) or sum(room[node] for node in chosen) < demand.tasks:
@@ -105,10 +108,12 @@ def place(demand: Demand, hosts: Sequence[Host], taken: Iterable[Share]) -> list
     for rank, node in enumerate(dealt if demand.is_cyclic else sorted(dealt)):
         ranks[node].append(rank)
     shares = []
-    for node, own in ranks.items():
-        count = demand.gpus_per_task * len(own) if demand.gpus_per_task else demand.gpus_per_node
-        cores = min(cpus[node], demand.cpus_per_task * len(own))
-        shares.append(Share(node, own, cores, None if count is None else gpus[node][:count]))
+    for node, node_ranks in ranks.items():
+        count = (
+            demand.gpus_per_task * len(node_ranks) if demand.gpus_per_task else demand.gpus_per_node
+        )
+        cores = min(cpus[node], demand.cpus_per_task * len(node_ranks))
+        shares.append(Share(node, node_ranks, cores, None if count is None else gpus[node][:count]))
     return shares
 
 

@@ -40,7 +40,8 @@ class Loop:
         while not is_done():
             poll = select.poll()
             for descriptor in {**self.readers, **self.writers}:
-                reads, writes = descriptor in self.readers, descriptor in self.writers
+                reads = descriptor in self.readers
+                writes = descriptor in self.writers
                 poll.register(descriptor, select.POLLIN * reads | select.POLLOUT * writes)
             wait = min(every, self._timers[0][0] - time.monotonic()) if self._timers else every
             for descriptor, events in poll.poll(max(0, wait) * 1000):

@@ -16,7 +16,8 @@ from zlayer_native.client.slurm.launcher.plan import Refusal, read_plan
 
 def main(archive: str) -> int:
     """Run the plan stored next to the launcher's archive, and exit as the script did."""
-    plan, task = read_plan(os.path.dirname(archive)), read_variables()
+    plan = read_plan(os.path.dirname(archive))
+    task = read_variables()
     limits = {**caller_limits(), **plan.get("limits", {})}
     set_limits({"NOFILE": -1, "CORE": 0})  # Each task takes three pipes.
     try:

@@ -38,7 +38,9 @@ class Node:
     """
 
     def __init__(self, plan: Plan, task: dict[str, str], folder: str) -> None:
-        self.plan, self.task, self.folder = plan, task, folder
+        self.plan = plan
+        self.task = task
+        self.folder = folder
         self.rank = int(task.get("RANK", 0))
         self.variables = environment.node_variables(plan, task, folder)
         self.slurm = environment.slurm_variables(plan, task)
@@ -51,7 +53,8 @@ class Node:
 
     def host(self) -> Host:
         """Describe this node."""
-        name, gpus = self.slurm["SLURMD_NODENAME"], self.task.get(environment.GPU_NUMBERS)
+        name = self.slurm["SLURMD_NODENAME"]
+        gpus = self.task.get(environment.GPU_NUMBERS)
         cpus = int(self.slurm["SLURM_CPUS_ON_NODE"])
         address = self.task.get("REPLICA_ADDRESS", name)
         return Host(name, name, address, cpus, len(gpus.split(",")) if gpus else 0)
@@ -121,8 +124,8 @@ class Node:
         try:
             tasks.start(order, self.children, self.variables)
         except OSError as error:
-            why = f"the tasks can't be started on {self.host().name}: {error.strerror}"
-            report({"kind": "refused", "why": why})
+            reason = f"the tasks can't be started on {self.host().name}: {error.strerror}"
+            report({"kind": "refused", "why": reason})
             tasks.abandon()
 
     def _report(self, step: int, message: Message) -> None:

@@ -125,12 +125,12 @@ def descendants(leaders: Collection[int] | None = None) -> list[int]:
         if status := _status(pid):
             children.setdefault(int(status[_PARENT]), []).append(pid)
             sessions[pid] = int(status[_SESSION])
-    found = children.pop(os.getpid(), [])
+    pids = children.pop(os.getpid(), [])
     if leaders is not None:
-        found = [pid for pid in found if pid in leaders or sessions[pid] in leaders]
-    for pid in found:
-        found.extend(children.pop(pid, ()))
-    return found
+        pids = [pid for pid in pids if pid in leaders or sessions[pid] in leaders]
+    for pid in pids:
+        pids.extend(children.pop(pid, ()))
+    return pids
 
 
 def send_signal(pids: Iterable[int], number: int) -> bool:
@@ -152,9 +152,9 @@ def terminate(pids: Collection[int]) -> None:
 def kill_all(leaders: Collection[int] | None = None) -> None:
     """Kill what `descendants` finds, and whatever those start meanwhile."""
     killed: set[int] = set()
-    while found := [pid for pid in descendants(leaders) if pid not in killed]:
-        send_signal(found, signal.SIGKILL)
-        killed.update(found)
+    while pids := [pid for pid in descendants(leaders) if pid not in killed]:
+        send_signal(pids, signal.SIGKILL)
+        killed.update(pids)
 
 
 def is_srun(pid: int) -> bool:

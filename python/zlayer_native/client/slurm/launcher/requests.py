@@ -31,11 +31,11 @@ def _control(
     node: Node, caller: Channel, request: Message, act: Callable[[Channel, Message], object]
 ) -> None:
     slurm = node.slurm
-    own = ["self", slurm["SLURM_JOB_ID"]]
+    own_ids = ["self", slurm["SLURM_JOB_ID"]]
     if node.plan["array"]:
-        own.append(f"{slurm['SLURM_ARRAY_JOB_ID']}_{slurm['SLURM_ARRAY_TASK_ID']}")
-    found = re.fullmatch(r"(\w+)(?:\.([0-9]{1,9}))?", request["job"])
-    if not found or found[1] not in own:
+        own_ids.append(f"{slurm['SLURM_ARRAY_JOB_ID']}_{slurm['SLURM_ARRAY_TASK_ID']}")
+    match = re.fullmatch(r"(\w+)(?:\.([0-9]{1,9}))?", request["job"])
+    if not match or match[1] not in own_ids:
         caller.send({"kind": "elsewhere"})
         return
     if request["kind"] == "requeue" and not node.plan.get("requeue", True):
@@ -45,5 +45,5 @@ def _control(
             f"job {slurm['SLURM_JOB_ID']} can't be requeued: it has reached its time limit."
             " Have it signalled before that, as with --signal=B:TERM@60"
         )
-    act(caller, {**request, "only": found[2] and int(found[2])})
+    act(caller, {**request, "only": match[2] and int(match[2])})
     caller.send({"kind": "accepted"})

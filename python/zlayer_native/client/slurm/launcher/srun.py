@@ -51,7 +51,9 @@ def srun(words: list[str], folder: str) -> int:
 
 class _Step:
     def __init__(self, options: Options, env: dict[str, str], folder: str) -> None:
-        self._options, self._env, self._limits = options, env, caller_limits()
+        self._options = options
+        self._env = env
+        self._limits = caller_limits()
         set_limits({"NOFILE": -1})  # Each task may have files of its own.
         self._loop = Loop()
         self._channel = Channel(self._loop, open_socket(folder), self._receive)
@@ -69,7 +71,7 @@ class _Step:
         self._channel.send({"kind": "step", "demand": self._options.demand()._asdict()})
         self._loop.run_until(lambda: self._number is not None and not self._nodes)
         # As under Slurm, a signal outranks any exit code.
-        code = max(self._codes.values(), key=lambda one: (one < 0, abs(one)), default=0)
+        code = max(self._codes.values(), key=lambda item: (item < 0, abs(item)), default=0)
         return 128 - code if code < 0 else code or int(self._is_cut_short)
 
     def _receive(self, _: Channel, message: Message) -> None:
@@ -136,18 +138,18 @@ class _Step:
         for node in self._nodes:
             self._send(node, {"kind": "signal", "number": number})
 
-    def _end(self, why: str, number: int = signal.SIGTERM) -> None:
+    def _end(self, reason: str, number: int = signal.SIGTERM) -> None:
         if not self._is_ending:
             self._is_ending = self._is_cut_short = True
-            _say(f"error: ending step {self._number}: {why}")
+            _say(f"error: ending step {self._number}: {reason}")
             self._signal(number)
             self._loop.after(KILL_AFTER_SECS, lambda: self._signal(signal.SIGKILL))
 
     def _exited(self, node: int, rank: int, code: int) -> None:
         self._output.flush(rank)
         if not self._codes and (seconds := self._options.number("wait")):
-            why = f"its first task ended {seconds} s ago"
-            self._loop.after(seconds, lambda: self._end(why, signal.SIGKILL))
+            reason = f"its first task ended {seconds} s ago"
+            self._loop.after(seconds, lambda: self._end(reason, signal.SIGKILL))
         self._codes[rank] = code
         if code:
             how = f"Exited with exit code {code}" if code > 0 else signal.strsignal(-code)

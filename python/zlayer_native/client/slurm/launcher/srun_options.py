@@ -88,7 +88,9 @@ def usage() -> str:
     groups = {"Options": f"{OF_BOTH} {OF_STEP}", "Only outside a job": OF_JOB, "Ignored": IGNORED}
     lists = (f"{title}: --{', --'.join(_names_in(forms))}" for title, forms in groups.items())
     start = "Usage: srun [OPTIONS] COMMAND [ARGS]\n\nRun tasks in the current job, or in a new one."
-    return "\n\n".join([start, *(textwrap.fill(one, 80, break_on_hyphens=False) for one in lists)])
+    return "\n\n".join(
+        [start, *(textwrap.fill(item, 80, break_on_hyphens=False) for item in lists)]
+    )
 
 
 class Options:
@@ -101,7 +103,8 @@ class Options:
 
     def __init__(self, words: Sequence[str], env: Mapping[str, str]) -> None:
         self.given: dict[str, str] = {}
-        self.command, self._env = [*words], env
+        self.command = [*words]
+        self._env = env
         while self.command and self.command[0].startswith("-"):
             if (word := self.command.pop(0)) == "--":
                 break
@@ -119,8 +122,8 @@ class Options:
         """Return the number in an option's value; `--gres=gpu` and a bare `-K` mean 1."""
         if name not in self.given:
             return None
-        found = re.fullmatch(_VALUES[name][0], self.given[name], re.IGNORECASE)
-        return int(found[1]) if found and found[1] else int(self.given[name].lower() != "none")
+        match = re.fullmatch(_VALUES[name][0], self.given[name], re.IGNORECASE)
+        return int(match[1]) if match and match[1] else int(self.given[name].lower() != "none")
 
     def words_of(self, forms: str) -> list[str]:
         """Return the options of a group that are given, as words of a command line."""
@@ -170,7 +173,9 @@ class Options:
             begun = [known for known in _MARKS if known.startswith(name)]
             name = begun[0] if len(begun) == 1 else name
         else:
-            flag, is_attached, value = word[:2], word[2:], word[2:]
+            flag = word[:2]
+            is_attached = word[2:]
+            value = word[2:]
             name = _LETTERS.get(flag[1:], "")
             if value and not _MARKS.get(name):  # Such as -lu.
                 self.command.insert(0, f"-{value}")

@@ -75,17 +75,19 @@ def _exported(text: str, env: dict[str, str]) -> tuple[dict[str, str], bool]:
     words = re.findall(r"""(?:"[^"]*"|'[^']*'|[^,])+""", text)
     is_bare = "ALL" not in map(str.upper, words)
     kept = ("SLURM", FOLDER) if is_bare else ""
-    found = {name: one for name, one in env.items() if name.startswith(kept) or name in words}
-    found.update(word.split("=", 1) for word in words if "=" in word)
-    if "" in found:
+    result = {name: value for name, value in env.items() if name.startswith(kept) or name in words}
+    result.update(word.split("=", 1) for word in words if "=" in word)
+    if "" in result:
         raise Refusal("--export: a variable has no name")
-    return found, is_bare
+    return result, is_bare
 
 
 def _of_step(options: Options, step: str, shares: list[Share], hosts: list[Host]) -> dict[str, str]:
     counts = [len(share.ranks) for share in shares]
-    tasks, nodes, per_node = str(sum(counts)), str(len(shares)), counts_text(counts)
-    found = {
+    tasks = str(sum(counts))
+    nodes = str(len(shares))
+    per_node = counts_text(counts)
+    result = {
         **dict.fromkeys(("SLURM_STEP_ID", "SLURM_STEPID"), step),
         **dict.fromkeys(("SLURM_LAUNCH_NODE_IPADDR", "SLURM_SRUN_COMM_HOST"), hosts[0].address),
         "SLURM_STEP_NODELIST": ",".join(hosts[share.node].name for share in shares),
@@ -95,31 +97,32 @@ def _of_step(options: Options, step: str, shares: list[Share], hosts: list[Host]
         "SLURM_STEP_TASKS_PER_NODE": per_node,
     }
     if "preserve-env" not in options.given:
-        found.update(SLURM_NTASKS=tasks, SLURM_NPROCS=tasks, SLURM_NNODES=nodes)
-        found["SLURM_TASKS_PER_NODE"] = per_node
+        result.update(SLURM_NTASKS=tasks, SLURM_NPROCS=tasks, SLURM_NNODES=nodes)
+        result["SLURM_TASKS_PER_NODE"] = per_node
     for name in options.given.keys() & {
         "cpus-per-task",
         "ntasks-per-node",
         "job-name",
         "distribution",
     }:
-        found[f"SLURM_{name.upper().replace('-', '_')}"] = options.given[name]
+        result[f"SLURM_{name.upper().replace('-', '_')}"] = options.given[name]
     if "unbuffered" in options.given:
-        found["PYTHONUNBUFFERED"] = "1"
-    return found
+        result["PYTHONUNBUFFERED"] = "1"
+    return result
 
 
 def _bound(options: Options, gpus: list[int], local: int) -> list[int]:
     """Return those of the step's GPUs on a node that the task with this local rank sees."""
-    each, sharers = options.number("gpus-per-task"), options.number("ntasks-per-gpu")
+    item = options.number("gpus-per-task")
+    sharers = options.number("ntasks-per-gpu")
     if binding := options.given.get("gpu-bind", "").lower():
-        each = options.number("gpu-bind") if "per_task" in binding else None
+        item = options.number("gpu-bind") if "per_task" in binding else None
         sharers = options.number("gpu-bind") if "single" in binding else None
     if gpus and (mapped := binding.partition("map_gpu:")[2]):
         positions = [*map(int, mapped.split(","))]
         if (position := positions[local % len(positions)]) >= len(gpus):
             raise Refusal(f"--gpu-bind: the step's GPUs on a node are 0 to {len(gpus) - 1}")
         return [gpus[position]]
-    if gpus and each:
-        return [gpus[(local * each + at) % len(gpus)] for at in range(min(each, len(gpus)))]
+    if gpus and item:
+        return [gpus[(local * item + at) % len(gpus)] for at in range(min(item, len(gpus)))]
     return [gpus[local // sharers % len(gpus)]] if gpus and sharers else gpus

@@ -28,7 +28,9 @@ class Steps:
     def __init__(
         self, hosts: list[Host], slurm: dict[str, str], order: Callable[[int, Message], object]
     ) -> None:
-        self._hosts, self._slurm, self._order = hosts, slurm, order
+        self._hosts = hosts
+        self._slurm = slurm
+        self._order = order
         self._numbers = itertools.count()
         self._waiting: dict[Channel, Demand] = {}
         self.running: dict[int, _Step] = {}
