@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.boundary.client_imports import IMPORTS
 from tests.harness import cluster
 from tests.installations import ONLY_ON_LINUX
 from tests.patience import PATIENCE
@@ -28,19 +29,6 @@ class Absent:
         if name in {names!r}:
             raise ModuleNotFoundError(f"No module named {{name!r}}", name=name)
 sys.meta_path.insert(0, Absent())
-"""
-#: Imports each verb that is not for Linux alone, and each module of the client.
-IMPORTS = """
-import importlib, pkgutil
-from zlayer_native import client, model
-from zlayer_native.cli.app import App
-from zlayer_native.cli.verb_table import LINUX_VERBS, VERBS
-for name, module, _ in VERBS:
-    if name not in LINUX_VERBS:
-        App.of_verb(module)
-for wing in (client, model):
-    for found in pkgutil.walk_packages(wing.__path__, wing.__name__ + "."):
-        importlib.import_module(found.name)
 """
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.boundary.live_server import live_server
-from tests.boundary.test_worker_daemon import Daemon
+from tests.boundary.worker_daemon import Daemon
 from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.kernel import why_no_pidfd
 from zlayer_native.replicas.settings import ServiceSettings, runnable

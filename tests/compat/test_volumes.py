@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.builds import release
-from tests.cluster.services.test_volumes import KEYS
+from tests.cluster.services.counting_service import KEYS
 from tests.harness import Cluster, eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 

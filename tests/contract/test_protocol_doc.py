@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from tests.contract.test_reasons import REFUSAL, statuses
+from tests.contract.refusals import REFUSAL, statuses
 from zlayer_native.model.limits import REQUEST_BYTES_MAX, TRANSACTION_BYTES_MAX
 from zlayer_native.model.scalars.labels import LABELS_MAX
 from zlayer_native.node.config.worker_limits import WorkerLimits

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import grpc
 import pytest
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 
-from zlayer_native import errors
+from tests.contract.refusals import REFUSAL, statuses
 from zlayer_native._proto.zlayer.cluster.v1 import reason_pb2
 from zlayer_native.node.enroll.reasons import PASSING, Reason
-from zlayer_native.node.enroll.retry import ClockSkew
-from zlayer_native.node.enroll.rpc_status import IdentityCopied, RateLimited, RpcStatus, status_for
-
-REFUSAL = Path(__file__).parents[2] / "rust" / "zlayer-node" / "src" / "refusal.rs"
+from zlayer_native.node.enroll.rpc_status import RpcStatus
 
 
 def test_every_reason_of_a_session_is_in_the_table() -> None:
@@ -29,18 +25,6 @@ def test_the_enum_of_the_protos_has_the_same_names() -> None:
     descriptor = reason_pb2.Reason.DESCRIPTOR
     names = [name.removeprefix("REASON_").lower() for name in descriptor.values_by_name]
     assert set(names) == {*Reason, "unspecified"}
-
-
-def statuses() -> list[RpcStatus]:
-    kinds = [kind for kind in vars(errors).values() if isinstance(kind, type)]
-    raised: list[BaseException] = [kind("x") for kind in kinds if issubclass(kind, Exception)]
-    raised += [
-        errors.EnrollmentError("x", code=code) for code in ("ABORTED", "FAILED_PRECONDITION")
-    ]
-    raised += [errors.InvalidRequest("x", code=reason) for reason in ("too_large", "malformed")]
-    raised += [errors.TokenInvalid("x", code="wrong_cluster"), ClockSkew("x"), RateLimited("x")]
-    raised.append(IdentityCopied("x"))
-    return [status_for(error) for error in raised]
 
 
 @pytest.mark.parametrize("status", statuses(), ids=lambda status: status.reason)

@@ -11,7 +11,7 @@ from tests.builds import ROOT
 from tests.examples.blocks import Command, blocks
 from tests.examples.shell import Shell
 from tests.packages import wheel
-from tests.unit.test_any_python import ALLOWED, EVERYWHERE
+from tests.unit.portable_names import ALLOWED, EVERYWHERE
 
 pytestmark = [pytest.mark.slow, pytest.mark.cluster]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.services.test_volume_transfers import connect
+from tests.cluster.services.transfers import connect
 from tests.cluster.support.operating import Operator
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE

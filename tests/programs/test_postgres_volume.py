@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.inside.test_modes import SingleNode
+from tests.cluster.inside.single_node import SingleNode
 from tests.folders import paths_below
 from tests.harness import Cluster, Server, cluster, end_guards, eventually
 from tests.patience import LONG_PATIENCE, PATIENCE

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.boundary.test_client_alone import IMPORTS
+from tests.boundary.client_imports import IMPORTS
 from tests.examples.blocks import blocks
 from tests.examples.shell import Shell
 from tests.harness import Cluster, cluster, eventually

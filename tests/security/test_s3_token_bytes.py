@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from tests.security.calls import Refusal, register
 from tests.unit.node.enroll.cluster import RunningCluster
-from tests.unit.node.identity.test_token import claims
+from tests.unit.node.identity.token_claims import claims
 from zlayer_native.errors import TokenInvalid
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity import token as token_module

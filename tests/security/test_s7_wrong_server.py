@@ -25,7 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from tests.patience import PATIENCE
 from tests.security import forge
 from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
-from tests.unit.node.identity.test_token import claims
+from tests.unit.node.identity.token_claims import claims
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2_grpc as rpc
 from zlayer_native.errors import EnrollmentError

@@ -13,8 +13,8 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.artifacts.shipping import apply, program, wait_copies, wait_started
-from tests.cluster.membership.test_joining import Growing
-from tests.cluster.membership.test_raft_mode import Voters
+from tests.cluster.membership.growing import Growing
+from tests.cluster.membership.voters import Voters
 from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.membership.test_joining import Growing
+from tests.cluster.membership.growing import Growing
 from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
 from tests.patience import PATIENCE

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 import zlayer_native as zl
-from tests.cluster.membership.test_joining import Growing
-from tests.cluster.membership.test_raft_mode import Voters
+from tests.cluster.membership.growing import Growing
+from tests.cluster.membership.voters import Voters
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually
 from tests.patience import PATIENCE

@@ -15,9 +15,9 @@ from tests.ports import free_port
 from tests.requirements import require
 from tests.unit.replicas.fake_session import replica
 from tests.unit.replicas.isolation.conftest import node as node  # The fixture.
+from tests.unit.replicas.isolation.failing_steps import sound_life, try_step
 from tests.unit.replicas.isolation.node import Node
 from tests.unit.replicas.isolation.steps import Steps
-from tests.unit.replicas.isolation.test_every_step import sound_life, try_step
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

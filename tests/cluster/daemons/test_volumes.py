@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 import zlayer_native as zl
-from tests.cluster.membership.test_joining import Growing
+from tests.cluster.membership.growing import Growing
 from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import Process, cluster, end_guards, eventually, guards
 from tests.patience import PATIENCE

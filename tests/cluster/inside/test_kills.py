@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.inside.caller import Caller, ServersWithLimits, tree
-from tests.cluster.jobs.test_kills import FAULTS, JOB, Fleet, highest_started, look
+from tests.cluster.jobs.killed_fleet import FAULTS, JOB, Fleet, highest_started, look
 from tests.folders import matching
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE

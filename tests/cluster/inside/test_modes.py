@@ -4,20 +4,14 @@ from __future__ import annotations
 
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.cluster.inside.caller import Caller, tree
-from tests.cluster.support.servers import OneServer, Servers
+from tests.cluster.inside.single_node import SingleNode
 from tests.cluster.support.static_nodes import StaticNodes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
-
-
-class SingleNode(Servers):
-    def cluster_block(self, server: OneServer) -> dict[str, Any]:
-        return {"mode": "single-node"}
 
 
 @pytest.mark.parametrize("mode", ["single-node", "static"])

@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 from collections import defaultdict
 from pathlib import Path
-from typing import Any
 
-import httpx
 import pytest
 
-from tests.cluster.support.servers import Servers, servers
-from tests.harness import Process, end_guards, eventually
+from tests.cluster.jobs.killed_fleet import FAULTS, JOB, Fleet, highest_started, look
+from tests.cluster.support.servers import servers
+from tests.harness import eventually
 from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 TASKS = int(os.environ.get("JOB_TASKS", "10000"))
-JOB = "/api/v1/jobs/array"
-#: What is killed, in order. The daemon of a worker comes back; a lost node does not.
-FAULTS = ("leader", "node", "daemon", "leader", "node", "leader")
 #: Each task writes a line, and then waits until the faults before its index have happened, so that
 #: the run outlasts them on a machine of any speed. Every hundredth task fails.
 SCRIPT = f"""
@@ -28,54 +23,6 @@ echo $TASK_INDEX $ZLAYER_NODE_ID $ZLAYER_FENCE $TASK_ATTEMPT >>ran
 until [ -e open-$((TASK_INDEX * {len(FAULTS) + 1} / TASK_COUNT)) ]; do sleep 0.05; done
 [ $((TASK_INDEX % 100)) != 99 ]
 """
-
-
-class Fleet:
-    """Workers that are killed, and new ones in their place."""
-
-    def __init__(self, cluster: Servers) -> None:
-        self._cluster, self._token = cluster, cluster.token(uses=10)
-        self._workers: dict[str, Process] = {}
-        self._started = 0
-        #: Ids of the nodes that were lost.
-        self.lost: set[int] = set()
-
-    def add(self) -> None:
-        self._started += 1
-        self._start(f"worker-{self._started}")
-
-    def _start(self, name: str) -> None:
-        self._workers[name] = self._cluster.start_worker(name, self._token)
-
-    def _busy_lane(self) -> dict[str, Any]:
-        def find() -> dict[str, Any] | None:
-            lanes = (lane for lane in look(self._cluster).get("lanes", ()) if lane["state"])
-            return next((lane for lane in lanes if lane["node_name"] in self._workers), None)
-
-        return eventually(find, within=2 * PATIENCE, what="a lane on a live worker")
-
-    def restart_daemon(self) -> None:
-        name = self._busy_lane()["node_name"]
-        self._workers[name].kill()
-        self._start(name)
-
-    def lose_node(self) -> None:
-        lane = self._busy_lane()
-        self._workers.pop(lane["node_name"]).kill()
-        end_guards(self._cluster.root / lane["node_name"])
-        self.lost.add(lane["node_id"])
-        self.add()
-
-
-def look(cluster: Servers) -> dict[str, Any]:
-    """The job; empty while no server can answer."""
-    with contextlib.suppress(httpx.HTTPError):
-        return cluster.up[0].get(JOB)
-    return {}
-
-
-def highest_started(ran: Path) -> int:
-    return max((int(line.split()[0]) for line in ran.read_text().split("\n")[:-1]), default=0)
 
 
 def test_each_task_has_one_outcome_and_only_those_of_lost_nodes_ran_twice(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.cluster.membership.test_joining import Growing
+from tests.cluster.membership.growing import Growing
 from tests.cluster.support.servers import PORTS, OneServer, Servers
 from tests.harness import eventually
 from tests.patience import PATIENCE

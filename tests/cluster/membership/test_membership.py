@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.membership.test_joining import Growing, nodes
+from tests.cluster.membership.growing import Growing, nodes
 from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
 from tests.patience import PATIENCE

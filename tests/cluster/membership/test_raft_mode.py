@@ -5,20 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from tests.cluster.membership.voters import Voters
 from tests.cluster.support.servers import OneServer, Servers
 from tests.harness import eventually, ordered
 from tests.patience import PATIENCE
-
-
-class Voters(Servers):
-    """Servers of mode `raft`."""
-
-    def cluster_block(self, server: OneServer) -> dict[str, Any]:
-        return {
-            "mode": "raft",
-            "node_id": server.node_id,
-            "peers": [each.peer for each in self.all],
-        }
 
 
 def states(server: OneServer) -> dict[str, str]:

@@ -12,8 +12,8 @@ import pytest
 
 import zlayer_native as zl
 from tests.cluster.artifacts.shipping import wait_copies
-from tests.cluster.membership.test_joining import Growing
-from tests.cluster.membership.test_raft_mode import Voters
+from tests.cluster.membership.growing import Growing
+from tests.cluster.membership.voters import Voters
 from tests.cluster.secrets.using import App, put, remove
 from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.static_nodes import StaticNodes

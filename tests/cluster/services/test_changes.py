@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import zlayer_native as zl
-from tests.cluster.membership.test_raft_mode import Voters
+from tests.cluster.membership.voters import Voters
 from tests.cluster.support.servers import OneServer
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.services.test_volume_transfers import OTHER, connect
+from tests.cluster.services.transfers import OTHER, connect
 from tests.cluster.support.operating import Operator
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually, placeable

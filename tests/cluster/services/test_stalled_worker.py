@@ -10,14 +10,12 @@ from typing import Any
 
 import pytest
 
+from tests.cluster.services.stalls import SILENCE
 from tests.cluster.support.servers import servers
 from tests.harness import event_kinds, eventually, guards
 from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
-
-#: Seconds until a guard counts as silent.
-SILENCE = 30
 
 
 def test_a_hanging_guard_and_its_death_are_seen_through_a_change_of_leader(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.services.test_stalled_worker import SILENCE
+from tests.cluster.services.stalls import SILENCE
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import eventually, guards
 from tests.patience import PATIENCE

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.inside.test_modes import SingleNode
-from tests.cluster.services.test_volumes import KEYS
+from tests.cluster.inside.single_node import SingleNode
+from tests.cluster.services.counting_service import KEYS
 from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.static_nodes import StaticNodes
 from tests.harness import end_guards, eventually, placeable

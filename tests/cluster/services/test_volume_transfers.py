@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.services.test_volumes import KEYS, started
+from tests.cluster.services.counting_service import KEYS, started
+from tests.cluster.services.transfers import OTHER, connect
 from tests.cluster.support.operating import Operator
 from tests.folders import matching
 from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
-from zlayer_native import blocking
 from zlayer_native.errors import (
     ApiError,
     InvalidRequest,
@@ -26,13 +26,6 @@ from zlayer_native.errors import (
     Refused,
     VolumeNotFound,
 )
-
-OTHER = {"worker-1": "worker-2", "worker-2": "worker-1"}
-
-
-def connect(operator: Operator, **options: Any) -> Any:
-    token = {} if "token" in options else {"token_file": operator.env["ZLAYER_TOKEN_FILE"]}
-    return blocking.connect(operator.env["ZLAYER_ADDR"], **token, **options)
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ import pytest
 from tests.builds import ROOT
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
-from tests.programs.test_engines import Site, site
+from tests.programs.engine_site import Site, site
 from tests.requirements import require
 
 __all__ = ["site"]

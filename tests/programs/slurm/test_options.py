@@ -14,7 +14,7 @@ import pytest
 from tests.cluster.projects.team import Person
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
-from tests.programs.slurm.test_sbatch import submitted
+from tests.programs.slurm.submitting import submitted
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]

@@ -16,6 +16,7 @@ from tests.cluster.projects.team import Person, team
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE, PATIENCE
 from tests.programs.slurm import scenarios
+from tests.programs.slurm.submitting import submitted
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.pytest_plugin import TemporaryCluster
@@ -35,12 +36,6 @@ def site() -> Iterator[Site]:
 def admin(site: Site, root: Path, monkeypatch: pytest.MonkeyPatch) -> Person:
     monkeypatch.chdir(root)
     return site[1]
-
-
-def submitted(person: Person, *words: str, **env: str) -> str:
-    code, printed = person.cli("sbatch", "--parsable", *words, **env)
-    assert code == 0, printed
-    return printed.split()[0]
 
 
 def stored(person: Person) -> set[str]:

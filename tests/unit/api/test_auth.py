@@ -9,90 +9,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from tests.unit.api.api import EVENTS, JTI, NODES, RAFT, TOKENS, Api, problem
+from tests.unit.api.routes import API_TOKENS, CA, DASHBOARD_ROUTES, GUARDED, JOBS, SERVICES, TARGETS
 from tests.unit.core_views import node_view, token_view
 from zlayer_native.api import ApiTokens, Scope
 from zlayer_native.api.security.auth import PREFIX, ApiToken, new_secret
 from zlayer_native.model.services import Service, to_spec
 
-SERVICES, JOBS = "/api/v1/services", "/api/v1/jobs"
-
-#: Every route that needs a token: method, path, least scope.
-API_TOKENS, CA = "/api/v1/cluster/api-tokens", "/api/v1/cluster/ca"
-TARGETS = "/api/v1/discovery/prometheus?port=http"
-GUARDED = [
-    ("GET", "/metrics", Scope.MONITOR),
-    ("GET", "/metrics/usage", Scope.MONITOR),
-    ("GET", "/api/v1/openapi.json", Scope.READ),
-    ("GET", "/api/v1/status", Scope.MONITOR),
-    ("GET", "/api/v1/cluster/health", Scope.MONITOR),
-    ("GET", NODES, Scope.READ),
-    ("GET", f"{NODES}/1000", Scope.READ),
-    ("DELETE", f"{NODES}/1000", Scope.OPERATE),
-    ("PUT", f"{NODES}/1000/drain", Scope.OPERATE),
-    ("POST", "/api/v1/cluster/drain-preview", Scope.OPERATE),
-    ("PUT", f"{NODES}/1000/cordon", Scope.OPERATE),
-    ("POST", f"{NODES}/1000/choose", Scope.ADMIN),
-    ("PUT", f"{NODES}/1000/labels", Scope.OPERATE),
-    ("PUT", f"{NODES}/1000/name", Scope.OPERATE),
-    ("PUT", f"{NODES}/1000/grants", Scope.ADMIN),
-    ("GET", "/api/v1/cluster/clients", Scope.READ),
-    ("GET", "/api/v1/values", Scope.OPERATE),
-    ("GET", "/api/v1/values/key", Scope.OPERATE),
-    ("PUT", "/api/v1/values/key", Scope.OPERATE),
-    ("DELETE", "/api/v1/values/key", Scope.OPERATE),
-    ("GET", "/api/v1/locks", Scope.READ),
-    ("POST", "/api/v1/locks/lock", Scope.OPERATE),
-    ("PUT", "/api/v1/locks/lock", Scope.OPERATE),
-    ("DELETE", "/api/v1/locks/lock?fence=7", Scope.OPERATE),
-    ("GET", EVENTS, Scope.READ),
-    ("GET", TOKENS, Scope.OPERATE),
-    ("POST", TOKENS, Scope.ADMIN),
-    ("GET", f"{TOKENS}/{JTI}", Scope.OPERATE),
-    ("GET", f"{TOKENS}/{JTI}/nodes", Scope.OPERATE),
-    ("DELETE", f"{TOKENS}/{JTI}", Scope.ADMIN),
-    ("GET", API_TOKENS, Scope.OPERATE),
-    ("POST", API_TOKENS, Scope.ADMIN),
-    ("POST", f"{API_TOKENS}/web/rotate", Scope.ADMIN),
-    ("DELETE", f"{API_TOKENS}/web", Scope.ADMIN),
-    ("GET", CA, Scope.READ),
-    ("POST", f"{CA}/rotate", Scope.ADMIN),
-    ("POST", f"{CA}/advance", Scope.ADMIN),
-    ("DELETE", f"{CA}/rotation", Scope.ADMIN),
-    ("GET", "/api/v1/cluster/certificates", Scope.READ),
-    ("GET", f"{RAFT}/peers", Scope.MONITOR),
-    ("POST", f"{RAFT}/peers", Scope.ADMIN),
-    ("DELETE", f"{RAFT}/peers/3", Scope.ADMIN),
-    ("POST", f"{RAFT}/leader", Scope.OPERATE),
-    ("GET", f"{RAFT}/feature-level", Scope.READ),
-    ("PUT", f"{RAFT}/feature-level", Scope.ADMIN),
-    ("GET", f"{RAFT}/snapshot", Scope.ADMIN),
-    ("GET", SERVICES, Scope.READ),
-    ("GET", f"{SERVICES}/web", Scope.READ),
-    ("GET", f"{SERVICES}/web/logs", Scope.READ),
-    ("GET", f"{SERVICES}/web/endpoints", Scope.MONITOR),
-    ("GET", TARGETS, Scope.MONITOR),
-    ("PUT", f"{SERVICES}/web", Scope.OPERATE),
-    ("DELETE", f"{SERVICES}/web", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/scale", Scope.OPERATE),
-    ("POST", "/api/v1/internal/scale", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/restart", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/stop", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/start", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/pause", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/resume", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/rollback", Scope.OPERATE),
-    ("POST", f"{SERVICES}/web/rebalance", Scope.OPERATE),
-    ("GET", "/api/v1/usage", Scope.READ),
-    ("GET", JOBS, Scope.READ),
-    ("GET", f"{JOBS}/web", Scope.READ),
-    ("GET", f"{JOBS}/web/logs", Scope.READ),
-    ("PUT", f"{JOBS}/web", Scope.OPERATE),
-    ("DELETE", f"{JOBS}/web", Scope.OPERATE),
-    ("POST", f"{JOBS}/web/trigger", Scope.OPERATE),
-    ("POST", f"{JOBS}/web/cancel", Scope.OPERATE),
-    ("POST", f"{JOBS}/web/requeue", Scope.OPERATE),
-    ("POST", f"{JOBS}/web/retry", Scope.OPERATE),
-]
 SOCKETS = [
     (f"{SERVICES}/{{name}}/logs", Scope.READ),
     (f"{JOBS}/{{name}}/logs", Scope.READ),
@@ -136,18 +58,6 @@ TEAM_ROUTES = [
     ("GET", "/api/v1/routes", Scope.READ),
     ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
     ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
-]
-#: They need the scope read, and a real core.
-DASHBOARD_ROUTES = [
-    *(f"/api/v1/dashboard/{name}" for name in ("summary", "stream", "history", "events", "map")),
-    "/api/v1/cluster/nodes/{node_id}/checks",
-    "/api/v1/dashboard/jobs",
-    "/api/v1/dashboard/nodes",
-    "/api/v1/dashboard/nodes/{node_id}/replicas",
-    "/api/v1/dashboard/services",
-    "/api/v1/dashboard/services/{name}",
-    "/api/v1/dashboard/services/{name}/why",
-    "/api/v1/services/{name}/versions/{version}",
 ]
 BODIES = {
     f"{NODES}/1000/drain": {"draining": True},

@@ -10,16 +10,15 @@ from typing import Any
 import pytest
 
 from tests.unit.api.api import NODES, problem
+from tests.unit.api.dashboard_setup import BASE, change, enrol
 from tests.unit.api.live import Frames, frames
 from tests.unit.api.over_core import Running, api_over_core
-from tests.unit.api.test_auth import DASHBOARD_ROUTES, SERVICES
+from tests.unit.api.routes import DASHBOARD_ROUTES, SERVICES
 from tests.unit.core_views import node_view
 from zlayer_native._bridge.session import Session
 from zlayer_native.api import Scope
 from zlayer_native.api.dashboard import live_view, node_index, paging
 from zlayer_native.api.routes import dashboard_events
-
-BASE = "/api/v1/dashboard"
 
 
 @pytest.fixture
@@ -28,20 +27,6 @@ async def running(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     monkeypatch.setattr(live_view, "_TICK_SECS", 0.02)
     async with api_over_core(tmp_path) as running_:
         yield running_
-
-
-async def enrol(running: Running, count: int) -> list[int]:
-    """Nodes w1, w2, ...; the odd ones are in zone a."""
-    jti = await running.core.token(uses=count, labels_allowed=["zone"])
-    return [
-        await running.core.node(jti, name=f"w{number}", labels={"zone": ("b", "a")[number % 2]})
-        for number in range(1, count + 1)
-    ]
-
-
-async def change(running: Running, method: str, path: str, body: object = None) -> None:
-    response = await running.client.request(method, path, json=body)
-    assert response.status_code in (200, 201), response.text
 
 
 async def names(running: Running, what: str, **query: Any) -> list[str]:

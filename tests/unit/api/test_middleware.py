@@ -11,7 +11,7 @@ import pytest
 from tests.captured_logs import capture_logs
 from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, NODES, RAFT, TOKENS, Api, problem, running_api
-from tests.unit.api.test_auth import SERVICES
+from tests.unit.api.routes import SERVICES
 from zlayer_native.api import Scope
 from zlayer_native.api.middleware import BODY_BYTES_MAX
 from zlayer_native.errors import NodeNotFound

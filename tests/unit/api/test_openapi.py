@@ -12,7 +12,7 @@ from starlette.routing import WebSocketRoute, compile_path
 
 from tests.unit.api.api import JTI, Api, problem
 from tests.unit.api.documented import DOCUMENT, check, operation_of
-from tests.unit.api.test_auth import GUARDED
+from tests.unit.api.routes import GUARDED
 from zlayer_native.api import Scope
 
 ROOT = Path(__file__).parents[3]

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.unit.api.api import Api, problem, running_api
+from tests.unit.api.metrics_text import duplicates
 from zlayer_native.api.security.auth import Scope
 from zlayer_native.errors import CoreStopped, NoLeader
 
@@ -103,14 +102,6 @@ async def test_metrics_are_prometheus_text(api: Api) -> None:
     assert families["zlayer_open_connections"].type == "gauge"
     assert "process_cpu_seconds" in families
     assert all(family.documentation for family in families.values())
-
-
-def duplicates(text: str) -> list[str]:
-    """Series and types that are there twice, which a scraper refuses."""
-    lines = [line for line in text.splitlines() if line]
-    types = [" ".join(line.split()[1:3]) for line in lines if line.startswith("# TYPE")]
-    series = [line.rsplit(" ", 1)[0] for line in lines if not line.startswith("#")]
-    return [name for name, count in Counter(types + series).items() if count > 1]
 
 
 def test_a_duplicate_would_be_seen() -> None:

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.unit.api.api import EVENTS, JTI, NODES, TOKENS, Api
-from tests.unit.api.test_auth import SERVICES
+from tests.unit.api.routes import SERVICES
 from tests.unit.core_views import node_view, token_view
 from zlayer_native.api import Scope
 

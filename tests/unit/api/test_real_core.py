@@ -12,8 +12,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.boundary.real_core import RealCore, create_token, redeem
 from tests.unit.api.api import EVENTS, NODES, TOKENS, problem
 from tests.unit.api.live import frames
+from tests.unit.api.metrics_text import duplicates
 from tests.unit.api.over_core import Running, api_over_core
-from tests.unit.api.test_overview import duplicates
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import TokenInvalid
 from zlayer_native.node.identity.token import decode

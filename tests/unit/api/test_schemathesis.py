@@ -12,7 +12,7 @@ import pytest
 
 from tests.unit.api.documented import DOCUMENT
 from tests.unit.api.over_core import Running, api_over_core
-from tests.unit.api.test_auth import SERVICES
+from tests.unit.api.routes import SERVICES
 
 CONFIG = Path(__file__).with_name("schemathesis.toml")
 EVENT = {

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from tests.unit.api.api import NODES, Api, problem
+from tests.unit.api.dashboard_setup import BASE, change, enrol
 from tests.unit.api.over_core import Running, api_over_core
-from tests.unit.api.test_auth import SERVICES
-from tests.unit.api.test_dashboard import BASE, change, enrol
+from tests.unit.api.routes import SERVICES
 from zlayer_native.api.dashboard import leader_list
 from zlayer_native.errors import NoLeader
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.unit.cli.all_commands import COMMANDS, examples
 from tests.unit.cli.running import Zlayerd
-from tests.unit.cli.test_examples import COMMANDS, examples
 from zlayer_native.cli import direct
 
 VALUES = [

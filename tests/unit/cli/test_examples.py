@@ -4,29 +4,16 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from typer.core import TyperCommand, TyperOption
+from typer.core import TyperOption
 
-from zlayer_native.cli.command_tree import leaves, load
-from zlayer_native.cli.verb_table import VERBS, overview
+from tests.unit.cli.all_commands import COMMANDS, examples
+from zlayer_native.cli.verb_table import overview
 
 #: Pipes and redirections, which are the shell's.
 _SHELL = re.compile(r" [|<>] .*")
-COMMANDS = {
-    " ".join(names): command
-    for verb, module, _ in VERBS
-    for names, command in leaves(load(module), verb)
-    if not command.hidden
-}
-
-
-def examples(command: TyperCommand) -> Iterator[str]:
-    _, _, lines = (command.help or "").partition("Examples:\n")
-    for line in lines.partition("\n\n")[0].splitlines():
-        yield from (part for part in line.strip().split(" | ") if part.startswith("zlayerd "))
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -8,18 +8,14 @@ import subprocess
 import sys
 import time
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.unit.replicas.check_subjects import RESTART, WORKER, programs
 from zlayer_native.replicas.checks import containers, installation, node, resources
-from zlayer_native.replicas.checks.subject import Subject
 from zlayer_native.replicas.containers import support
 from zlayer_native.system.machine import gpus
-
-WORKER = Subject(role="worker", data_dir="/nonexistent", unit="zlayerd-worker.service", pid=1)
-RESTART = "systemctl restart zlayerd-worker.service"
 
 
 def answering(value: Any) -> Any:
@@ -27,13 +23,6 @@ def answering(value: Any) -> Any:
         return value
 
     return answer
-
-
-def programs(folder: Path, monkeypatch: pytest.MonkeyPatch, **scripts: str) -> None:
-    for name, script in scripts.items():
-        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
-        (folder / name).chmod(0o755)
-    monkeypatch.setenv("PATH", str(folder))
 
 
 def test_missing_packages_are_named_for_this_system(tmp_path, monkeypatch):

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.ports import free_port
-from tests.unit.replicas.test_checks import RESTART, WORKER, programs
+from tests.unit.replicas.check_subjects import RESTART, WORKER, programs
 from zlayer_native.replicas.checks import networks
 from zlayer_native.replicas.network import support
 

@@ -11,8 +11,8 @@ import pytest
 
 from tests.ports import free_port
 from tests.unit.replicas import fake_session
+from tests.unit.replicas.background_runs import Run, replica
 from tests.unit.replicas.fake_session import Session
-from tests.unit.replicas.test_runner import Run, replica
 from zlayer_native.replicas.guard import GuardClient, end_guard
 from zlayer_native.replicas.guard_program import VARIABLE, find_guard, is_run_by
 from zlayer_native.replicas.settings import ServiceSettings, runnable

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.unit.cli.all_commands import COMMANDS
 from tests.unit.cli.running import Zlayerd
 from tests.unit.cli.scripted import Scripted, said, scripted
-from tests.unit.cli.test_examples import COMMANDS
 
 EMPTY = said({"items": [], "revision": 1})
 SECRET, OTHER = "zlat_of-the-context", "zlat_of-another-cluster"

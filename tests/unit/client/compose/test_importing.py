@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.unit.client.compose.compose_entries import port, volume
 from tests.unit.client.compose.projects import SAMPLE, by_name, imported, named, recorded
 from zlayer_native.client.compose.importing import Imported, import_project
 from zlayer_native.client.compose.keys import ADVICE_ON_HOST
@@ -14,14 +15,6 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.sources import Sources
 
 _STARTED = {"condition": "service_started", "required": True}
-
-
-def volume(source: str, target: str = "/data", **keys: Any) -> dict[str, Any]:
-    return {"type": "volume", "source": source, "target": target, **keys}
-
-
-def port(number: int, **keys: Any) -> dict[str, Any]:
-    return {"target": number, "published": str(number), "protocol": "tcp", **keys}
 
 
 def bind(source: str, **keys: Any) -> dict[str, Any]:

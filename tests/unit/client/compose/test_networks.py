@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from tests.unit.client.compose.compose_entries import port, volume
 from tests.unit.client.compose.projects import SAMPLE, by_name, named
-from tests.unit.client.compose.test_importing import port, volume
 from zlayer_native.client.compose.importing import Imported, import_project
 from zlayer_native.client.compose.publishing import DEFAULT_ADDRESS_OPTION
 from zlayer_native.client.compose.reading import Project

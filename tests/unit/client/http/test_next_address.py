@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import ssl
 import time
 from pathlib import Path
 
@@ -11,8 +10,8 @@ import pytest
 
 from tests.ports import free_port
 from tests.unit.addresses import GOOD, NAME, bad_address, resolve_name
-from tests.unit.cli.certificates import self_signed
 from tests.unit.cli.scripted import answer, said, scripted
+from tests.unit.client.http.https_urls import https
 from zlayer_native.cli.verbs.raft import recovery
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import Unreachable
@@ -26,13 +25,6 @@ def _name(_clean: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ZLAYER_TOKEN", "zlat_a-secret-of-this-test")
     monkeypatch.setenv("no_proxy", "*")
     resolve_name(monkeypatch)
-
-
-def https(folder: Path, host: str) -> tuple[Path, ssl.SSLContext]:
-    certificate, key = self_signed(folder, "api", host=host)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(certificate, key)
-    return certificate, context
 
 
 @pytest.mark.parametrize("fault", ["drops", "accepts", "refuses"])

@@ -21,7 +21,7 @@ from websockets.server import ServerProtocol
 from tests.patience import PATIENCE
 from tests.unit.addresses import NAME
 from tests.unit.cli.scripted import said, scripted
-from tests.unit.client.http.test_next_address import https
+from tests.unit.client.http.https_urls import https
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.socket import Socket

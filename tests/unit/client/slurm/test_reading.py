@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
+from tests.unit.client.slurm.job_requests import request
 from zlayer_native.client.slurm import arguments, values
 from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, GROUPS
 from zlayer_native.client.slurm.placement import placement
-from zlayer_native.client.slurm.request import Caller, Request
 from zlayer_native.client.slurm.script import read_script, wrapped
 from zlayer_native.errors import ConfigError
 
@@ -33,15 +33,6 @@ NODES = [
     node(2, {"partition": "gpu", "zlayer.io/gpu-model": "A100-SXM4-80GB"}, 32, 4),
     node(3, {"cpu": "zen4", "zlayer.io/gpu-model": "GeForce-RTX-3090"}, 32, 4),
 ]
-
-
-def request(*directives: str, typed: str = "", as_slurm: bool = False, **env: str) -> Request:
-    text = "\n".join(["#!/bin/sh", *(f"#SBATCH {one}" for one in directives), "true"])
-    script = read_script(text.encode(), "job.sh")
-    line = arguments.read_words(shlex.split(typed))
-    given = arguments.merged(script.given, arguments.of_variables(env), line.given)
-    caller = Caller("/project", "login", 0o22, env, "ada", {"STACK": -1, "NOFILE": 99}, as_slurm)
-    return Request(given, script, ["dir/job.sh"], caller)
 
 
 def keys(directive: str, nodes: list[dict[str, Any]] = NODES) -> dict[str, Any]:

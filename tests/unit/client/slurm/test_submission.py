@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.unit.client.slurm.test_reading import request
+from tests.unit.client.slurm.job_requests import request
 from zlayer_native.client.slurm.facts import read_facts
 from zlayer_native.client.slurm.submission import Submission
 from zlayer_native.errors import ApiError, ConfigError

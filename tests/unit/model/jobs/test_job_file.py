@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.model.services.test_docs import defaults, documented
+from tests.unit.model.services.documented_keys import defaults, documented
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.generated.spec import JobSpec
 from zlayer_native.model.jobs.declaration import Job

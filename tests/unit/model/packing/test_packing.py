@@ -3,32 +3,20 @@
 from __future__ import annotations
 
 import hashlib
-import io
 import json
 import os
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
 
 from tests.requirements import require
+from tests.unit.model.packing.trees import opened, tree
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.local_files import resolve
 from zlayer_native.model.packing import packing
 from zlayer_native.model.packing.packing import Contents, pack
 from zlayer_native.model.services import read_services
-
-
-def tree(root: Path, files: dict[str, str]) -> Path:
-    for name, content in files.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(content)
-    return root
-
-
-def opened(folder: Path) -> tarfile.TarFile:
-    return tarfile.open(fileobj=io.BytesIO(b"".join(pack(folder).chunks())))
 
 
 def packed_files(folder: Path) -> set[str]:

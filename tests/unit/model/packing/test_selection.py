@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.requirements import require
-from tests.unit.model.packing.test_packing import opened, tree
+from tests.unit.model.packing.trees import opened, tree
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.packing import repository
 from zlayer_native.model.packing.packing import pack

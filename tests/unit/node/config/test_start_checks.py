@@ -192,7 +192,7 @@ def test_a_worker_s_token_is_read_unless_it_has_an_identity(tmp_path: Path) -> N
 
 
 def claims() -> Any:
-    from tests.unit.node.identity.test_token import claims as made
+    from tests.unit.node.identity.token_claims import claims as made
 
     return made()
 

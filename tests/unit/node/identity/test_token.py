@@ -5,36 +5,21 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.unit.node.identity.token_claims import NOW, claims
 from zlayer_native.errors import InvalidRequest, TokenInvalid
 from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import TTL_SECS_MAX, USES_MAX, SignedClaims
+from zlayer_native.node.identity.claims import TTL_SECS_MAX, USES_MAX
 from zlayer_native.node.identity.token import TOKEN_CHARACTERS_MAX, decode
-
-NOW = 1_800_000_000
 
 
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
     return Authority.create(tmp_path_factory.mktemp("x") / "cluster", "c1")
-
-
-def claims(**fields: Any) -> SignedClaims:
-    token = SignedClaims(
-        cluster_id="c1",
-        jti="0123456789abcdef" * 2,
-        created_s=NOW,
-        expires_s=NOW + 3600,
-        uses_max=1,
-        labels={},
-        labels_allowed=(),
-    )
-    return replace(token, **fields)
 
 
 NAMES = st.from_regex(r"[a-z0-9]([-a-z0-9_]{0,20}[a-z0-9])?", fullmatch=True)
