@@ -1,6 +1,6 @@
 """Applies services and jobs. All are checked before any is changed.
 
-They are only sent in the order of their needs. The cluster does the waiting.
+The client only sends them in dependency order. The cluster waits for each one's `needs`.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from zlayer_native.model.views.applied import Action, Applied
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import JobShown, ServiceShown
 
-#: Services and jobs that a message names.
+#: The most services and jobs that one message lists.
 _NAMED_MAX = 10
 
 
 class Outcome(NamedTuple):
-    """What was done to one part, or would be done."""
+    """The result of applying one part, or of its dry run."""
 
     part: Part
     applied: Applied
-    #: The cluster's answer, with the part's warnings among its notes.
+    #: The cluster's response, with the part's warnings added to its notes.
     answer: Changed
-    #: The parts whose turn has not come yet.
+    #: The parts that have not been applied yet.
     left: Sequence[Part]
 
 
@@ -54,7 +54,7 @@ async def apply_all(
     for at, part in enumerate(parts):
         follows, left = not started.isdisjoint(part.workload.needs), parts[at + 1 :]
         try:
-            if at and not how.converges:  # An upload that nothing uses may expire during a wait.
+            if at and not how.converges:  # An unused upload may expire while the caller waits.
                 await _store(backend, [part], how)
             action, answer = await _carry_out(backend, part, how, follows=follows)
             applied = await described(backend, part, how, action, answer)
@@ -68,7 +68,7 @@ async def apply_all(
 
 
 async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Changed:
-    """Apply a single part, and return the cluster's answer. A refusal is raised as it is.
+    """Apply a single part, and return the cluster's response. Errors are raised unchanged.
 
     The change is atomic, so it needs no check beforehand.
     """
@@ -88,16 +88,16 @@ async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Changed:
 
 
 def not_applied(left: Sequence[Part]) -> str:
-    """Name the parts that were left after a failure."""
+    """Return a message that names the parts that were skipped after a failure."""
     more = f" and {len(left) - _NAMED_MAX} more" * (len(left) > _NAMED_MAX)
     return f"not applied: {', '.join(part.name for part in left[:_NAMED_MAX])}{more}"
 
 
 async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> list[Part]:
-    """Return the parts in order, packed, and with the answers to their dry runs."""
+    """Return the parts in dependency order, packed, and with the results of their dry runs."""
     checks.check_routes(given)
     by_name = {part.name: part for part in given}
-    # A dry run of one file may come before that of its needs has been applied.
+    # A file may get a dry run before the files that it needs have been applied.
     allows_missing = how.dry_run and not how.converges
     parts = await checks.in_order_of_needs(backend, by_name, allows_missing=allows_missing)
     shipper, earlier, problems = Shipper(backend), list[Part](), []
@@ -128,7 +128,7 @@ async def upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None
 
 
 async def _store(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
-    """Store the files, also those of unchanged parts: a restored cluster may lack them."""
+    """Upload the files, even for unchanged parts: a restored cluster may lack them."""
     stored: set[str] = set()
     for part in () if how.dry_run else parts:
         for packed in filter(None, (part.shipment.inputs, part.shipment.artifact)):
@@ -146,7 +146,7 @@ async def _send(backend: ApplyBackend, part: Part, how: How) -> Changed:
 async def _carry_out(
     backend: ApplyBackend, part: Part, how: How, *, follows: bool
 ) -> tuple[Action, Changed]:
-    """Apply a part. `follows`: a job that it needs has just got a run, or would get one."""
+    """Apply a part. `follows` is true if a job that it needs got a new run, or would get one."""
     answer = part.planned.copy()
     if not (how.dry_run or (how.converges and answer.get("up_to_date") and not follows)):
         answer = await _send(backend, part, how)
@@ -156,7 +156,7 @@ async def _carry_out(
     elif (
         action == "unchanged" and how.dry_run and follows and (run := answer.get("run")) is not None
     ):
-        # The servers can't know that its need would have run.
+        # In a dry run, the servers can't know that the job it needs would have run.
         action = "rerun"
         answer["run"] = run + 1
         answer.pop("up_to_date", None)
@@ -185,9 +185,9 @@ def _action(part: Part, answer: Changed, *, retries: bool) -> Action:
 async def described(
     backend: ApplyBackend, part: Part, how: How, action: Action, answer: Changed
 ) -> Applied:
-    """Describe what was done to a part, by the cluster's answer."""
+    """Describe what was done to a part, according to the cluster's response."""
     notes, diff = [*_packing_warnings(part), *answer["notes"]], ""
-    if how.dry_run:  # It was judged without the changes before it.
+    if how.dry_run:  # Its dry run did not include the changes of the earlier parts.
         notes = [note for note in notes if not _is_about_needs(note, part.workload.needs)]
     notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]
     if action == "unchanged" and (service := part.current_service) and service["phase"] == "held":

@@ -1,4 +1,4 @@
-"""What `apply` needs of its way to a cluster."""
+"""The backend interface that `apply` uses to talk to a cluster."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class ApplyBackend(Backend, Protocol):
         """Change a service or job, such as by `scale` or `remove`."""
 
     async def admit(self, contents: Contents) -> None:
-        """Raise if an artifact is too large. Other faults are left to the upload."""
+        """Raise if an artifact is too large. Other errors are reported by the upload."""
 
     async def store(
         self, packed: Packed, on_progress: Callable[[int], None] = lambda _: None

@@ -1,4 +1,4 @@
-"""What is found out about the parts before any of them is applied."""
+"""Checks that run on all parts before any of them is applied."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def check_routes(parts: Sequence[Part]) -> None:
-    """Compare the routes of the parts: a dry run sees only those that the cluster has."""
+    """Check the parts' routes for conflicts. A dry run only sees routes that already exist."""
     owners: dict[str, str] = {}
     if problems := [
         part.problem("route.host", f"{host}{route.path} is also the route of {first}: change one")
@@ -33,7 +33,7 @@ def check_routes(parts: Sequence[Part]) -> None:
 
 
 async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> None:
-    """Show the cluster all users of shared volumes together: a dry run sees only one of them."""
+    """Check all users of each shared volume together. A dry run sees only one of them."""
     users = {
         part.name: part
         for part in parts
@@ -43,7 +43,7 @@ async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> 
         return
     declared = []
     for part in users.values():
-        # Without `replicas`, a service keeps its number.
+        # Without `replicas`, a service keeps its replica count.
         count = (
             {"replicas": cast("ServiceChanged", part.planned)["wanted"]}
             if part.kind == "services"
@@ -62,7 +62,7 @@ async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> 
 async def in_order_of_needs(
     backend: ApplyBackend, parts: Mapping[str, Part], *, allows_missing: bool = False
 ) -> list[Part]:
-    """Sort the parts, taking into account what their needs in the cluster need in turn.
+    """Sort the parts by their `needs`, including indirect ones through existing workloads.
 
     Raises:
         ConfigError: a need does not exist, or the needs form a cycle.
@@ -70,7 +70,7 @@ async def in_order_of_needs(
     needs = {name: part.workload.needs for name, part in parts.items()}
     named = {name for names in needs.values() for name in names} - needs.keys()
     wanted, missing = named.copy(), set[str]()
-    while wanted and len(missing) <= PROBLEMS_MAX:  # A report lists no more.
+    while wanted and len(missing) <= PROBLEMS_MAX:  # The report would not show further problems.
         name = wanted.pop()
         found = await find(backend, "services", name) or await find(backend, "jobs", name)
         is_gone = found is None or is_being_removed(found)
@@ -101,7 +101,7 @@ async def plan(
 
     Args:
         backend: the cluster.
-        part: gets the answer as `planned`.
+        part: its `planned` is set to the response.
         how: the options.
         earlier: the parts that are applied before it.
     """
@@ -114,15 +114,16 @@ async def plan(
             if code_of(error) not in ("invalid", "invalid_request") or " " in key:
                 error.add_note(f"{part.origin}: {part.name} was not accepted; nothing has changed")
                 raise
-            if key == "only":  # It is no key of the file.
+            if key == "only":  # The file has no such key.
                 raise
             if key == "needs" and key not in postponed and any(map(_drops_needs, earlier)):
-                # The files reverse an order. That cycle is gone by the time of this part's turn.
+                # The files reverse a dependency. The cycle is gone once the earlier parts are
+                # applied.
                 postponed["needs"] = ()
             elif (
                 key == "route.host" and not how.converges and _takes_route(part, earlier, postponed)
             ):
-                # With `service apply --wait`, the holder has given the route up by then.
+                # With `service apply --wait`, the earlier part has released the route by then.
                 postponed["route"] = None
             else:
                 return part.problem(key, text)
@@ -133,13 +134,13 @@ async def plan(
 
 
 def _drops_needs(part: Part) -> bool:
-    """Whether a part gives up a need. Only then has the cluster a cycle that the files lack."""
+    """Whether a part removes a dependency, which may break a cycle that the cluster reports."""
     had = part.current["spec"].get("needs", ()) if part.current else ()
     return not {*had} <= {*part.workload.needs}
 
 
 def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, Any]) -> bool:
-    """Whether a part asks for a host and path that an earlier part has in the cluster."""
+    """Whether a part wants a host and path that an earlier part currently holds."""
     own = getattr(part.workload, "route", None)
     if own is None or "route" in postponed:
         return False
@@ -151,7 +152,7 @@ def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, An
 
 
 async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str, Any]) -> None:
-    """Set a part's `planned`, with these keys replaced, and settle which artifact it ships."""
+    """Dry-run a part with these keys replaced, set its `planned`, and choose its artifact."""
     while True:
         declared = part.workload.model_copy(update=keys)
         part.planned = await backend.apply(

@@ -10,7 +10,7 @@ from zlayer_native.model.jobs.only import FAILED
 
 
 def limited(parts: Sequence[Part], only: str) -> list[Part]:
-    """Set `only` on the jobs that it is about; return those, and the steps after them.
+    """Set `only` on the jobs that it applies to; return those, and the jobs downstream of them.
 
     Other jobs are left out: with a shared artifact, a fix would run all their tasks again.
 
@@ -19,7 +19,7 @@ def limited(parts: Sequence[Part], only: str) -> list[Part]:
         only: as from `only_text`.
 
     Raises:
-        InvalidRequest: it is about none of several jobs, or the indexes could be those of several.
+        InvalidRequest: `only` matches none of the jobs, or its indexes fit more than one.
     """
     meant = [part.name for part in parts if len(parts) == 1 or _is_meant(part, only)]
     if only == FAILED and not meant:

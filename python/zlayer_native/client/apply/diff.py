@@ -16,14 +16,15 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of, job_to_spec
 from zlayer_native.model.services.spec import normalized
 
-#: Keys that the servers complete, from the project or a registry. Only they know if one differs.
+#: Keys that the servers fill in, from the project or a registry. Only the servers can tell whether
+#: these have changed.
 _COMPLETED = ("user", "select", "priority", "image", "place", "resources", "timeout")
 
 
 async def differences(
     backend: ApplyBackend, parts: Sequence[Part]
 ) -> AsyncGenerator[tuple[Part, list[str]]]:
-    """Pack each part, and yield it with the lines of its diff, which has every default."""
+    """Pack each part, and yield it with the lines of its diff, including default values."""
     shipper = Shipper(backend)
     for part in parts:
         part.current = await find(backend, part.kind, part.name)
@@ -49,7 +50,7 @@ async def diff_lines(backend: ApplyBackend, part: Part, *, with_defaults: bool) 
     is_job = isinstance(own, Job)
     new = job_declaration_of(own.name, job_to_spec(own)) if is_job else normalized(own)
     spec, version = (current["spec"], current["version"]) if current else ({}, "none")
-    # Without `replicas`, a service keeps its number.
+    # Without `replicas`, a service keeps its replica count.
     old = {key: one for key, one in spec.items() if key != "replicas" or key in new}
     for key in (key for key in _COMPLETED if key in old and old[key] != new.get(key)):
         with contextlib.suppress(ZLayerError):  # Then the difference is shown.

@@ -51,7 +51,7 @@ async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> Non
 
 
 def _added_volumes(part: Part) -> list[tuple[str, str]]:
-    """Return the service and the name of each; a shared volume has no service."""
+    """Return (service, name) for each newly declared volume. A shared volume has no service."""
     before = part.current["spec"].get("volumes", {}) if part.current else {}
     had = {(name, bool(one.get("shared"))) for name, one in before.items() if not one.get("host")}
     return [

@@ -1,4 +1,4 @@
-"""Finds the services and jobs that came from the files of an `apply`, and have left them."""
+"""Finds services and jobs that were applied from these files, but are no longer in them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from zlayer_native.client.apply.parts import Part
 from zlayer_native.model.applications.origin import folder_id, source_of
 from zlayer_native.model.documents.documents import STDIN
 
-#: Services and jobs that get a line each.
+#: The most services and jobs that get a warning of their own.
 _NAMED_MAX = 20
 
 

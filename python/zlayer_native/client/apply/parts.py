@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Shipment(NamedTuple):
-    """A declaration that names no local path, and the files that the cluster needs for it."""
+    """A declaration with its local paths replaced, and the files to upload for it."""
 
     workload: Workload
     artifact: Packed | None = None
@@ -39,24 +39,25 @@ class Shipment(NamedTuple):
 
 @dataclass
 class Part:
-    """A service or job on its way into the cluster."""
+    """One service or job that is being applied."""
 
-    #: At first as it was declared; `shipping.prepare` replaces its local paths.
+    #: Initially as declared; `shipping.prepare` replaces its local paths.
     shipment: Shipment
     #: The line of each key; empty unless it comes from a file.
     places: Mapping[KeyPath, Origin] = field(default_factory=dict)
     #: The file that declares it, and then its `env_file`s.
     files: Sequence[str] = ()
-    #: Real paths of the files that this verb leaves out of the artifact.
+    #: Real paths of the files that this command leaves out of the artifact.
     left_out: frozenset[str] = frozenset()
     note: VersionNote | None = None
-    #: Of a job: the tasks to which its run is limited, as from `only_text`.
+    #: For a job: the tasks to which its run is limited, as returned by `only_text`.
     only: str | None = None
-    #: What the cluster has under its name; None if nothing.
+    #: The existing service or job with this name, or None.
     current: Shown | None = None
-    #: This verb's own shipment, while `shipment` has the artifact as another verb has packed it.
+    #: The artifact as this command packs it. Set only while `shipment` holds the variant that
+    #: another command uploaded; see the module `shipping`.
     if_changed: Shipment | None = None
-    #: The answer to its dry run.
+    #: The response to its dry run.
     planned: Changed = field(init=False, repr=False, compare=False)
     warnings: list[str] = field(default_factory=list)
 
@@ -72,7 +73,7 @@ class Part:
 
     @property
     def kind(self) -> Kind:
-        """Where the API has it."""
+        """The API collection that it belongs to: `services` or `jobs`."""
         return "jobs" if isinstance(self.workload, Job) else "services"
 
     @property
@@ -87,7 +88,7 @@ class Part:
 
     @property
     def origin(self) -> Origin:
-        """The place of its name. Only a part from a file has one."""
+        """The file and line of its name. Only a part from a file has one."""
         return self.places[("name",)]
 
     def problem(self, key: str, text: str) -> ConfigProblem:
@@ -109,8 +110,8 @@ class How:
         if_revision: the revision that the service or job must have; 0 if it must not exist.
         converges: as `zlayerd apply` does, send nothing for a part that is up to date, and retry
             an unchanged job whose last run did not succeed.
-        only: run only these tasks, as from `only_text`; `choosing` says of which job.
-        on_packed: gets the name of each part that has a local artifact, before any upload.
+        only: run only these tasks, as from `only_text`; `choosing` picks the job.
+        on_packed: called with the name of each part that has a local artifact, before any upload.
         store: uploads a file for a part, in place of the backend's `store`.
     """
 
@@ -124,13 +125,13 @@ class How:
 
 
 def error_of(problems: Sequence[ConfigProblem]) -> ConfigError:
-    """Return the report of problems that have their origins."""
+    """Return one `ConfigError` for problems that already have their file and line."""
     files = dict.fromkeys(one.origin.name for one in problems if one.origin)
     return report(problems, Layer(), what=", ".join(files) or "apply")
 
 
 def of_application(sources: Sources, message: str) -> list[Part]:
-    """Return the services and jobs of `zlayerd apply`, whose own files are in no artifact.
+    """Read the services and jobs for `zlayerd apply`. Their YAML files stay out of artifacts.
 
     Raises:
         ConfigError: with a line for each problem.
@@ -166,7 +167,7 @@ def of_files(paths: Sequence[str], model: type[Workload]) -> list[Part]:
 def of_one(
     given: Workload | Mapping[str, Any] | str | os.PathLike[str], model: type[Workload]
 ) -> Part:
-    """Return the one service or job that a program has given; raises as `of_application`."""
+    """Return the part for a service or job given in Python; raises like `of_application`."""
     if isinstance(given, model):
         return Part(Shipment(given))
     if isinstance(given, Workload):

@@ -8,7 +8,7 @@ from zlayer_native.client.apply.parts import Part
 
 
 def pull_again(parts: Iterable[Part]) -> None:
-    """Take `pull` out of the declarations. It belongs to a request, and to no version."""
+    """Remove `pull` from the declarations. It is part of the request, not of the stored spec."""
     for part in parts:
         workload = part.workload.model_copy(update={"pull": "always"})
         workload.model_fields_set.discard("pull")

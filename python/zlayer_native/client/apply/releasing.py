@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 
 
 class Released(NamedTuple):
-    """A release that has begun, or would."""
+    """A release that has started, or the result of its dry run."""
 
     #: What it does to each part, in the order of their needs.
     applied: list[Applied]
-    #: The cluster's answer.
+    #: The cluster's response.
     answer: ApplicationChanged
 
 
@@ -45,7 +45,8 @@ async def release(
     if len(given) > PARTS_MAX:
         why = f"a release has at most {PARTS_MAX} services and jobs, and these are {len(given)}"
         raise ConfigError(f"app: {why}: make several applications of them")
-    try:  # A server without applications says so here, and not of some key.
+    # Fail early on a server without applications, with a clear message instead of an unknown key.
+    try:
         await backend.applications.show(app)
     except ZLayerError as error:
         if code_of(error) != "application_not_found":

@@ -1,8 +1,8 @@
 """Packs the local files of the parts.
 
 `zlayerd apply` leaves the files that declare services and jobs out of an artifact, and the other
-verbs ship them. So one folder has several hashes. If the cluster has any of them, the folder has
-not changed, and a part keeps that artifact unless it gets a new version for another reason.
+commands include them. So one folder has several hashes. If the cluster has any of them, the folder
+has not changed, and a part keeps that artifact unless it gets a new version for another reason.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class _OtherSize(Exception):
-    """An artifact can't be the one that is looked for, so its files need not be read."""
+    """The artifact's size differs from the one being looked for, so hashing can be skipped."""
 
 
 def local_folder(part: Part) -> Path | None:

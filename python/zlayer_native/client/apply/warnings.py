@@ -1,4 +1,4 @@
-"""The warnings that every way to apply adds to those of the files and of the servers."""
+"""Warnings that the client adds to those from reading the files and from the servers."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ async def add_warnings(backend: ApplyBackend, parts: Sequence[Part]) -> None:
 async def _address_warnings(
     backend: ApplyBackend, parts: Mapping[str, Part], part: Part
 ) -> list[str]:
-    """Warn of addresses that a part's needs won't give once all parts are applied."""
+    """Warn about addresses that a part expects from its `needs`, but won't get."""
     own, warnings = part.workload, []
     for need in own.needs:
         other = parts.get(need)
         if not (other or own.network or addresses_used(own, need)):
-            continue  # It would take a request, and a job may have a thousand needs.
+            continue  # Checking would take a request, and a job may have a thousand needs.
         found = other.current if other else await find(backend, "services", need)
         needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
-        if other:  # Without `replicas`, a service keeps its number.
+        if other:  # Without `replicas`, a service keeps its replica count.
             needed |= other.workload.model_dump(
                 include={"kind", "ports", "network", "publish", "route"}
             )
@@ -48,7 +48,7 @@ async def _address_warnings(
 
 
 def _image_warnings(part: Part) -> list[str]:
-    """Repeat what replicas have reported of `HEALTHCHECK` and `VOLUME`, if it stays true.
+    """Repeat the replicas' warnings about `HEALTHCHECK` and `VOLUME`, if they still apply.
 
     An image's configuration is known only to a node that has pulled it.
     """
