@@ -34,7 +34,7 @@ from zlayer_native.node.config import (
     RaftPeer,
     WorkerTierServer,
 )
-from zlayer_native.node.daemon import logs, notify, stop_time
+from zlayer_native.node.daemon import log_queue, logs, notify, stop_time
 from zlayer_native.node.daemon.addresses import Addresses
 from zlayer_native.node.daemon.admin_token import AdminSecret, api_tokens
 from zlayer_native.node.daemon.api_ports import ApiPorts
@@ -138,7 +138,8 @@ class ServerProcess:
                     **server.extra_metrics(),
                     **server.certificates.metrics(),
                     **http.metrics(),
-                    "log_lines_dropped_total": core_logs.lines_dropped(),
+                    "log_lines_dropped_total": core_logs.lines_dropped()
+                    + log_queue.lines_dropped(),
                 },
             )
             addresses = Addresses(

@@ -31,9 +31,11 @@ def run_worker(arguments: Sequence[str]) -> None:
     config = read_in_subprocess(arguments)
     # Imported late to keep `--help` fast.
     from zlayer_native.node.daemon.live_config import LiveConfig
+    from zlayer_native.node.daemon.log_queue import queued_stderr
 
     reread = partial(reread_in_subprocess, arguments)
-    _run(config, LiveConfig(config.values, config.file, reread, dict))
+    with queued_stderr():
+        _run(config, LiveConfig(config.values, config.file, reread, dict))
 
 
 def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:

@@ -195,6 +195,13 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
 
 
 def _run(config: Config, live: LiveConfig[Config]) -> None:
+    from zlayer_native.node.daemon.log_queue import queued_stderr
+
+    with queued_stderr():
+        _serve(config, live)
+
+
+def _serve(config: Config, live: LiveConfig[Config]) -> None:
     from zlayer_native.node.daemon import logs, loop, notify
     from zlayer_native.node.daemon.late_addresses import wait_for_addresses
     from zlayer_native.node.daemon.server_process import ServerProcess
