@@ -476,6 +476,9 @@ class WorkerSession:
         null before the cluster has said what is assigned.
         """
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None: ...
+    def feed_watchdog(self) -> None:
+        """Note that the event loop runs. From now on, 30 s without a call are a stall."""
+
     def set_containers(self, support_json: bytes) -> None:
         """Announce which containers the worker can run now, over a new connection."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import weakref
 from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
@@ -31,6 +32,22 @@ if TYPE_CHECKING:
 
 #: As many as the session keeps: one drain takes them all.
 _EVENTS_MAX = 1024
+#: Seconds between two signs that a daemon's event loop runs.
+_FEED_SECS = 1.0
+
+_sessions: weakref.WeakSet[Session] = weakref.WeakSet()
+
+
+async def feed_watchdogs() -> None:
+    """Show the sessions of this process that the event loop runs, until cancelled.
+
+    After 30 s without that, a session reports its node as stalled. Only daemons call this: a
+    program that embeds a worker may block its loop, or hold the GIL, for any time.
+    """
+    while True:
+        for session in [*_sessions]:
+            session.feed_watchdog()
+        await asyncio.sleep(_FEED_SECS)
 
 
 class Session:
@@ -52,6 +69,7 @@ class Session:
         self._has_ended = False
         #: For `thread_answers`.
         self._echo: Client | None = None
+        _sessions.add(self)
 
     @classmethod
     def start(cls, options: SessionOptions) -> Session:
@@ -76,6 +94,10 @@ class Session:
     def set_replicas(self, report: NodeReport) -> None:
         """Report what this worker runs for services, with the next heartbeat or earlier."""
         self._session.set_replicas(json.dumps(report).encode())
+
+    def feed_watchdog(self) -> None:
+        """Note that the event loop runs."""
+        self._session.feed_watchdog()
 
     def send_logs(self, answer: LogsAnswer, data: bytes) -> None:
         """Answer a request for output; `data` has that of all records, one after another."""

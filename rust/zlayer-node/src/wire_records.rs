@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use zlayer_core::assignment::Assignment;
-use zlayer_core::events::incident::GuardDeath;
+use zlayer_core::events::incident::{DEFERRED_DELETIONS_MAX, DeferredDeletion, GuardDeath};
 use zlayer_core::names::labels::is_label_value;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
@@ -179,6 +179,13 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
             pid,
             replicas,
         }),
+        daemon_silent: wire.daemon_silent,
+        deferred_deletions: (wire.deferred_deletions.iter().take(DEFERRED_DELETIONS_MAX))
+            .map(|deletion| DeferredDeletion {
+                folder: shown(&deletion.folder),
+                mount: shown(&deletion.mount),
+            })
+            .collect(),
         outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
         left: wire.left.iter().map(left_of).collect(),
         volumes: wire.volumes.iter().filter_map(disk_volume_of).collect(),
@@ -209,6 +216,9 @@ const REPLICA_BYTES: usize = 26;
 /// Bytes that a successor adds to that.
 const SUCCESSOR_BYTES: usize = 10;
 
+/// Bytes of a deferred deletion in a report, at most.
+const DELETION_BYTES: usize = 2 * DETAIL_MAX + 10;
+
 /// Return the bytes that each detail of a report may have, so that the report fits into a message.
 fn detail_bytes_max(report: &NodeReport, taken: usize) -> usize {
     let successors = report.replicas.iter().filter(|one| one.successor.is_some()).count();
@@ -226,10 +236,12 @@ fn start_of(text: &str, bytes_max: usize) -> &str {
 
 /// Write a report. Details are shortened where the report would be too large for a server.
 pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
-    let room =
-        REPORT_BYTES.saturating_sub(report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES));
+    let deletions = report.deferred_deletions.iter().take(DEFERRED_DELETIONS_MAX);
+    let deletions_bytes = deletions.len() * DELETION_BYTES;
+    let replicas_bytes = report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES);
+    let room = REPORT_BYTES.saturating_sub(replicas_bytes + deletions_bytes);
     let (volumes, taken) = disk_to_wire(&report.volumes, room);
-    let detail_bytes = detail_bytes_max(report, taken);
+    let detail_bytes = detail_bytes_max(report, taken + deletions_bytes);
     let (healthy, others): (Vec<&ReplicaStatus>, Vec<_>) =
         report.replicas.iter().partition(|replica| replica.is_just_healthy());
     let replicas = others.into_iter().map(|replica| v1::ReplicaStatus {
@@ -280,6 +292,13 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         restarting: report.restarting,
         guard_silent: report.guard_silent,
         guard_death: report.guard_death.map(death_to_wire),
+        daemon_silent: report.daemon_silent,
+        deferred_deletions: deletions
+            .map(|deletion| v1::DeferredDeletion {
+                folder: start_of(&deletion.folder, DETAIL_MAX).to_owned(),
+                mount: start_of(&deletion.mount, DETAIL_MAX).to_owned(),
+            })
+            .collect(),
         outcomes: Vec::new(),
         left: left_to_wire(&report.left),
         volumes,
@@ -388,6 +407,11 @@ mod tests {
             restarting: true,
             guard_silent: true,
             guard_death: Some(GuardDeath { count: 1, pid: 2, replicas: 3 }),
+            daemon_silent: true,
+            deferred_deletions: vec![DeferredDeletion {
+                folder: "/a".into(),
+                mount: "/a/b".into(),
+            }],
             outcomes: Vec::new(),
             left: Vec::new(),
             volumes: vec![zlayer_core::service::DiskVolume {

@@ -57,6 +57,12 @@ impl WorkerSession {
         Ok(())
     }
 
+    fn feed_watchdog(&self) -> PyResult<()> {
+        self.owner.check()?;
+        self.session.feed_watchdog();
+        Ok(())
+    }
+
     fn send_logs(&self, answer_json: &[u8], data: &[u8]) -> PyResult<()> {
         self.owner.check()?;
         let answer = serde_json::from_slice(answer_json)

@@ -90,6 +90,7 @@ class Kind(enum.StrEnum):
     GUARD_DIED = "guard_died"
     MACHINE_CHANGED = "machine_changed"
     MACHINE_CHOSEN = "machine_chosen"
+    DELETION_DEFERRED = "deletion_deferred"
 
 
 class Class(enum.StrEnum):
@@ -142,6 +143,7 @@ _STYLES = {
     "expiry_held": "red",
     "split_brain": "red",
     "stalled": "yellow",
+    "deletion_deferred": "yellow",
     "stall_ended": "green",
     "guard_died": "red",
     "machine_changed": "yellow",

@@ -8,8 +8,10 @@ import signal
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from zlayer_native._bridge.session import feed_watchdogs
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.processes import exits
+from zlayer_native.system.supervision import background_tasks
 
 _Result = TypeVar("_Result")
 
@@ -23,7 +25,7 @@ def run(
     keep: Callable[[], None] | None = None,
     is_busy: bool = True,
 ) -> _Result:
-    """Run `work` until it returns.
+    """Run `work` until it returns. If the loop stops running, this node is reported as stalled.
 
     Args:
         work: gets an event that the first SIGTERM or SIGINT sets; a second signal ends the process
@@ -62,7 +64,8 @@ def run(
         loop.add_signal_handler(signal.SIGHUP, on_hangup)
         if keep is not None:
             loop.add_signal_handler(signal.SIGUSR2, on_keep)
-        return await work(stopping)
+        async with background_tasks(feed_watchdogs()):
+            return await work(stopping)
 
     with asyncio.Runner(loop_factory=_loop_factory() if is_busy else None) as runner:
         return runner.run(main())

@@ -1,4 +1,4 @@
-//! What can go wrong with a worker whose machine is alive: it stalls, or its guard dies.
+//! What can go wrong with a worker whose machine is alive: it stalls, its guard dies, or a mount keeps it from cleaning up.
 
 use std::fmt;
 
@@ -10,7 +10,13 @@ use crate::level_range::FeatureLevel;
 /// Level from which a leader reads what workers say of their guards, and the log records incidents.
 pub const INCIDENTS_LEVEL: FeatureLevel = 7;
 
-/// Time in which a daemon has to take up an assignment, milliseconds. Chosen: it usually takes a few.
+/// Level from which a leader reads that a daemon's event loop is stalled, and which deletions it has deferred.
+pub const DAEMON_REPORTS_LEVEL: FeatureLevel = 8;
+
+/// Most deferred deletions in one report. Chosen: tasks that each leave a mount must not displace all other events.
+pub const DEFERRED_DELETIONS_MAX: usize = 16;
+
+/// Time in which a daemon has to take up an assignment, and its event loop has to run, milliseconds. Chosen: both usually take a few.
 pub const STALL_MS: u64 = 30_000;
 
 /// The part of a stalled worker that does not work.
@@ -46,8 +52,19 @@ pub struct GuardDeath {
     pub replicas: u32,
 }
 
+/// A folder that a worker will delete once nothing is mounted in it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DeferredDeletion {
+    /// Path of the folder.
+    pub folder: String,
+    /// Path of a mount point at or below the folder.
+    pub mount: String,
+}
+
 /// Something about a worker that is recorded as an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Incident {
@@ -57,26 +74,40 @@ pub enum Incident {
     StallEnded,
     /// Its guard has died.
     GuardDied(GuardDeath),
+    /// It keeps a folder that contains a mount.
+    DeletionDeferred(DeferredDeletion),
 }
 
 impl Incident {
+    /// Return the feature level from which the log records it.
+    pub fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Stalled(_) | Self::StallEnded | Self::GuardDied(_) => INCIDENTS_LEVEL,
+            Self::DeletionDeferred(_) => DAEMON_REPORTS_LEVEL,
+        }
+    }
+
     /// Return the kind of its event.
-    pub fn kind(self) -> EventKind {
+    pub fn kind(&self) -> EventKind {
         match self {
             Self::Stalled(_) => EventKind::Stalled,
             Self::StallEnded => EventKind::StallEnded,
             Self::GuardDied(_) => EventKind::GuardDied,
+            Self::DeletionDeferred(_) => EventKind::DeletionDeferred,
         }
     }
 
     /// Return the detail of its event. It is part of the control state, so another wording needs a feature level.
-    pub fn detail(self) -> String {
+    pub fn detail(&self) -> String {
         match self {
             Self::Stalled(stall) => stall.to_string(),
             Self::StallEnded => String::new(),
             Self::GuardDied(GuardDeath { count, pid, replicas }) => format!(
                 "process {pid}; replicas killed: {replicas}; deaths since the daemon started: {count}"
             ),
+            Self::DeletionDeferred(DeferredDeletion { folder, mount }) => {
+                format!("{folder} will be deleted once {mount} is unmounted")
+            }
         }
     }
 }

@@ -151,6 +151,8 @@ pub enum EventKind {
     MachineChanged,
     /// An administrator has chosen between two machines that claimed a node.
     MachineChosen,
+    /// A node keeps a folder that it no longer needs, because a file system is mounted in it.
+    DeletionDeferred,
 }
 
 impl EventKind {
@@ -217,6 +219,7 @@ impl EventKind {
             | Self::Stalled
             | Self::StallEnded
             | Self::GuardDied
+            | Self::DeletionDeferred
             | Self::ExpiryHeld
             | Self::SplitBrain => EventClass::Liveness,
             Self::ReplicasChanged

@@ -6,7 +6,6 @@ use crate::application::APPLICATIONS_LEVEL;
 use crate::command::batch::BATCH_LEVEL;
 use crate::command::{Command, Transition};
 use crate::desired::DesiredState;
-use crate::events::incident::INCIDENTS_LEVEL;
 use crate::job::JobStep;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel};
 use crate::node::machine::MACHINES_LEVEL;
@@ -119,7 +118,7 @@ impl Command {
             Self::PutSecret { .. } => ("put_secret", 4),
             Self::PutSecrets { .. } => ("put_secrets", 6),
             Self::RemoveSecret { .. } => ("remove_secret", 4),
-            Self::NoteIncident { .. } => ("note_incident", INCIDENTS_LEVEL),
+            Self::NoteIncident { incident, .. } => ("note_incident", incident.level()),
             Self::ClaimNode { .. } => ("claim_node", MACHINES_LEVEL),
             Self::RefuseMachine { .. } => ("refuse_machine", MACHINES_LEVEL),
             Self::ChooseMachine { .. } => ("choose_machine", MACHINES_LEVEL),

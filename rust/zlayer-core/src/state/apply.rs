@@ -181,7 +181,7 @@ impl State {
             Command::NoteDisks { disks } => self.note_disks(disks),
             Command::RemoveSecret { name } => self.remove_secret(name),
             Command::NoteIncident { node_id, incident } => {
-                Ok(self.note_incident(*node_id, *incident))
+                Ok(self.note_incident(*node_id, incident))
             }
             Command::ClaimNode { node_id, epoch, holder, machine } => {
                 self.claim_node(*node_id, (*epoch, *holder), *machine)

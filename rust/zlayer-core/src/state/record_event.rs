@@ -49,11 +49,17 @@ impl State {
     /// Return the kept events of workers' incidents, the oldest first.
     pub fn incidents(&self) -> impl Iterator<Item = &EventRecord> {
         self.events.of_class(EventClass::Liveness).0.filter(|event| {
-            matches!(event.kind, EventKind::Stalled | EventKind::StallEnded | EventKind::GuardDied)
+            matches!(
+                event.kind,
+                EventKind::Stalled
+                    | EventKind::StallEnded
+                    | EventKind::GuardDied
+                    | EventKind::DeletionDeferred
+            )
         })
     }
 
-    pub(super) fn note_incident(&mut self, node_id: NodeId, incident: Incident) -> Outcome {
+    pub(super) fn note_incident(&mut self, node_id: NodeId, incident: &Incident) -> Outcome {
         let (kind, detail) = (incident.kind(), incident.detail());
         let last = self.incidents().filter(|event| event.node_id == node_id).last();
         let is_repeated = last.is_some_and(|last| last.kind == kind && last.detail == detail);

@@ -26,6 +26,7 @@ mod identity;
 mod link;
 mod link_event;
 mod logs_answer;
+mod loop_watchdog;
 mod options;
 mod outbox;
 mod protocol;

@@ -24,6 +24,7 @@ use super::event::{SessionEvent, SessionState, SessionStatus};
 use super::h2_client::H2Client;
 use super::identity::{Trust, check_worker};
 use super::logs_answer::LogsAnswer;
+use super::loop_watchdog::LoopWatchdog;
 use super::options::SessionOptions;
 use crate::artifacts::ArtifactFetch;
 use crate::artifacts::fetch::{Wanted, fetch, keep};
@@ -44,6 +45,7 @@ const LOOKUP_GRACE: Duration = Duration::from_millis(100);
 /// A worker's session: its timer, its connections and its heartbeats. Dropping it stops it.
 pub struct WorkerSession {
     control: Control,
+    watchdog: Arc<LoopWatchdog>,
     shared: Arc<ThreadState>,
     cluster_id: String,
     node_id: u64,
@@ -164,6 +166,7 @@ impl WorkerSession {
         let (process, thread) = (std::process::id(), Mutex::new(Some(thread)));
         let (runtime, carrier) = (handle, ManuallyDrop::default());
         Ok(Self {
+            watchdog: LoopWatchdog::new(control.clone()),
             control,
             shared,
             cluster_id,
@@ -188,7 +191,12 @@ impl WorkerSession {
 
     /// Report what this worker runs for services, at once if the server's limit of reports allows.
     pub fn set_replicas(&self, report: &NodeReport) {
-        self.control.set_replicas(report_to_wire(report));
+        self.watchdog.set_replicas(report_to_wire(report));
+    }
+
+    /// Note that the owner's event loop runs. After the first call, the node is reported as stalled whenever there is none for 30 s.
+    pub fn feed_watchdog(&self) {
+        self.watchdog.feed(&self.runtime);
     }
 
     /// Answer a request for output of a replica; `data` has that of all records, one after another.

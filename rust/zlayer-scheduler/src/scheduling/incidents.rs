@@ -1,9 +1,12 @@
-//! Which stalls and deaths of guards the event log has, and which it lacks. A new leader learns of stalls from there.
+//! Which incidents of workers the event log has, and which it lacks. A new leader learns of stalls from there.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zlayer_core::command::Command;
-use zlayer_core::events::incident::{GuardDeath, INCIDENTS_LEVEL, Incident, Stall};
+use zlayer_core::events::incident::{
+    DeferredDeletion, GuardDeath, INCIDENTS_LEVEL, Incident, Stall,
+};
 use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -19,7 +22,7 @@ const COMMANDS_MAX: usize = 32;
 /// all other events.
 const APART_MS: u64 = 10_000;
 
-/// The incidents that are recorded, and the deaths that workers have reported.
+/// The incidents that are recorded, and those that workers have reported.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Incidents {
     /// The nodes that are stalled according to the event log.
@@ -28,6 +31,8 @@ pub(super) struct Incidents {
     recorded_deaths: BTreeMap<NodeId, String>,
     /// The death in each worker's latest report.
     reported_deaths: BTreeMap<NodeId, GuardDeath>,
+    /// The deferred deletions in each worker's latest report, and whether each has been seen in the event log.
+    reported_deletions: BTreeMap<NodeId, BTreeMap<DeferredDeletion, bool>>,
     /// The events that were proposed lately, and when.
     proposed: Vec<(NodeId, EventKind, MonoMs)>,
     next_round: MonoMs,
@@ -57,6 +62,36 @@ impl Incidents {
         self.reported_deaths.insert(node, death) != Some(death)
     }
 
+    /// Take the deferred deletions in a worker's report.
+    pub(super) fn take_deletions(&mut self, node: NodeId, deletions: &[DeferredDeletion]) {
+        let known = self.reported_deletions.remove(&node).unwrap_or_default();
+        if !deletions.is_empty() {
+            let with_mark = |deletion: &DeferredDeletion| {
+                (deletion.clone(), known.get(deletion).copied().unwrap_or(false))
+            };
+            self.reported_deletions.insert(node, deletions.iter().map(with_mark).collect());
+        }
+    }
+
+    /// Return the reported deletions that the event log lacks.
+    fn unrecorded_deletions(&mut self, state: &State) -> Vec<(NodeId, Incident)> {
+        self.reported_deletions.retain(|node, _| state.node(*node).is_some());
+        let events: LazyCell<BTreeSet<_>, _> = LazyCell::new(|| {
+            state.incidents().map(|event| (event.node_id, event.detail.as_str())).collect()
+        });
+        let mut unrecorded = Vec::new();
+        for (node, deletions) in &mut self.reported_deletions {
+            for (deletion, is_recorded) in deletions.iter_mut().filter(|(_, seen)| !**seen) {
+                let incident = Incident::DeletionDeferred(deletion.clone());
+                *is_recorded = events.contains(&(*node, incident.detail().as_str()));
+                if !*is_recorded && state.feature_level() >= incident.level() {
+                    unrecorded.push((*node, incident));
+                }
+            }
+        }
+        unrecorded
+    }
+
     /// Return commands for events that are missing. One that gets lost is returned again later.
     pub(super) fn take_due(
         &mut self,
@@ -72,6 +107,7 @@ impl Incidents {
         self.recorded_stalls.retain(|node, _| state.node(*node).is_some());
         self.recorded_deaths.retain(|node, _| state.node(*node).is_some());
         self.reported_deaths.retain(|node, _| state.node(*node).is_some());
+        let deletions = self.unrecorded_deletions(state);
         let begun = (stalled.iter())
             .filter(|(node, stall)| self.recorded_stalls.get(node) != Some(stall))
             .map(|(node, stall)| (*node, Incident::Stalled(*stall)));
@@ -84,8 +120,13 @@ impl Incidents {
         let is_due = |(node, incident): &(NodeId, Incident)| {
             !self.proposed.iter().any(|(other, kind, _)| other == node && *kind == incident.kind())
         };
-        let due: Vec<_> =
-            begun.chain(ended).chain(deaths).filter(is_due).take(COMMANDS_MAX).collect();
+        let due: Vec<_> = begun
+            .chain(ended)
+            .chain(deaths)
+            .chain(deletions)
+            .filter(is_due)
+            .take(COMMANDS_MAX)
+            .collect();
         self.proposed.extend(due.iter().map(|(node, incident)| (*node, incident.kind(), now)));
         due.into_iter()
             .map(|(node_id, incident)| Command::NoteIncident { node_id, incident })

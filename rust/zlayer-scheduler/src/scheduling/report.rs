@@ -1,7 +1,7 @@
 //! What a worker says of the replicas that it runs.
 
 use serde::{Deserialize, Serialize};
-use zlayer_core::events::incident::GuardDeath;
+use zlayer_core::events::incident::{DeferredDeletion, GuardDeath};
 use zlayer_core::job::{LeftFiles, TaskOutcome};
 use zlayer_core::level_range::FeatureLevel;
 use zlayer_core::rollout::Preparation;
@@ -17,6 +17,7 @@ pub const PACKED_LEVEL: FeatureLevel = 6;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools)] // Independent flags of the protocol.
 pub struct NodeReport {
     /// Revision of the assignments that the worker has carried out.
     pub revision: u64,
@@ -46,6 +47,12 @@ pub struct NodeReport {
     /// The latest death of its guard, if that is recent. Servers read it from feature level 7 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guard_death: Option<GuardDeath>,
+    /// Its daemon's event loop does not run, so the rest may be out of date. The session sets it. Servers read it from feature level 8 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub daemon_silent: bool,
+    /// Folders that it keeps because they contain mounts, the oldest first. Servers read it from feature level 8 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deferred_deletions: Vec<DeferredDeletion>,
 }
 
 impl NodeReport {

@@ -2,6 +2,7 @@
 //!
 //! Heartbeats come from a thread of their own, and go on while the rest of a daemon hangs. So the leader compares the revision that
 //! a worker reports with the one that it is assigned. That works with every release, and adds nothing to a heartbeat.
+//! A stall without a new assignment shows only on the worker, which reports a daemon or a guard that has gone silent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +51,9 @@ impl Stalls {
         if is_behind {
             self.behind.entry(node).or_default();
         }
-        if report.guard_silent && can_stall(state, node) {
+        if report.daemon_silent && can_stall(state, node) {
+            self.set(node, Some(Stall::Daemon));
+        } else if report.guard_silent && can_stall(state, node) {
             self.set(node, Some(Stall::Guard));
         } else if has_progressed {
             self.set(node, None);

@@ -63,6 +63,24 @@ pub struct ReplicaReport {
     /// adds one to the `restarts` of each replica that died. From feature level 7.
     #[prost(message, optional, tag = "81")]
     pub guard_death: ::core::option::Option<GuardDeath>,
+    /// The part of the worker that applies assignments has not run for 30 s, so the rest of this report may be out of date.
+    /// The node counts as stalled. From feature level 8.
+    #[prost(bool, tag = "82")]
+    pub daemon_silent: bool,
+    /// Folders that the worker will delete once nothing is mounted in them. Optional. Repeat each while it waits; it is
+    /// recorded once. A server reads the first 16. From feature level 8.
+    #[prost(message, repeated, tag = "83")]
+    pub deferred_deletions: ::prost::alloc::vec::Vec<DeferredDeletion>,
+}
+/// A folder that is no longer needed, but contains a mount. Sent by the worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeferredDeletion {
+    /// Path of the folder. A server keeps 256 characters of each path.
+    #[prost(string, tag = "1")]
+    pub folder: ::prost::alloc::string::String,
+    /// Path of a mount point at or below the folder.
+    #[prost(string, tag = "2")]
+    pub mount: ::prost::alloc::string::String,
 }
 /// The death of the process that supervises a worker's replicas. Sent by the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

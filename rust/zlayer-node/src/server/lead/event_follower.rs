@@ -161,6 +161,7 @@ impl EventFollower {
             | EventKind::Stalled
             | EventKind::StallEnded
             | EventKind::GuardDied
+            | EventKind::DeletionDeferred
             | EventKind::MachineChanged
             | EventKind::ServerJoined
             | EventKind::ServerRemoved

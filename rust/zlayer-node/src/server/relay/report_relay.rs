@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::events::incident::INCIDENTS_LEVEL;
+use zlayer_core::events::incident::{DAEMON_REPORTS_LEVEL, INCIDENTS_LEVEL};
 use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::{Inventory, NodeId};
@@ -80,6 +80,12 @@ impl ReportRelay {
         }
         let level = self.level_of_leader();
         let mut is_cut = false;
+        if level < DAEMON_REPORTS_LEVEL {
+            for (_, report) in &mut reports {
+                is_cut |= std::mem::take(&mut report.daemon_silent);
+                is_cut |= !std::mem::take(&mut report.deferred_deletions).is_empty();
+            }
+        }
         if level < INCIDENTS_LEVEL {
             for (_, report) in &mut reports {
                 is_cut |= std::mem::take(&mut report.guard_silent);

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::{Inventory, NodeId};
 
-use zlayer_scheduler::scheduling::NodeReport;
+use zlayer_scheduler::scheduling::{DETAIL_MAX, NodeReport};
 
 use crate::server::software::SoftwareTable;
 
@@ -132,6 +132,7 @@ impl WorkerReports {
                     + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
                 let volumes = report.volumes.iter().map(|one| one.service.len() + one.name.len());
                 bytes += volumes.map(|names| REPLICA_BYTES + names).sum::<usize>();
+                bytes += report.deferred_deletions.len() * 2 * DETAIL_MAX;
                 taken.push((node, report.clone()));
             }
         }

@@ -56,6 +56,7 @@ impl FleetState {
         concerns_all |= carried_out.is_none();
         self.stalls.take_report(state, node, report, carried_out);
         let has_guard_died = self.incidents.take_death(node, report.guard_death);
+        self.incidents.take_deletions(node, &report.deferred_deletions);
         concerns_all |= self.reachability.note_report(node, report.restarting, now);
         self.confirm(state, node, report);
         let was_leaving = self.view.shutting_down.contains(&node);

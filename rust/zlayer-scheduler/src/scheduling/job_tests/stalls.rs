@@ -1,8 +1,10 @@
 //! Workers that hold their leases but do no work, and guards that die.
 
 use zlayer_core::command::Command;
-use zlayer_core::events::incident::{GuardDeath, Incident, Stall};
-use zlayer_core::events::record::EventKind::{self, GuardDied, StallEnded, Stalled};
+use zlayer_core::events::incident::{DeferredDeletion, GuardDeath, Incident, Stall};
+use zlayer_core::events::record::EventKind::{
+    self, DeletionDeferred, GuardDied, StallEnded, Stalled,
+};
 use zlayer_core::job::RunState;
 use zlayer_core::record::{Liveness, NodeId, Reason};
 use zlayer_core::rollout::Phase;
@@ -56,7 +58,7 @@ fn send(rig: &mut Rig, report: &NodeReport) {
 
 /// Make a cluster with a service on the first node, whose reports the test sends. Return its last one too.
 fn serving() -> (Rig, NodeReport) {
-    let mut rig = Rig::at_level(7, &[2, 2], 0);
+    let mut rig = Rig::at_level(8, &[2, 2], 0);
     rig.apply("web", service());
     rig.pass(15_000);
     let report = rig.report_of(FIRST);
@@ -187,6 +189,34 @@ fn the_replicas_of_a_silent_guard_stay_and_their_health_is_unknown() {
         send(&mut rig, &report);
         assert_eq!((stall(&rig), health(&rig, "web")), (None, HealthState::Ok));
     }
+}
+
+#[test]
+fn a_silent_daemon_is_stalled_without_a_new_assignment() {
+    let (mut rig, report) = serving();
+    send(&mut rig, &NodeReport { daemon_silent: true, ..report.clone() });
+    rig.pass(600_000);
+    assert_eq!((stall(&rig), health(&rig, "web")), (Some(Stall::Daemon), HealthState::Unknown));
+    assert_eq!(nodes_of(&rig, "web"), [FIRST]);
+    send(&mut rig, &report);
+    assert_eq!((stall(&rig), health(&rig, "web")), (None, HealthState::Ok));
+}
+
+#[test]
+fn each_deferred_deletion_is_one_event_whoever_leads() {
+    let (mut rig, mut report) = serving();
+    for folder in ["/tmp/a", "/tmp/b"] {
+        let deletion = DeferredDeletion { folder: folder.into(), mount: format!("{folder}/in") };
+        report.deferred_deletions.push(deletion);
+        for _ in 0..2 {
+            send(&mut rig, &report);
+            rig.pass(25_000);
+            rig.fail_over(true);
+        }
+    }
+    assert_eq!(incidents(&rig), [DeletionDeferred, DeletionDeferred]);
+    let detail = &rig.state.incidents().last().unwrap().detail;
+    assert_eq!(detail, "/tmp/b will be deleted once /tmp/b/in is unmounted");
 }
 
 #[test]

@@ -261,6 +261,8 @@ class ReplicaReport(_message.Message):
     HEALTHY_FIELD_NUMBER: _builtins.int
     GUARD_SILENT_FIELD_NUMBER: _builtins.int
     GUARD_DEATH_FIELD_NUMBER: _builtins.int
+    DAEMON_SILENT_FIELD_NUMBER: _builtins.int
+    DEFERRED_DELETIONS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
     tried to start the new ones, successfully or not.
@@ -272,6 +274,10 @@ class ReplicaReport(_message.Message):
     guard_silent: _builtins.bool
     """The process that supervises the replicas does not answer, so their states may be out of date. The node counts as
     stalled. From feature level 7.
+    """
+    daemon_silent: _builtins.bool
+    """The part of the worker that applies assignments has not run for 30 s, so the rest of this report may be out of date.
+    The node counts as stalled. From feature level 8.
     """
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReplicaStatus]:
@@ -309,6 +315,12 @@ class ReplicaReport(_message.Message):
         adds one to the `restarts` of each replica that died. From feature level 7.
         """
 
+    @_builtins.property
+    def deferred_deletions(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeferredDeletion]:
+        """Folders that the worker will delete once nothing is mounted in them. Optional. Repeat each while it waits; it is
+        recorded once. A server reads the first 16. From feature level 8.
+        """
+
     def __init__(
         self,
         *,
@@ -322,14 +334,42 @@ class ReplicaReport(_message.Message):
         healthy: _abc.Iterable[_builtins.int] | None = ...,
         guard_silent: _builtins.bool = ...,
         guard_death: Global___GuardDeath | None = ...,
+        daemon_silent: _builtins.bool = ...,
+        deferred_deletions: _abc.Iterable[Global___DeferredDeletion] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["guard_death", b"guard_death"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["daemon_silent", b"daemon_silent", "deferred_deletions", b"deferred_deletions", "draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReplicaReport: _TypeAlias = ReplicaReport  # noqa: Y015
+
+@_typing.final
+class DeferredDeletion(_message.Message):
+    """A folder that is no longer needed, but contains a mount. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FOLDER_FIELD_NUMBER: _builtins.int
+    MOUNT_FIELD_NUMBER: _builtins.int
+    folder: _builtins.str
+    """Path of the folder. A server keeps 256 characters of each path."""
+    mount: _builtins.str
+    """Path of a mount point at or below the folder."""
+    def __init__(
+        self,
+        *,
+        folder: _builtins.str = ...,
+        mount: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "mount", b"mount"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeferredDeletion: _TypeAlias = DeferredDeletion  # noqa: Y015
 
 @_typing.final
 class GuardDeath(_message.Message):
