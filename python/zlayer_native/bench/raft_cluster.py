@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import tempfile
 import time
 from functools import partial
@@ -14,6 +13,7 @@ from zlayer_native.bench.server_options import server_options
 from zlayer_native.errors import LoadError
 from zlayer_native.node.temporary.free_ports import free_ports
 from zlayer_native.node.temporary.waiting import wait_until
+from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.processes.child_process import ChildProcess
 
 #: Timeout in seconds for the servers to agree; far longer than any election.
@@ -148,4 +148,4 @@ class RaftCluster:
             server.child.ask_to_stop()
         for server in self.servers:
             server.stop()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        try_delete_tree(self.folder)

@@ -20,8 +20,10 @@ from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
 
 from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.deferred_deletions import delete_or_defer
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
-from zlayer_native.replicas.workdir import delete_tree, let_users_through, private_link
+from zlayer_native.replicas.workdir import has_mount, let_users_through, private_link
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
@@ -159,7 +161,7 @@ class PrivateFolders:
         with _warning_of_errors():
             for path in self._set_aside():
                 with _warning_of_errors():
-                    delete_tree(path)
+                    delete_or_defer(self._folder, path)
                 self._deleting.discard(path)
             with self._lock:
                 if (root := self._root()) is not None and not any(root.iterdir()):
@@ -167,12 +169,17 @@ class PrivateFolders:
                     self._link.unlink()
 
     def _set_aside(self) -> list[Path]:
-        """Give the unwanted folders names that no replica will get, and return those."""
+        """Give the unwanted folders names that no replica will get, and return those.
+
+        One that contains a mount keeps its name, by which an administrator knows the mount.
+        """
         with self._lock:
             root, unwanted = self._root(), []
             for path in {*(root.iterdir() if root else ())} - self._deleting:
                 if path.name.isdecimal() and int(path.name) in self._wanted:
                     self._fences.add(int(path.name))
+                elif path.name.startswith(".") or has_mount(path):
+                    unwanted.append(path)
                 else:
                     with _warning_of_errors(), contextlib.suppress(FileNotFoundError):
                         unwanted.append(path.rename(path.with_name(f".{os.urandom(8).hex()}")))

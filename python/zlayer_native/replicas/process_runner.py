@@ -98,6 +98,7 @@ def process_runner(
         services.refuse if services else (),
         driver.disk,
         guard_health=driver.health,
+        deletions=driver.deletions,
         networks=networks,
         before_task_stop=secrets.write_stop_cause,
     )

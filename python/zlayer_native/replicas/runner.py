@@ -41,6 +41,7 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
+    from zlayer_native.replicas.deferred_deletions import DeferredDeletions
     from zlayer_native.replicas.guard_health import GuardHealth
     from zlayer_native.replicas.network.networks import Networks
     from zlayer_native.replicas.storage.volume_disk import VolumeDisk
@@ -85,6 +86,7 @@ class ServiceRunner:
         refused: the kinds of stream that the configuration turns off.
         disk: the named volumes of this machine; None where it can have none.
         guard_health: that of the driver's guard; None if it has none.
+        deletions: the folders that wait for an unmount; None where replicas have no folders.
         networks: the private networks of this machine; None where it can have none.
         before_task_stop: gets the fence of a lane with tasks, and why the cluster stops it.
     """
@@ -98,10 +100,12 @@ class ServiceRunner:
         disk: VolumeDisk | None = None,
         *,
         guard_health: GuardHealth | None = None,
+        deletions: DeferredDeletions | None = None,
         networks: Networks | None = None,
         before_task_stop: Callable[[int, str], Awaitable[None]] | None = None,
     ) -> None:
         self._guard_health = guard_health
+        self._deletions = deletions
         self._before_task_stop = before_task_stop
         self._disk = disk
         self._networks = networks
@@ -137,6 +141,8 @@ class ServiceRunner:
             if self._guard_health is not None:
                 probing = self._guard_health.watch(self._report_silence)
                 exits.callback(spawn(probing, "zlayer-guard-probes").cancel)
+            if self._deletions is not None:
+                exits.callback(spawn(self._deletions.watch(self.wake), "zlayer-deletions").cancel)
             await self._take_steps()
 
     def _report_silence(self, is_silent: bool) -> None:
@@ -467,6 +473,8 @@ class ServiceRunner:
             report["left"] = left
         if self._disk is not None and self._disk.copies:
             report["volumes"] = self._disk.copies
+        if self._deletions is not None and self._deletions.waiting:
+            report["deferred_deletions"] = self._deletions.waiting
         if self._guard_health is not None:
             self._guard_health.add_to(report, plan)
         if report != self._reported:

@@ -5,18 +5,16 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-import re
 import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.account import Ids
+from zlayer_native.replicas.deferred_deletions import delete_or_defer
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
+from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.log import get_logger
-
-if TYPE_CHECKING:
-    from zlayer_native.system.files.folders import Folder
 
 _WORK = "work"
 #: Lets others pass through a folder, but not list it.
@@ -60,14 +58,18 @@ def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
     path = folder / _WORK / slot
     for one in (folder, path.parent, path):
         one.mkdir(mode=0o700, parents=True, exist_ok=True)
-    give_tree(path, ids)
+    # A replica may have mounted other data over its folder.
+    if ids is not None and Path(without_own_links(path)) not in mounts_within(
+        path.parent.resolve()
+    ):
+        give_tree(path, ids)
     return path
 
 
 def give_tree(path: Path, ids: Ids | None) -> None:
-    """Give a folder with all that is in it to a user, unless that owns it already."""
+    """Give a folder to a user, unless that owns it already. Mounts in it are left out."""
     if ids is not None and path.stat().st_uid != ids.uid:
-        with _open(path) as folder:
+        with Folder.own(path) as folder:
             folder.give(ids.uid, ids.gid)
 
 
@@ -77,12 +79,6 @@ def without_own_links(path: str | Path) -> str:
     Its last part is left as it is, since a replica may have replaced that.
     """
     return str(Path(os.path.realpath(Path(path).parent), Path(path).name))
-
-
-def _open(path: Path) -> Folder:
-    from zlayer_native.system.files.folders import Folder  # An idle worker does without it.
-
-    return Folder.own(path)
 
 
 def remove_empty_workdir(folder: Path, slot: str) -> None:
@@ -106,38 +102,23 @@ def slot_around(folder: Path, path: str) -> str | None:
     return found.relative_to(work).parts[0] if work in found.parents else None
 
 
-def remove_workdir(folder: Path, slot: str) -> None:
-    """Delete a slot's own folder with all that is in it. The log says if it stays."""
-    path = (folder / _WORK).resolve() / slot
+def remove_workdir(folder: Path, name: str) -> None:
+    """Delete a folder below `work/` that nothing will use again. The log says if it stays."""
+    path = (folder / _WORK).resolve() / name
     try:
-        if has_mount(path):
-            raise OSError("a file system is mounted in it")
-        delete_tree(path)
+        delete_or_defer(folder, path)
     except OSError as error:
         _log.warning("a job's folder can't be deleted", folder=str(path), why=str(error))
 
 
-async def remove_in(bulkhead: Bulkhead, folder: Path, slot: str) -> None:
+async def remove_in(bulkhead: Bulkhead, folder: Path, name: str) -> None:
     """Do the same off the event loop."""
-    await bulkhead.call("deleting a folder", remove_workdir, folder, slot, secs=BULK_SECS)
-
-
-def delete_tree(path: Path) -> None:
-    """Delete a folder, if there is one, also where a program has made parts of it read-only.
-
-    Only the links of its parents are followed, so no replica must be able to change those.
-    """
-    with contextlib.suppress(FileNotFoundError), _open(path.parent) as parent:
-        parent.delete(path.name)
+    await bulkhead.call("deleting a folder", remove_workdir, folder, name, secs=BULK_SECS)
 
 
 def has_mount(path: Path) -> bool:
-    """Whether something is mounted at or below a path: deleting it would reach other data."""
-    escaped = re.sub(rb"[ \t\n\\]", lambda found: b"\\%03o" % found[0][0], bytes(path))
-    mounts = Path("/proc/self/mountinfo").read_bytes()
-    return any(
-        (line.split(b" ")[4] + b"/").startswith(escaped + b"/") for line in mounts.split(b"\n")[:-1]
-    )
+    """Whether something is mounted at or below a path. Only its parents' links are followed."""
+    return bool(mounts_within(without_own_links(path)))
 
 
 def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> None:

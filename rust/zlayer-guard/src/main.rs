@@ -31,8 +31,8 @@ zlayer-guard: runs the replicas of a zlayer worker
       runs the command of `zlayerd lock`
   zlayer-guard launch DESCRIPTOR
       runs a program in a container
-  zlayer-guard discard FOLDER...
-      deletes the folders of containers
+  zlayer-guard discard DIR FOLDER...
+      deletes the folders of containers and tasks; one that contains a mount is recorded in DIR
   zlayer-guard version
   zlayer-guard accepts STATE-VERSION
       exits with 0 when an upgrade from a guard with this version of state is possible
@@ -80,7 +80,7 @@ fn run(arguments: &[String]) -> Result<u8, String> {
             Ok(u8::from(!is_known))
         }
         ("launch", [descriptor]) => container::launch(descriptor),
-        ("discard", folders) => Ok(container::discard(folders)),
+        ("discard", [dir, folders @ ..]) => Ok(container::discard(Path::new(dir), folders)),
         ("cat", files) => cat(files).map(|()| 0),
         ("version", []) => print(env!("CARGO_PKG_VERSION")).map(|()| 0),
         _ => Err(USAGE.into()),

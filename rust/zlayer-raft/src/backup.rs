@@ -316,10 +316,17 @@ fn make_whole(dir: &Path, state: &State, node_id: u64, term: u64) -> Result<(), 
         })
     });
     if made.is_err() {
-        // Made above, under an unused name.
-        let _ = fs::remove_dir_all(&part);
+        remove_unfinished(&part);
     }
     made
+}
+
+/// Removes a control directory that was made under an unused name. It has only files, so no subdirectory or mount is entered.
+pub(crate) fn remove_unfinished(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let _ = fs::remove_file(entry.path());
+    }
+    let _ = fs::remove_dir(dir);
 }
 
 /// Makes the control directory of a server that is alone, whose log begins with this state.

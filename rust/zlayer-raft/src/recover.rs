@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use zlayer_core::command::{Command, Entry};
 
-use crate::backup::{BackupError, beside, make};
+use crate::backup::{BackupError, beside, make, remove_unfinished};
 use crate::environment::Environment;
 use crate::replicated::{ReplicatedLimits, ReplicatedOptions, StoppedLog, Timers, read_stopped};
 
@@ -82,8 +82,7 @@ pub fn recover(
         })
     });
     if moved.is_err() {
-        // Made above, under an unused name.
-        let _ = fs::remove_dir_all(&part);
+        remove_unfinished(&part);
     }
     moved.map(|()| kept)
 }

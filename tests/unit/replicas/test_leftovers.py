@@ -20,7 +20,7 @@ from zlayer_native.replicas.guarded import leftovers
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.runner import ServiceRunner
-from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.system.files.deletion import delete_tree
 
 WRITES = "ls >>../seen; echo data >file; mkdir -p closed/inner; chmod 500 closed"
 

@@ -38,6 +38,7 @@ from zlayer_native.model.generated.server_options import ServerOptions
 from zlayer_native.node.cluster import Cluster
 from zlayer_native.node.config import Config
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
@@ -115,7 +116,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """A folder that pytest does not keep: the logs are preallocated."""
     path = tmp_path_factory.mktemp("log")
     yield path
-    shutil.rmtree(path)
+    delete_tree(path)
 
 
 @pytest.fixture
@@ -293,7 +294,7 @@ def test_recovery(benchmark: BenchmarkFixture, servers: Servers, folder: Path) -
 
     def prepare() -> tuple[list[ServerOptions]]:
         servers.stop()
-        shutil.rmtree(control)
+        delete_tree(control)
         shutil.copytree(folder / "crashed", control, copy_function=_copy_synced)
         return ([options],)
 

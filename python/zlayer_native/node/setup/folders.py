@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import pwd
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -140,16 +139,9 @@ def move_worker(old: Path, new: Path, user: str) -> None:
     delete(cache_folder(old / _WORKER_FOLDER / "services"))
     with Folder(without_links(old / _WORKER_FOLDER)) as files:
         # The server's unit has taken ownership of the files.
-        if (current_uid := files.status().st_uid) != entry.pw_uid:
-            for file in files.walk():
-                if file.status.st_uid == current_uid:
-                    _chown(file.base, file.parent, entry)
-            _chown(".", files.fd, entry)
+        if files.status().st_uid != entry.pw_uid:
+            files.give(entry.pw_uid, entry.pw_gid, only_owners_files=True)
     with Folder(without_links(old)) as source, Folder(without_links(new)) as target:
         os.rename(_WORKER_FOLDER, _WORKER_FOLDER, src_dir_fd=source.fd, dst_dir_fd=target.fd)
     sync_dir(new)
     sync_dir(old)
-
-
-def _chown(name: str, parent: int | None, owner: pwd.struct_passwd) -> None:
-    os.chown(name, owner.pw_uid, owner.pw_gid, dir_fd=parent, follow_symlinks=False)

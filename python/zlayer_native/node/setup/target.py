@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -26,6 +27,7 @@ from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.server_addresses import own_peer, place_server
 from zlayer_native.node.setup.state import State, keys_folder, read_state
 from zlayer_native.node.setup.units import program, runs_replicas
+from zlayer_native.system.files.modes import chown_command
 from zlayer_native.system.network.own_addresses import is_own
 
 CONFIGS = Path("/etc/zlayer")
@@ -287,9 +289,10 @@ def _check_new(
 def _user(request: Request, before: Daemon | None, state: State, config: Config) -> str:
     owner = state.owner
     if request.user and owner and request.user not in (owner, before and before.user):
+        chown = shlex.join(chown_command(f"{request.user}:", [config.data_dir]))
         raise ConfigError(
             f"--user {request.user}: the daemon's files belong to {owner}; to change its account,"
-            f" stop it, run `chown -R {request.user}: {config.data_dir}`, and try again"
+            f" stop it, run `{chown}`, and try again"
         )
     default = "root" if runs_replicas(config) else SERVER_USER
     return request.user or (before.user if before else owner) or default

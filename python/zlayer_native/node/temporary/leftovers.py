@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import fcntl
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -19,6 +18,7 @@ import psutil
 
 from zlayer_native.replicas.guard import end_guard
 from zlayer_native.replicas.network.places import Places
+from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
 from zlayer_native.system.time_limits import time_limit
 
 _PREFIX = "zlayer-"
@@ -66,7 +66,7 @@ class OwnedFolder:
     def remove(self) -> None:
         """End the guards and remove the folder; the daemons must have ended."""
         end_guards(self.path.iterdir() if self.path.is_dir() else ())
-        shutil.rmtree(self.path, ignore_errors=True)
+        try_delete_tree(self.path)
         self._cleaner.kill()
         self._cleaner.wait()
         if self._cleaner.stdin is not None:
@@ -115,7 +115,7 @@ def clean_up(folder: str, started: Iterable[str]) -> None:
     try:
         end_guards(Path(folder).iterdir())
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        try_delete_tree(folder)
 
 
 def _start_ticks(pid: int) -> str:
@@ -137,4 +137,4 @@ def remove_leftovers(temporary: Path) -> None:
                 # here.
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
                 if not psutil.pid_exists(int(file.read())):
-                    shutil.rmtree(owner.parent)
+                    delete_tree(owner.parent)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 from pathlib import Path
 
 from zlayer_native.errors import FolderInUse, IdentityError, ZLayerError
 from zlayer_native.node.worker.instance_lock import REPLICAS, InstanceLock
 from zlayer_native.replicas.guard import empty_guard
+from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.log import get_logger
 
 _log = get_logger("zlayer_native.worker.guard_folder")
@@ -57,4 +57,4 @@ class GuardFolder:
             with contextlib.suppress(ZLayerError, OSError):
                 await empty_guard(self.path)
         # The records of finished tasks don't apply to another cluster's tasks.
-        shutil.rmtree(self.path / "lanes", ignore_errors=True)
+        try_delete_tree(self.path / "lanes")

@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-import tempfile
 from pathlib import Path
 
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed
 from zlayer_native.replicas.containers import support
+from zlayer_native.system.files.deletion import temporary_folder
 
 #: Settings of the kernel that turn user namespaces off at 0, and a value that turns them on.
 _SWITCHES = {"user.max_user_namespaces": 15000, "kernel.unprivileged_userns_clone": 1}
@@ -30,7 +30,7 @@ async def check_containers(subject: Subject) -> list[Check]:
     with contextlib.ExitStack() as exits:
         folder = subject.guard_folder.parent
         if not os.access(folder, os.W_OK):
-            folder = Path(exits.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
+            folder = exits.enter_context(temporary_folder(parent=Path("/var/tmp")))  # noqa: S108
         why = await support.try_container(folder, with_overlay=True)
         if why and (simpler := await support.try_container(folder, with_overlay=False)):
             detail, fix = _explained(subject, f"a test container did not start: {simpler}")

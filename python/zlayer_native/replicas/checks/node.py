@@ -86,7 +86,7 @@ def _mend_folder(subject: Subject, folder: Path) -> str:
     user, survey = os.geteuid(), modes.survey(folder)
     commands = []
     if (owner != user or survey.foreign) and user != 0:
-        commands.append(command("chown", "-hR", user, folder))
+        commands.append(command(*modes.chown_command(str(user), [folder], "-hR")))
     elif owner != user or survey.foreign:  # The files of replicas belong to their own accounts.
         skipped = ("-path", subject.guard_folder / "*", "-prune", "-o")
         commands.append(command("find", folder, *skipped, "-exec", "chown", "-h", user, "{}", "+"))

@@ -11,7 +11,6 @@ import contextlib
 import ctypes
 import json
 import os
-import shutil
 import sys
 import tarfile
 import tempfile
@@ -21,6 +20,7 @@ if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parents[3]))
 
 from zlayer_native.system.archives import listing, packing
+from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.files.folders import Folder
 
 #: `_LINUX_CAPABILITY_VERSION_3`, and the bits of CAP_DAC_OVERRIDE and CAP_FOWNER.
@@ -83,7 +83,7 @@ def _receive(path: str, name: str) -> None:
             (stage / "data" / os.fsdecode(torn.read_bytes())).unlink()
         _merge(stage / "data", to)
     finally:
-        shutil.rmtree(stage, ignore_errors=True)
+        try_delete_tree(stage)
 
 
 def _merge(source: Path, to: Path) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.account import Ids
-from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit

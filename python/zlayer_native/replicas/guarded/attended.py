@@ -29,6 +29,7 @@ from zlayer_native.replicas.guarded.lane_facts import LaneFacts, has_fresh_folde
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.isolation.faults import NODE, Faults, log_if_unexpected, text_of
 from zlayer_native.replicas.lanes import keeps_changes
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.supervision import first_of, spawn
 
 if TYPE_CHECKING:
@@ -451,7 +452,7 @@ class AttendedLanes:
 
 
 def _empty(folder: Path) -> None:
-    workdir.delete_tree(folder)
+    delete_tree(folder)
     folder.mkdir(0o700)
 
 

@@ -17,6 +17,7 @@ from zlayer_native.replicas.account import account_of
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import is_contained, name_of, slot_of, volume_slots
 from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.deferred_deletions import DeferredDeletions
 from zlayer_native.replicas.driver import CannotStart, no_logs
 from zlayer_native.replicas.guard import (
     GuardClient,
@@ -109,6 +110,7 @@ class GuardDriver:
         self._lanes = Lanes(self.faults, self.changed.set)
         self.health = GuardHealth(folder)
         self._leftovers = Leftovers(folder, self, session)
+        self.deletions = DeferredDeletions(folder, self._leftovers.mounted)
         self.disk = VolumeDisk(folder, self.changed.set)
         self._is_ending = False
         wake = self.changed.set

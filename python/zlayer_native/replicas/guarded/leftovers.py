@@ -24,7 +24,9 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.isolation.bulkhead import Bulkhead
+from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, Overdue
+from zlayer_native.system.files.deletion import delete_tree
+from zlayer_native.system.files.folders import MountInside
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
 
@@ -69,6 +71,9 @@ class Leftovers:
         folder: of the guard.
         host: runs the lanes.
         session: for asking the cluster; without one nothing is deleted.
+
+    Attributes:
+        mounted: the folders of slots whose deletion waits for an unmount. Each turn retries it.
     """
 
     def __init__(self, folder: Path, host: LaneHost, session: Session | None) -> None:
@@ -80,6 +85,7 @@ class Leftovers:
         self._without_log: set[int] = set()
         #: Slots whose folder is being deleted.
         self._removing: set[str] = set()
+        self.mounted: set[Path] = set()
         self._loading, self._is_loaded = asyncio.Lock(), False
         self._asking = asyncio.Semaphore(_ASKING_MAX)
         self._has_lanes = asyncio.Event()
@@ -121,6 +127,8 @@ class Leftovers:
             raise CannotStart(
                 f"waiting for a removed job's folder {used} to be deleted", is_early=True
             )
+        if used is not None and self.mounted:
+            self.mounted.discard(self._slot_folder(used))
         if used is not None and (chosen is not None or not is_lane):
             self._record(used, _FOLDER).unlink(missing_ok=True)
         elif used is not None and self._is_loaded and workdir.is_empty(self._folder, used):
@@ -136,13 +144,16 @@ class Leftovers:
     def is_jobs_own(self, slot: str) -> bool:
         """Return whether a slot's folder has only what tasks have put there, and is not in use."""
         is_free = slot not in self._removing and not self._host.is_in_use(slot)
-        path = workdir.work_folder(self._folder).resolve() / slot
+        path = self._slot_folder(slot)
         return is_free and self._record(slot, _FOLDER).exists() and not workdir.has_mount(path)
 
     def had_log(self, slot: str, fence: int) -> bool:
         """Return whether a lane is known to have had a log here."""
         is_known = fence in self._fences.get(slot, ()) and fence not in self._without_log
         return is_known or self._record(slot, fence).exists()
+
+    def _slot_folder(self, slot: str) -> Path:
+        return workdir.work_folder(self._folder).resolve() / slot
 
     def _record(self, slot: str, what: int | str) -> Path:
         return self._records / f"{slot}.{what}"
@@ -175,7 +186,7 @@ class Leftovers:
 
             lanes, folders = find_leftovers(self._folder)
             new = self._records.with_suffix(".new")
-            workdir.delete_tree(new)
+            delete_tree(new)
             new.mkdir(0o700)
             for name in (*lanes, *(f"{slot}.{_FOLDER}" for slot in folders)):
                 (new / name).touch(0o600)
@@ -248,8 +259,8 @@ class Leftovers:
                 return
             self._removing.add(slot)
             try:
-                bulkhead = Bulkhead(slot.rpartition(".")[0], claims=[f"slot {slot}"])
-                await workdir.remove_in(bulkhead, self._folder, slot)
+                if not await self._delete_folder(slot):
+                    return
                 self._record(slot, _FOLDER).unlink(missing_ok=True)
             finally:
                 self._removing.discard(slot)
@@ -259,3 +270,19 @@ class Leftovers:
             self._fences[slot] = left
         else:
             self._fences.pop(slot, None)
+
+    async def _delete_folder(self, slot: str) -> bool:
+        """Delete the folder of a slot; return False if that has to wait for an unmount."""
+        path = self._slot_folder(slot)
+        bulkhead = Bulkhead(slot.rpartition(".")[0], claims=[f"slot {slot}"])
+        try:
+            await bulkhead.call("deleting a folder", delete_tree, path, secs=BULK_SECS)
+        except MountInside:
+            self.mounted.add(path)
+            return False
+        except Overdue:
+            raise
+        except OSError as error:
+            _log.warning("a job's folder can't be deleted", folder=str(path), why=str(error))
+        self.mounted.discard(path)
+        return True

@@ -115,11 +115,13 @@ def count(
 
 
 def prune(root: Folder, is_new: IsNew) -> None:
-    """Delete the entries that are not new. A folder stays if something is left in it."""
-    device = root.status().st_dev
-    for entry in root.walk(
-        folders_last=True, enters=lambda one: one.status.st_dev == device, on_error=_skip
-    ):
+    """Delete the entries that are not new. A folder stays if something is left in it.
+
+    Nothing is deleted while a file system is mounted at or below the root.
+    """
+    if root.mounts():
+        return
+    for entry in root.walk(folders_last=True, crosses_mounts=False, on_error=_skip):
         if not is_new(entry):
             remove = os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink
             with contextlib.suppress(OSError):
@@ -127,8 +129,8 @@ def prune(root: Folder, is_new: IsNew) -> None:
 
 
 def disk_space(root: Folder) -> int | None:
-    """Return the disk space below a folder; None if it is empty."""
-    total = None
-    for entry in root.walk(on_error=_skip):
+    """Return the disk space below a folder; None if it is empty. Mounts take none."""
+    total = 0 if root.mounts() else None
+    for entry in root.walk(crosses_mounts=False, on_error=_skip):
         total = (total or 0) + entry.status.st_blocks * 512
     return total

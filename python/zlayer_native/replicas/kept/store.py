@@ -191,7 +191,8 @@ class Store:
         with Folder.own(above) as parent:
             if os.geteuid() != 0:  # A folder that is read-only can't be moved.
                 with parent.folder(name) as folder:
-                    Path(f"/proc/self/fd/{folder.fd}").chmod(0o700)
+                    if "." not in folder.mounts():
+                        Path(f"/proc/self/fd/{folder.fd}").chmod(0o700)
             os.rename(name, target, src_dir_fd=parent.fd)
 
     async def _settle(self, record: Record) -> None:

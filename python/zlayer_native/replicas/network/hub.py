@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,6 +19,7 @@ from zlayer_native.replicas.network.support import overlapping_route
 from zlayer_native.replicas.network.tunnel import Tunnel
 from zlayer_native.replicas.network.uplink import Uplink
 from zlayer_native.replicas.settings import NetworkSettings
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.state_files import read_state
 
 #: A new namespace inherits the host's values of these.
@@ -114,7 +114,7 @@ class Hub:
             self._take_down()
             self._remove_namespaces({*alive})
             if not self._places.fences():
-                shutil.rmtree(self._places.folder)
+                delete_tree(self._places.folder)
 
     def close(self) -> None:
         """Let go of the hub, which goes on."""

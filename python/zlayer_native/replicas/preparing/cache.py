@@ -21,6 +21,8 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from zlayer_native.replicas.deferred_deletions import defer
+from zlayer_native.replicas.workdir import has_mount
 from zlayer_native.system.files.state_files import read_state
 
 #: Seconds for which an entry is kept after its last use: at least, and at most. Chosen.
@@ -140,9 +142,15 @@ class Cache:
                 self.uv_bytes.pop(path, None)
 
     def discard(self, path: Path) -> None:
-        """Move something into the trash. If that fails, the collector finds it again."""
+        """Move something into the trash. If that fails, the collector finds it again.
+
+        What contains a mount stays in its place until the unmount.
+        """
         with contextlib.suppress(OSError):
-            path.rename(self.trash / os.urandom(8).hex())
+            if has_mount(path):
+                defer(self._root.parent.parent, path)
+            else:
+                path.rename(self.trash / os.urandom(8).hex())
 
     def collect(self, fences: AbstractSet[int], *, is_disk_full: bool = False) -> bool:
         """Move into the trash what these replicas do not use, and what is not worth keeping.

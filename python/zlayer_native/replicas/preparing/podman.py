@@ -8,7 +8,6 @@ import json
 import os
 import re
 import subprocess
-import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -18,7 +17,7 @@ from zlayer_native.model.scalars.sizes import size_text
 from zlayer_native.replicas.containers.oci import in_memory
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
-from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.system.files.deletion import delete_tree, temporary_folder
 from zlayer_native.system.files.state_files import read_state
 
 #: Seconds without progress after which a pull is given up. One that gets on may take any time.
@@ -195,11 +194,11 @@ def pull(
         elif time.monotonic() - since > stall_secs:
             raise Failure(f"{name}: the registry has sent nothing for {stall_secs:g} s", "node")
 
-    with tempfile.TemporaryDirectory(dir=f"{folder}/tmp") as scratch:
-        podman = _Podman(folder, scratch, image, login)
+    with temporary_folder(parent=Path(folder, "tmp")) as scratch:
+        podman = _Podman(folder, str(scratch), image, login)
         pulled = podman.run("pull", "--quiet", f"docker://{image}", watch=watch).split()[-1]
         (found,) = json.loads(podman.run("image", "inspect", pulled))
-        trees.sweep(scratch, must_sync=True)
+        trees.sweep(str(scratch), must_sync=True)
     arch, own = _ARCHES.get(found["Architecture"], found["Architecture"]), os.uname().machine
     if arch != own:
         raise Failure(f"{name} is built for {arch}, and this node is {own}", "unsupported")

@@ -13,9 +13,9 @@ from zlayer_native.errors import Refused
 from zlayer_native.replicas.preparing import checkpoint_links
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import as_user
-from zlayer_native.replicas.workdir import delete_tree
 from zlayer_native.system.archives import listing
 from zlayer_native.system.archives import unpacking as archives
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.folders import Folder
 
 

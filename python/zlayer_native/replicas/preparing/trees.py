@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from zlayer_native.replicas.preparing.failure import Failure
-from zlayer_native.replicas.workdir import delete_tree, without_own_links
+from zlayer_native.replicas.workdir import without_own_links
+from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.folders import Folder, LinkRefused
 
 #: From linux/fs.h: share the blocks of another file until one of the two is written.
@@ -125,7 +126,8 @@ def size_of(folder: Path, *, unshared: bool = False) -> int:
     total = 0
     links: Counter[tuple[int, int]] = Counter()
     with contextlib.suppress(OSError), Folder.own(folder) as opened:
-        for _, found, _, _ in opened.walk(on_error=lambda *_: None):  # uv may be at work in it.
+        # Errors are ignored, since uv may be at work in it.
+        for _, found, _, _ in opened.walk(crosses_mounts=False, on_error=lambda *_: None):
             if found.st_nlink > 1 and stat.S_ISREG(found.st_mode):
                 links[found.st_dev, found.st_ino] += 1
                 if links[found.st_dev, found.st_ino] != (found.st_nlink if unshared else 1):

@@ -10,7 +10,6 @@ import contextlib
 import errno
 import gzip
 import os
-import shutil
 import stat
 import struct
 import tarfile
@@ -22,6 +21,7 @@ from typing import IO, Any, Self, cast
 from zlayer_native.replicas.preparing import formats
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.archives.member_paths import follow_link, safe_parts
+from zlayer_native.system.files.deletion import delete_tree
 
 _CHUNK_BYTES = 1 << 20
 #: Maximum length of a link's target, as in Linux.
@@ -58,7 +58,7 @@ def unpack(
         if not is_kept or own_bytes > max_bytes:
             raise
         # A program that unpacks the file itself goes on working.
-        shutil.rmtree(target)
+        delete_tree(target)
         Path(target).mkdir(0o700)
         tree = _Tree(Path(target), name, max_bytes, max_files)
         tree.notes.append(f"{refusal}; the folder has only the file itself")

@@ -25,7 +25,8 @@ from typing import NamedTuple, TypedDict
 
 from zlayer_native._bridge import syscalls
 from zlayer_native.model.generated.session import DiskVolume
-from zlayer_native.replicas.workdir import delete_tree, has_mount, volumes_folder
+from zlayer_native.replicas.deferred_deletions import delete_or_defer
+from zlayer_native.replicas.workdir import has_mount, volumes_folder
 from zlayer_native.system.files.state_files import read_state
 
 _SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
@@ -324,8 +325,7 @@ def sweep(paths: Collection[Path]) -> None:
     """Delete rubbish, and the folders of slots that have nothing else."""
     for path in paths:
         with _lock_of(path):  # A stream and the worker itself may both set out to delete it.
-            if not has_mount(path.parent.resolve() / path.name):
-                delete_tree(path)
+            delete_or_defer(path.parents[3], path)  # It is in `work/volumes/SERVICE.SLOT`.
         remove_empty_slot(path.parent)
 
 

@@ -40,7 +40,7 @@ path=$(realpath "$1" && echo .) && path=${path%??} && shift &&
 
 #: Reads an archive with the entries `data` and, last, `complete`; then `data` becomes $1, or
 #: $1/$2 if that is a folder. `partial` in place of `complete` follows files in `torn/`, each with
-#: the name of a file in `data` that is not whole.
+#: the name of a file in `data` that is not whole. The stage stays if something is mounted in it.
 _TO = """
 set -e
 to=$1
@@ -49,7 +49,7 @@ if [ -d "$to" ]; then folder=$to; else folder=${to%/*}; fi
 [ -d "$folder/" ] || { printf 'there is no folder %s\\n' "${folder#./}" >&2; exit 1; }
 stage=$(mktemp -d "$folder/.zlayer-XXXXXX" 2>&1) ||
     { printf 'cannot write in %s: %s\\n' "${folder#./}" "${stage##*: }" >&2; exit 1; }
-trap 'rm -rf "$stage"' EXIT
+trap 'grep -qsF "/${stage##*/}" /proc/self/mountinfo || rm -rf "$stage"' EXIT
 trap 'exit 1' TERM HUP PIPE
 tar -C "$stage" -b 256 -xof -
 if [ ! -e "$stage/complete" ]; then

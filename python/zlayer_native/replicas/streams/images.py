@@ -13,7 +13,7 @@ from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.replicas.workdir import delete_tree
+from zlayer_native.system.files.deletion import delete_tree
 
 #: Look-ups at a time; each takes 50 MB.
 _AT_ONCE = 8

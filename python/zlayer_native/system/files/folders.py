@@ -2,6 +2,10 @@
 
 A `Folder` is an open descriptor, so it stays the same folder whatever happens to its path. Names
 are relative to it, and a link anywhere in a name raises `LinkRefused`.
+
+Deleting and changing owners never cross a mount point. Device numbers can't tell a bind mount from
+its surroundings, and Linux 5.3 has neither `openat2` nor mount ids in `statx`. So the table of
+mounts is read first, and `_is_same_mount` catches a folder that is mounted afterwards.
 """
 
 from __future__ import annotations
@@ -17,6 +21,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, Self
 
+from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.files.open_flags import CLOEXEC, DIRECTORY, NOFOLLOW, NONBLOCK
 
 #: Opens a path without reading it, which needs no permission on its last part.
@@ -35,6 +40,16 @@ class LinkRefused(OSError):
 
     def __str__(self) -> str:
         return f"{self.filename} {self.strerror}"
+
+
+class MountInside(OSError):
+    """A folder has a mount point that is not crossed; `filename` is that point."""
+
+    def __init__(self, mount: str | Path) -> None:
+        super().__init__(errno.EBUSY, f"a file system is mounted at {mount}", str(mount))
+
+    def __str__(self) -> str:
+        return str(self.strerror)
 
 
 class Entry(NamedTuple):
@@ -134,6 +149,13 @@ class Folder:
         with _closing(self.open(name, _LISTING)) as folder, os.scandir(folder) as listed:
             return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
 
+    def mounts(self, name: str | Path = "") -> list[str]:
+        """Return the names of the mount points at or below a name; this folder's own is `.`."""
+        path = self.path
+        with contextlib.suppress(OSError):  # It may have been moved.
+            path = Path(_by_descriptor(self.fd)).readlink()
+        return [str(mount.relative_to(path)) for mount in mounts_within(path / name)]
+
     def resolve(self, name: str | Path) -> str:
         """Return the name without links that a name stands for. It need not exist.
 
@@ -168,6 +190,7 @@ class Folder:
         name: str | Path = "",
         *,
         folders_last: bool = False,
+        crosses_mounts: bool = True,
         enters: Callable[[Entry], bool] = lambda _: True,
         on_error: Callable[[str, OSError], object] | None = None,
     ) -> Iterator[Entry]:
@@ -176,14 +199,18 @@ class Folder:
         Args:
             name: of the folder.
             folders_last: whether a folder comes after what is in it.
+            crosses_mounts: if false, each mount point is the error `MountInside`.
             enters: is asked before each folder is opened.
             on_error: gets the name of what can't be read, and why; by default that is raised.
                 What has been removed meanwhile is left out.
         """
         prefix = "".join(f"{part}/" for part in parts_of(str(name)))
         above: list[tuple[list[str], os.stat_result, str, os.stat_result]] = []
+        mounts = () if crosses_mounts else {*self.mounts(name)}
         here = self.open(name, _LISTING)  # The only descriptor, however deep the folders are.
         try:
+            if not (crosses_mounts or _is_same_mount(self.fd, here)):
+                raise MountInside(self.path / name)
             left = _listed(here)
             while left or above:
                 if not left:
@@ -198,12 +225,16 @@ class Folder:
                     continue
                 base = left.pop()
                 try:
+                    if prefix + base in mounts:
+                        raise MountInside(self.path / prefix / base)
                     entry = Entry(prefix + base, os.lstat(base, dir_fd=here), here, base)
                     is_entered = stat.S_ISDIR(entry.status.st_mode) and enters(entry)
                     if not (is_entered and folders_last):
                         yield entry
                     if is_entered:
                         with _closing(os.open(base, _LISTING, dir_fd=here)) as inner:
+                            if not (crosses_mounts or _is_same_mount(here, inner)):
+                                raise MountInside(self.path / prefix / base)
                             os.lstat("..", dir_fd=inner)  # There must be a way back.
                             names = _listed(inner)
                             above.append((left, os.fstat(here), base, entry.status))
@@ -220,32 +251,79 @@ class Folder:
             os.close(here)
 
     def delete(self, name: str | Path) -> None:
-        """Delete a name, if it is there, with all below it, also where that is read-only."""
-        with contextlib.suppress(FileNotFoundError), self.at(name) as (parent, base):
-            top = Entry(str(name), os.lstat(base, dir_fd=parent), parent, base)
-            if stat.S_ISDIR(top.status.st_mode) and _unlock(top):
-                for entry in self.walk(name, folders_last=True, enters=_unlock):
-                    _remove(entry)
-            _remove(top)
+        """Delete a name, if it is there, with all below it, also where that is read-only.
 
-    def give(self, uid: int, gid: int) -> None:
-        """Give this folder, with all that is in it, to an account.
+        Raises:
+            MountInside: a file system is mounted at, below or on the way to the name. Nothing was
+                deleted, unless it was mounted during this call.
+        """
+        with contextlib.suppress(FileNotFoundError), self.at(name) as (parent, base):
+            if not _is_same_mount(self.fd, parent):
+                raise MountInside((self.path / name).parent)
+            try:
+                self._remove(name, parent, base)
+            except OSError as error:
+                if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
+                    raise
+            else:
+                return
+            if mounts := self.mounts(name):
+                raise MountInside(self.path / mounts[0])
+            _unlock(Entry(str(name), os.lstat(base, dir_fd=parent), parent, base))
+            for entry in self.walk(name, folders_last=True, crosses_mounts=False, enters=_unlock):
+                self._remove(entry.name, entry.parent, entry.base)
+            self._remove(name, parent, base)
+
+    def _remove(self, name: str | Path, parent: int | None, base: str) -> None:
+        """Remove a file or an empty folder. Linux refuses a mount point without entering it."""
+        try:
+            try:
+                os.unlink(base, dir_fd=parent)
+            except IsADirectoryError:
+                os.rmdir(base, dir_fd=parent)
+        except FileNotFoundError:
+            return
+        except OSError as error:
+            if error.errno == errno.EBUSY:
+                raise MountInside(self.path / name) from None
+            raise
+
+    def give(self, uid: int, gid: int, *, only_owners_files: bool = False) -> None:
+        """Give this folder, with all that is in it, to an account. Mounts in it are left out.
 
         A file with several names may have one outside. It is given only if it belongs to the
-        folder's present owner. The folder comes last, so that an interrupted change is noticed.
+        folder's present owner; with `only_owners_files`, that holds for everything. The folder
+        comes last, so that an interrupted change is noticed.
         """
         if sys.platform == "win32":
             raise NotImplementedError
         former = os.fstat(self.fd).st_uid
-        for entry in self.walk():
+        for entry in self.walk(folders_last=True, crosses_mounts=False, on_error=_skip_mount):
             with (
                 contextlib.suppress(FileNotFoundError),
-                _closing(os.open(entry.base, _PATH | NOFOLLOW, dir_fd=entry.parent)) as one,
+                _closing(os.open(entry.base, _PATH | NOFOLLOW, dir_fd=entry.parent)) as opened,
             ):
-                found = os.fstat(one)
-                if stat.S_ISDIR(found.st_mode) or found.st_nlink == 1 or found.st_uid == former:
-                    os.chown(_by_descriptor(one), uid, gid)
+                status = os.fstat(opened)
+                has_one_name = stat.S_ISDIR(status.st_mode) or status.st_nlink == 1
+                if status.st_uid == former or (has_one_name and not only_owners_files):
+                    os.chown(_by_descriptor(opened), uid, gid)
         os.chown(_by_descriptor(self.fd), uid, gid)
+
+
+def _is_same_mount(first: int, second: int | None) -> bool:
+    """Whether two open folders are on one mount. Linux checks that before it refuses a rename."""
+    try:
+        os.rename(".", ".", src_dir_fd=first, dst_dir_fd=second)
+    except OSError as error:
+        if error.errno not in (errno.EXDEV, errno.EBUSY):
+            raise
+        return error.errno == errno.EBUSY
+    return True
+
+
+def _skip_mount(_name: str, error: OSError) -> None:
+    if not isinstance(error, MountInside):
+        raise error
 
 
 def _by_descriptor(descriptor: int) -> str:
@@ -274,12 +352,6 @@ def _unlock(entry: Entry) -> bool:
         ):
             Path(_by_descriptor(folder)).chmod(0o700)
     return True
-
-
-def _remove(entry: Entry) -> None:
-    remove = os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink
-    with contextlib.suppress(FileNotFoundError):
-        remove(entry.base, dir_fd=entry.parent)
 
 
 def parts_of(name: str) -> list[str]:

@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.log import get_logger
 
 _log = get_logger("zlayer_native.identity.modes")
@@ -78,13 +79,27 @@ class Survey:
         if self.foreign:
             each = ", ".join(f"{path} belongs to user {owner}" for path, owner in self.foreign)
             user = os.geteuid()
-            command = f"chown -R {user} {_quoted(self.foreign)}"
+            command = shlex.join(chown_command(str(user), [path for path, _ in self.foreign]))
             faults.append(f"{each}, and this process is user {user}: {command}")
         if self.exposed:
             each = ", ".join(f"{path}: mode {mode:04o} is too open" for path, mode in self.exposed)
             faults.append(f"{each}: chmod 600 {_quoted(self.exposed)}")
         if faults:
             raise IdentityError("; ".join(faults))
+
+
+def chown_command(owner: str, paths: list[Path], options: str = "-R") -> list[str]:
+    """Return a command that gives folders to an account, except for mounts in replicas' folders."""
+    pruned = []
+    for path in paths:
+        real = Path(os.path.realpath(path))
+        for mount in mounts_within(real):
+            if _REPLICAS in (real.name, *mount.relative_to(real).parts[:-1]) and mount != real:
+                pattern = re.sub(r"[][*?\\]", r"\\\g<0>", str(path / mount.relative_to(real)))
+                pruned += ["-path", pattern, "-prune", "-o"]
+    if pruned:
+        return ["find", *map(str, paths), *pruned, "-exec", "chown", "-h", owner, "{}", "+"]
+    return ["chown", options, owner, *map(str, paths)]
 
 
 def _quoted(found: list[tuple[Path, int]]) -> str:

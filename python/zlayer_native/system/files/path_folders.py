@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from zlayer_native.system.files.folders import Entry, Folder, LinkRefused, parts_of
+from zlayer_native.system.files.folders import Entry, Folder, LinkRefused, MountInside, parts_of
 from zlayer_native.system.windows.names import why_not_here
 
 
@@ -58,11 +58,17 @@ class PathFolder(Folder):
         """Return the sorted names in a folder."""
         return sorted(self.children(name))
 
+    def mounts(self, name: str | Path = "") -> list[str]:
+        """Return the names of the mount points at or below a folder."""
+        names = [str(name) or ".", *(entry.name for entry in self.walk(name, on_error=_ignore))]
+        return [inner for inner in names if os.path.ismount(self.path / inner)]
+
     def walk(
         self,
         name: str | Path = "",
         *,
         folders_last: bool = False,
+        crosses_mounts: bool = True,
         enters: Callable[[Entry], bool] = lambda _: True,
         on_error: Callable[[str, OSError], object] | None = None,
     ) -> Iterator[Entry]:
@@ -78,6 +84,8 @@ class PathFolder(Folder):
                 continue
             try:
                 path = self.path / _checked(inner)
+                if not crosses_mounts and os.path.ismount(path):
+                    raise MountInside(path)
                 entry = Entry(inner, path.lstat(), None, str(path))
                 is_entered = stat.S_ISDIR(entry.status.st_mode) and enters(entry)
                 if not (is_entered and folders_last):
@@ -92,14 +100,16 @@ class PathFolder(Folder):
                 on_error(inner, error)
 
     def delete(self, name: str | Path) -> None:
-        """Delete a name, if it is there, with all below it."""
+        """Delete a name, if it is there, with all below it, unless a mount is in it."""
         import shutil
 
         with contextlib.suppress(FileNotFoundError), self.at(name) as (_, path):
-            if stat.S_ISDIR(os.lstat(path).st_mode):
-                shutil.rmtree(path)
-            else:
+            if not stat.S_ISDIR(os.lstat(path).st_mode):
                 Path(path).unlink()
+            elif mounts := self.mounts(name):
+                raise MountInside(self.path / mounts[0])
+            else:
+                shutil.rmtree(path)  # noqa: TID251 - these systems have no bind mounts
 
     def _without_links(self, parts: list[str]) -> Path:
         path = self.path
@@ -107,6 +117,10 @@ class PathFolder(Folder):
             if (path := path / _checked(part)).is_symlink():
                 raise LinkRefused(path)
         return path
+
+
+def _ignore(_name: str, _error: OSError) -> None:
+    """Pass over what can't be read."""
 
 
 def _checked(name: str) -> str:

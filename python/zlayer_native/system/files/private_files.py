@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shlex
 import stat
 from collections.abc import Iterator
 from contextvars import ContextVar
@@ -168,7 +169,7 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
     user = os.geteuid()
     if status.st_uid == user:
         return
-    way_out = f"chown -R {user} {path}"
+    way_out = shlex.join(modes.chown_command(str(user), [path]))
     is_folder = stat.S_ISDIR(status.st_mode)
     if user == 0 and (is_folder or path.parent.stat().st_uid == status.st_uid):
         # Most likely a service's state: given to root, the service would not start any more.

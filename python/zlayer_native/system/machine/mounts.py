@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-#: How blanks and backslashes in names are written.
-_OCTAL = re.compile(r"\\([0-7]{3})")
+from zlayer_native.system.files.mount_points import unescape
 
 
 class Mount(NamedTuple):
@@ -33,8 +31,5 @@ def read_mounts(table: Path) -> Iterator[Mount]:
         fields, system = before.split(), after.split()
         if len(fields) >= 5 and len(system) >= 3:
             options = frozenset(system[2].split(","))
-            yield Mount(_path(fields[3]), _path(fields[4]), system[0], options, fields[2])
-
-
-def _path(text: str) -> Path:
-    return Path(_OCTAL.sub(lambda found: chr(int(found[1], 8)), text))
+            root, point = Path(unescape(fields[3])), Path(unescape(fields[4]))
+            yield Mount(root, point, system[0], options, fields[2])

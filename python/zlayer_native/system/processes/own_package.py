@@ -20,6 +20,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from typing import BinaryIO
 
+from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.log import get_logger
 
 _NAME = __name__.partition(".")[0]
@@ -87,7 +88,7 @@ class KeptPackage:
         return self._copy / self._installed.name / path.relative_to(self._installed)
 
     def _unpack(self) -> None:
-        shutil.rmtree(self._copy, ignore_errors=True)  # A killed daemon has left it.
+        try_delete_tree(self._copy)  # A killed daemon has left it.
         folder = self._copy / self._installed.name
         try:
             self._copy.mkdir(0o700, parents=True)
@@ -100,7 +101,7 @@ class KeptPackage:
                 with (folder / name).open("wb") as target:
                     shutil.copyfileobj(library, target)
         except OSError as error:
-            shutil.rmtree(self._copy, ignore_errors=True)
+            try_delete_tree(self._copy)
             raise OSError(
                 error.errno,
                 f"restart this daemon: its package has been replaced, and the running version"
@@ -123,7 +124,7 @@ class KeptPackage:
         """Delete the copy, and let the files go."""
         self._files.close()
         if self._is_unpacked:
-            shutil.rmtree(self._copy, ignore_errors=True)
+            try_delete_tree(self._copy)
 
 
 def _names(folder: str, below: str = "") -> Iterator[str]:

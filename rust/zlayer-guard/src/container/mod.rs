@@ -28,6 +28,7 @@ use self::init::Init;
 use self::runtime::{Failure, Program};
 use crate::policy::container::{CANCEL_SIGNAL, Container, LAUNCHER_NAME, Launch, Role};
 use crate::policy::exit::{Reason, WaitStatus};
+use crate::sys::deletion::{NotDeleted, delete_or_defer, delete_tree};
 use crate::sys::process::{OpenFiles, reap, signal};
 use crate::sys::signals::Signals;
 use crate::sys::start_report::{NotStarted, Reporter};
@@ -47,7 +48,7 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
     let ended = run(&launch, &mut reporter);
     if launch.role == Role::Alone {
         root::unmount(container);
-        delete(&container.folder);
+        log_failure(&container.folder, delete_tree(&container.folder));
     }
     let failure = match ended {
         Ok(WaitStatus::Code(code)) => return Ok(code as u8),
@@ -75,25 +76,22 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
     fs::write(container.failure_file(), &text).map(|()| NOT_STARTED).map_err(|_| text)
 }
 
-/// Delete the folders of containers and tasks that have ended. No link is followed, also none that appears meanwhile.
-pub(crate) fn discard(folders: &[String]) -> u8 {
+/// Delete the folders of containers and tasks that have ended, for the guard of `guard_dir`.
+pub(crate) fn discard(guard_dir: &Path, folders: &[String]) -> u8 {
     // Each level of a tree takes a descriptor.
     OpenFiles::raise();
     if !geteuid().is_root() {
         // For folders without permissions. Without it, most can be deleted all the same.
         let _ = kernel::become_root();
     }
-    for folder in folders {
-        delete(Path::new(folder));
+    for folder in folders.iter().map(Path::new) {
+        log_failure(folder, delete_or_defer(guard_dir, folder));
     }
     0
 }
 
-fn delete(folder: &Path) {
-    if fs::remove_file(folder).is_err()
-        && let Err(error) = fs::remove_dir_all(folder)
-        && error.kind() != io::ErrorKind::NotFound
-    {
+fn log_failure(folder: &Path, deletion: Result<(), NotDeleted>) {
+    if let Err(error) = deletion {
         let _ = writeln!(io::stderr(), "{} stays: {error}", folder.display());
     }
 }

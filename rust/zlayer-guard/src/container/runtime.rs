@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener;
+use std::path::Path;
 use std::{fs, process};
 
 use rustix::fs::{FileType, fstat};
@@ -13,6 +14,7 @@ use super::terminal::{self, Terminal};
 use super::{account, kernel, root};
 use crate::policy::container::{Launch, Role};
 use crate::policy::spec::User;
+use crate::sys::deletion::delete_tree;
 use crate::sys::paths::{Anchored, NotOpened};
 use crate::sys::process::signal;
 use crate::sys::start_report::NotStarted;
@@ -157,7 +159,7 @@ pub(super) fn exec(launch: &Launch, is_rootless: bool) -> Result<Program, Failur
     fs::create_dir_all(&folder)?;
     fs::write(&file, config["process"].to_string())?;
     let started = call(launch, &folder, command);
-    let _ = fs::remove_dir_all(folder);
+    let _ = delete_tree(Path::new(&folder));
     started
 }
 

@@ -15,7 +15,7 @@ impl Guard {
     pub(super) fn discard_containers(&self) -> Option<i32> {
         let found = fs::read_dir(self.settings.dir.join("containers")).ok()?;
         let folders: Vec<PathBuf> = found.filter_map(|one| Some(one.ok()?.path())).collect();
-        discard(&folders, self.files)
+        discard(&self.settings.dir, &folders, self.files)
     }
 }
 
@@ -33,24 +33,28 @@ impl Entry {
     }
 
     /// Begin to delete the container of the run that has ended.
-    pub(super) fn discard_container(&self, files: OpenFiles) {
+    pub(super) fn discard_container(&self, guard_dir: &Path, files: OpenFiles) {
         if let Some(container) = &self.replica.spec.container {
-            discard(std::slice::from_ref(&container.folder), files);
+            discard(guard_dir, std::slice::from_ref(&container.folder), files);
         }
     }
 }
 
 /// Free the folders' names at once, and leave the rest to a process, since the guard must not wait.
-fn discard(folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
-    let mut argv = vec![SELF.to_owned(), "discard".to_owned()];
+fn discard(guard_dir: &Path, folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
+    let mut argv = vec![SELF.to_owned(), "discard".to_owned(), guard_dir.display().to_string()];
     argv.extend(folders.iter().filter(|one| one.exists()).map(|one| set_aside(one)));
-    argv.get(2)?;
+    argv.get(3)?;
     let mut start = Start::helper(&argv, files);
     start.stderr = std::io::stderr().as_fd().try_clone_to_owned().ok();
     start.spawn().inspect_err(|error| super::eprintln_line(&error.detail)).ok().map(|(pid, _)| pid)
 }
 
 fn set_aside(folder: &Path) -> String {
+    // A folder that an earlier guard has set aside keeps its name, which may have been reported.
+    if folder.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) {
+        return folder.to_string_lossy().into_owned();
+    }
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
     let aside = folder.with_file_name(format!(".{now}"));
     let path = if fs::rename(folder, &aside).is_ok() { &aside } else { folder };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, lchown};
+use std::path::Path;
 
 use super::Guard;
 use super::entry::Entry;
@@ -109,7 +110,7 @@ impl Entry {
     }
 
     /// Remove the temporary folder of the task that has ended. One with files is left to a process, since the guard must not wait.
-    pub(super) fn remove_tmp(&mut self, files: OpenFiles) {
+    pub(super) fn remove_tmp(&mut self, guard_dir: &Path, files: OpenFiles) {
         let Some(path) = self.tmp.take() else { return };
         if self.replica.has_waiting() && self.replica.phase == Phase::Idle {
             let user = self.replica.spec.user.as_ref();
@@ -117,7 +118,7 @@ impl Entry {
             self.spare_tmp = SpareFolder::keep(&path, uid);
         }
         if self.spare_tmp.is_none() && std::fs::remove_dir(&path).is_err() {
-            let argv = [SELF, "discard", &path].map(String::from);
+            let argv = [SELF, "discard", &guard_dir.to_string_lossy(), &path].map(String::from);
             if let Err(error) = Start::helper(&argv, files).spawn() {
                 super::eprintln_line(&format!("{path} stays: {error}"));
             }

@@ -276,8 +276,8 @@ impl Guard {
         self.drain_output(now, name);
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let can_keep_cgroup = entry.can_keep_cgroup();
-        entry.remove_tmp(self.files);
-        entry.discard_container(self.files);
+        entry.remove_tmp(&self.settings.dir, self.files);
+        entry.discard_container(&self.settings.dir, self.files);
         let attached = entry.attached.take_if(|attached| attached.stdio.is_none());
         if !entry.save_outcome() {
             let text =

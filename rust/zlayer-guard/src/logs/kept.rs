@@ -12,6 +12,7 @@ use super::writer::LogWriter;
 use super::{directory, fences, files, names};
 use crate::policy::Now;
 use crate::policy::rotation::over_cap;
+use crate::sys::deletion::delete_or_defer;
 
 /// The unit in which file systems hand out space.
 const BLOCK: u64 = 4_096;
@@ -177,7 +178,8 @@ impl Kept {
     fn delete(&mut self, key: &Key) {
         self.take(key);
         // The next guard finds what can't be deleted. The replica's folder stays if it has another log.
-        let _ = fs::remove_dir_all(directory(&self.dir, &key.1, key.0));
+        let guard_dir = self.dir.parent().unwrap_or(&self.dir);
+        let _ = delete_or_defer(guard_dir, &directory(&self.dir, &key.1, key.0));
         let _ = fs::remove_dir(self.dir.join(&*key.1));
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod cgroup;
 pub(crate) mod clock;
+pub(crate) mod deletion;
 pub(crate) mod fds;
 mod fork;
 pub(crate) mod listeners;

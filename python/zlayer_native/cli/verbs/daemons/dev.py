@@ -52,13 +52,16 @@ def dev(
         zlayerd dev --workers 5
     """
     from zlayer_native.node.temporary.local_cluster import LocalCluster
+    from zlayer_native.system.files.mount_points import mounts_within
 
     names = [f"worker-{number}" for number in range(1, workers + 1)]
     # They end it as Ctrl-C does: the block below stops what was started.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
+    folder = None
     try:
         with LocalCluster(_SETTINGS) as cluster, _connect(cluster) as api:
+            folder = cluster.folder
             cluster.start_workers(names)
             _print_intro(cluster, api)
             if output.on_terminal():
@@ -67,7 +70,10 @@ def dev(
                 _watch_plain(_views(cluster, api, seconds))
     except KeyboardInterrupt:
         pass
-    print("all stopped, nothing left behind")
+    if folder is not None and (mounts := mounts_within(folder.resolve())):
+        print(f"all stopped; {folder} stays until {mounts[0]} is unmounted and `dev` runs again")
+    else:
+        print("all stopped, nothing left behind")
 
 
 def _connect(cluster: LocalCluster) -> Api:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import shutil
 import sys
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -23,6 +22,7 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ConfigError
 from zlayer_native.model import backup_frame, optional_core
 from zlayer_native.model.text import text
+from zlayer_native.system.files.deletion import temporary_folder
 from zlayer_native.system.files.limited_input import opened
 
 if TYPE_CHECKING:
@@ -90,9 +90,9 @@ def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
         raise ConfigError("standard output is a terminal; write the backup to a file or a pipe")
     with (
         remote.connect() as api,
-        tempfile.TemporaryDirectory(prefix="zlayerd-") as folder,
+        temporary_folder() as folder,
     ):
-        copy = Path(folder) / "backup"
+        copy = folder / "backup"
         size = backups.download(api, copy, artifacts, output.note)
         summary = _summary(saved_backup.checked(copy, api))
         with (
@@ -116,8 +116,8 @@ def _plain_file(file: Path) -> Iterator[Path]:
     if not (is_input or _is_stream(file)):
         yield file
         return
-    with tempfile.TemporaryDirectory(prefix="zlayerd-") as folder:
-        copy = Path(folder) / ("standard-input" if is_input else "pipe")
+    with temporary_folder() as folder:
+        copy = folder / ("standard-input" if is_input else "pipe")
         with opened(file) as content, copy.open("wb") as target:
             start = content.read(len(backup_frame.MAGIC))
             target.write(start)

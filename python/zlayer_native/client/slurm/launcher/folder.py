@@ -42,13 +42,23 @@ def own_folder(plan: Plan, temporary: str, archive: str) -> Iterator[str]:
             else:
                 import tempfile
 
-                other = tempfile.TemporaryDirectory(prefix="sbatch-", dir=place)
-                os.symlink(stack.enter_context(other), f"{folder}/bin")
+                programs = tempfile.mkdtemp(prefix="sbatch-", dir=place)
+                stack.callback(_remove_commands, programs)
+                os.symlink(programs, f"{folder}/bin")
             for name in _COMMANDS:
                 _write(f"{folder}/bin/{name}", _COMMAND.format(name=name, folder=folder, **fields))
         except OSError as error:
             raise Refusal(f"the script can't be written to {temporary}: {error.strerror}") from None
         yield folder
+
+
+def _remove_commands(folder: str) -> None:
+    """Remove the commands, and their folder unless the script has put something else there."""
+    for name in _COMMANDS:
+        with contextlib.suppress(OSError):
+            os.unlink(f"{folder}/{name}")
+    with contextlib.suppress(OSError):
+        os.rmdir(folder)
 
 
 def _allows_programs(folder: str) -> bool:
