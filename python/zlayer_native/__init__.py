@@ -113,6 +113,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import ServiceBusy as ServiceBusy
     from zlayer_native.errors import ServiceNotFound as ServiceNotFound
     from zlayer_native.errors import StaleLease as StaleLease
+    from zlayer_native.errors import Superseded as Superseded
     from zlayer_native.errors import TokenExists as TokenExists
     from zlayer_native.errors import TokenInvalid as TokenInvalid
     from zlayer_native.errors import TokenNotFound as TokenNotFound

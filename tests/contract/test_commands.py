@@ -84,9 +84,9 @@ def test_the_story_has_every_command_and_nearly_every_refusal() -> None:
     assert {step["command"]["type"] for step in STORY} == set(names["commands"])
     told = {step["refusal"]["code"] for step in STORY if "refusal" in step}
     # The limits are too high for a story; see the test below. Two take a cluster whose level is
-    # below what a server speaks, and four come before a command is proposed.
+    # below what a server speaks, and five come before a command is proposed.
     elsewhere = {"limit_reached", "feature_level_too_low", "feature_level_held", "service_busy"}
-    elsewhere |= {"not_granted", "not_assigned", "not_owner"}
+    elsewhere |= {"not_granted", "not_assigned", "not_owner", "superseded"}
     elsewhere |= {"volume_in_use"}  # It takes a replica: see the core's `job_tests/volumes.rs`.
     assert told == set(names["refusals"]) - elsewhere
 

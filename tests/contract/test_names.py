@@ -37,6 +37,7 @@ OPERATORS_ONLY = {
     "job_not_found",
     "version_not_found",
     "service_busy",
+    "superseded",
     "application_not_found",
     "volume_not_found",
     "volume_in_use",

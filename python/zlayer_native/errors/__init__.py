@@ -35,6 +35,7 @@
     │   ├── ServiceNotFound
     │   ├── VersionNotFound
     │   ├── ServiceBusy
+    │   ├── Superseded
     │   ├── JobNotFound
     │   ├── ApplicationNotFound
     │   ├── SecretNotFound
@@ -157,6 +158,7 @@ from zlayer_native.errors.refusals import (
     ServerRemoved,
     ServiceBusy,
     ServiceNotFound,
+    Superseded,
     TokenExists,
     TokenInvalid,
     TokenNotFound,
@@ -248,6 +250,7 @@ __all__ = [
     "ServiceBusy",
     "ServiceNotFound",
     "StaleLease",
+    "Superseded",
     "TokenExists",
     "TokenInvalid",
     "TokenNotFound",

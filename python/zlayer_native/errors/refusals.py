@@ -122,6 +122,10 @@ class ServiceBusy(Refused):
     """The change kept conflicting with concurrent changes to the service; try again."""
 
 
+class Superseded(Refused):
+    """The apply would overwrite a change that was submitted after it, so nothing was changed."""
+
+
 class ProjectNotFound(Refused):
     """There is no such project."""
 
@@ -195,6 +199,7 @@ REFUSALS: dict[str, type[Refused]] = {
     "job_not_found": JobNotFound,
     "version_not_found": VersionNotFound,
     "service_busy": ServiceBusy,
+    "superseded": Superseded,
     "volume_not_found": VolumeNotFound,
     "volume_in_use": VolumeInUse,
     "secret_not_found": SecretNotFound,

@@ -243,7 +243,9 @@ def test_every_command_works_and_leaves_the_same_names_of_another_project_alone(
 
     def follow(person: Person, words: list[str], **env: str) -> None:
         # What a terminal would ask for.
-        answers = {"rm": ["--yes"], "put": ["job.yaml"]}.get("".join(words[1:2]), [])
+        answers = {"rm": ["--yes"], "import": ["--yes"], "put": ["job.yaml"]}.get(
+            "".join(words[1:2]), []
+        )
         code, said = person.cli(*words, *answers * ("--from-folder" not in words), **env)
         faults.extend([f"zlayerd {shlex.join(words)}: {said}"] * (code != 0))
 

@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING
 from zlayer_native.api.operations.images import keep_digests, pin_image
 from zlayer_native.api.operations.services import NO_MEMBER, Member
 from zlayer_native.errors import InvalidRequest, ZLayerError
+from zlayer_native.model.applications.submission import Submission
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.scalars.projects import DEFAULT
 from zlayer_native.model.services import Service, to_spec
+from zlayer_native.system.supervision import all_of
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
@@ -25,8 +27,16 @@ if TYPE_CHECKING:
         PartDeclaration,
         SourcesPage,
     )
-    from zlayer_native.model.generated.spec import VersionNote
+    from zlayer_native.model.generated.spec import Spec, VersionNote
     from zlayer_native.model.workload.workload import Workload
+
+
+def _declaration(declared: Workload) -> PartDeclaration:
+    if isinstance(declared, Service):
+        return {"name": declared.name, "replicas": declared.replicas, "spec": to_spec(declared)}
+    if isinstance(declared, Job):
+        return {"name": declared.name, "replicas": None, "spec": job_to_spec(declared)}
+    raise InvalidRequest(f"{declared.name} is no service or job", code="invalid")
 
 
 @dataclass(frozen=True)
@@ -55,13 +65,21 @@ class ApplicationOperations:
         prune: bool = False,
         force: bool = False,
         dry_run: bool = False,
+        submission: Submission | None = None,
     ) -> ApplicationChanged:
         """Make a release of services and jobs, which are in the order of their needs."""
-        declarations = [await self._declaration(one) for one in declared]
+        submission = submission or Submission(is_dry_run=dry_run)
+        declarations = [*map(_declaration, declared)]
+        await all_of(
+            *(
+                self._pin(workload, declaration["spec"], submission)
+                for workload, declaration in zip(declared, declarations, strict=True)
+            )
+        )
         verb: ApplicationVerb = {
             "release": {"declarations": declarations, "note": note, "prune": prune}
         }
-        return await self._change(name, verb, force, dry_run)
+        return await self._change(name, verb, force, dry_run, submission)
 
     async def roll_back(
         self, name: str, to: int | None, *, force: bool = False
@@ -78,23 +96,22 @@ class ApplicationOperations:
         await self.core.read_barrier()
         return await self.core.admin_request({"sources": {"folder": folder}})
 
-    async def _declaration(self, declared: Workload) -> PartDeclaration:
-        if isinstance(declared, Service):
-            spec, replicas = to_spec(declared), declared.replicas
-        elif isinstance(declared, Job):
-            spec, replicas = job_to_spec(declared), None
-        else:
-            raise InvalidRequest(f"{declared.name} is no service or job", code="invalid")
+    async def _pin(self, declared: Workload, spec: Spec, submission: Submission) -> None:
+        """Put the digests of its image into a part's spec."""
         try:
             await keep_digests(self.core, declared, spec)
-            await pin_image(self.core, spec, self.actor)
+            await pin_image(self.core, spec, self.actor, submission)
         except ZLayerError as error:
             error.args = (f"{declared.name}: {error}", *error.args[1:])
             raise
-        return {"name": declared.name, "replicas": replicas, "spec": spec}
 
     async def _change(
-        self, name: str, verb: ApplicationVerb, force: bool, dry_run: bool = False
+        self,
+        name: str,
+        verb: ApplicationVerb,
+        force: bool,
+        dry_run: bool = False,
+        submission: Submission | None = None,
     ) -> ApplicationChanged:
         request: ApplicationRequest = {
             "name": name,
@@ -104,5 +121,6 @@ class ApplicationOperations:
             "is_admin": self.member.is_admin,
             "force": force,
             "dry_run": dry_run,
+            "submission": submission and submission.for_core(),
         }
         return await self.core.admin_request({"change_application": request})

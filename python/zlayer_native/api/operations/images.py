@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
+import time
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._bridge.documents import parse
@@ -14,6 +17,7 @@ from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
+    from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.workload.workload import Workload
 
 #: Nodes that are asked in turn.
@@ -22,6 +26,30 @@ _WAY_OUT = (
     "nothing was changed. With `pull: once` and without --pull, an image that was applied before"
     " needs no look-up; neither does a reference with @sha256:DIGEST"
 )
+
+#: Seconds for which the requests of one apply share a look-up, and how many look-ups are kept.
+_SHARED_SECS, _SHARED_MAX = 600.0, 1000
+
+
+@dataclass
+class _Lookup:
+    """The digests of one tag for one apply. The first request to hold the lock looks them up."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    digests: dict[str, str] | None = None
+    started: float = field(default_factory=time.monotonic)
+
+
+#: By apply, caller, project, reference and secret; the oldest first.
+_lookups: dict[tuple[object, ...], _Lookup] = {}
+
+
+def _shared_lookup(*key: object) -> _Lookup:
+    for oldest_key, oldest in [*_lookups.items()]:
+        if len(_lookups) < _SHARED_MAX and time.monotonic() - oldest.started < _SHARED_SECS:
+            break
+        _lookups.pop(oldest_key, None)
+    return _lookups.setdefault(key, _Lookup())
 
 
 async def keep_digests(core: Server, declared: Workload, spec: Any) -> None:
@@ -36,8 +64,10 @@ async def keep_digests(core: Server, declared: Workload, spec: Any) -> None:
         image["digests"] = known["digests"]
 
 
-async def pin_image(core: Server, spec: Any, actor: str) -> None:
+async def pin_image(core: Server, spec: Any, actor: str, submission: Submission) -> None:
     """Put the digests into a spec whose image has none. A node that could run it asks the registry.
+
+    A tag is looked up once for an apply, so its dry run and all of its parts get the same digests.
 
     Raises:
         InvalidRequest: the registry has no such image for these nodes, or refuses the login.
@@ -52,27 +82,42 @@ async def pin_image(core: Server, spec: Any, actor: str) -> None:
     if secret and not login:
         why = f"there is no secret {secret} with a login: `zlayerd secret put {secret}` stores one"
         raise InvalidRequest(f"image_secret: {why}", code="invalid")
-    nodes = _able_nodes(core, spec["place"])
-    why = (
-        f"no ready node that could run {name} has Podman and crun: install both and restart the"
-        " daemon, whose log says what it lacks"
-    )
+    if not (nodes := _able_nodes(core, spec["place"])):
+        raise _unresolved(
+            f"no ready node that could run {name} has Podman and crun: install both and restart the"
+            " daemon, whose log says what it lacks"
+        )
+    lookup = _shared_lookup(submission.id, actor, core.scope, name, secret)
     try:
-        async with time_limit(IMAGE_LOOKUP_SECS):
-            for node in random.sample(nodes, min(len(nodes), _NODES_MAX)):
-                try:
-                    with await open_stream(core, node["id"], "image", actor) as stream:
-                        await stream.send({"image": name, "login": login})
-                        image["digests"] = (await stream.receive())[0]["digests"]
-                        _check_architectures(core, image, spec["place"])
-                        return
-                except (Refused, Unreachable) as error:
-                    if error.code == "invalid":
-                        raise InvalidRequest(f"image: {error}", code="invalid") from None
-                    why = f"node {node['name']} can't look the tag up: {error}"
+        async with time_limit(IMAGE_LOOKUP_SECS), lookup.lock:
+            if lookup.digests is None:
+                lookup.digests = await _ask_nodes(core, nodes, actor, name, login)
     except TimeoutError:
-        why = f"the registry of {name} did not answer within {IMAGE_LOOKUP_SECS} s"
-    raise Refused(f"image: {why}; {_WAY_OUT}", code="image_unresolved")
+        reason = f"the registry of {name} did not answer within {IMAGE_LOOKUP_SECS} s"
+        raise _unresolved(reason) from None
+    image["digests"] = {**lookup.digests}
+    _check_architectures(core, image, spec["place"])
+
+
+async def _ask_nodes(
+    core: Server, nodes: list[Any], actor: str, reference: str, login: object
+) -> dict[str, str]:
+    """Return the digests of a tag by architecture, from the first node that can look it up."""
+    reason = ""
+    for node in random.sample(nodes, min(len(nodes), _NODES_MAX)):
+        try:
+            with await open_stream(core, node["id"], "image", actor) as stream:
+                await stream.send({"image": reference, "login": login})
+                return dict((await stream.receive())[0]["digests"])
+        except (Refused, Unreachable) as error:
+            if error.code == "invalid":
+                raise InvalidRequest(f"image: {error}", code="invalid") from None
+            reason = f"node {node['name']} can't look the tag up: {error}"
+    raise _unresolved(reason)
+
+
+def _unresolved(reason: str) -> Refused:
+    return Refused(f"image: {reason}; {_WAY_OUT}", code="image_unresolved")
 
 
 def _check_architectures(core: Server, image: Any, place: Any) -> None:

@@ -22,6 +22,7 @@ from zlayer_native.model.services.advice import advise
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
+    from zlayer_native.model.applications.submission import Submission
 
 _PAGE = 1000
 
@@ -61,6 +62,7 @@ class JobOperations:
     if_revision: int | None = None
     force: bool = False
     member: Member = NO_MEMBER
+    submission: Submission | None = None
 
     async def apply(
         self, job: Job, note: VersionNote | None = None, only: str | None = None
@@ -129,6 +131,7 @@ class JobOperations:
             self.if_revision,
             self.force,
             self.member,
+            self.submission,
         )
         done = await record.change(verb)
         changed: JobChanged = {

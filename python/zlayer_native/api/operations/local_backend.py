@@ -37,6 +37,7 @@ from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
     from zlayer_native.api.operations.secret_key import SecretKey
+    from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
 
@@ -102,9 +103,18 @@ class LocalBackend:
         *,
         force: bool = False,
         only: str | None = None,
+        submission: Submission | None = None,
     ) -> Any:
         kind = JobOperations if isinstance(declared, Job) else ServiceOperations
-        operations = kind(self._core, owner(), declared.name, dry_run, if_revision, force=force)
+        operations = kind(
+            self._core,
+            owner(),
+            declared.name,
+            dry_run,
+            if_revision,
+            force=force,
+            submission=submission,
+        )
         if isinstance(operations, JobOperations):
             return await operations.apply(declared, note, only)
         return await operations.apply(declared, note)

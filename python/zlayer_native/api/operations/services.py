@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.account_notes import account_notes
 from zlayer_native.api.operations.images import keep_digests, pin_image
+from zlayer_native.model.applications.submission import Submission
 from zlayer_native.model.generated.services import Change, ServiceChanged, Verb
 from zlayer_native.model.generated.spec import Spec, VersionNote
 from zlayer_native.model.services import Service, to_spec
@@ -40,7 +41,7 @@ class ServiceOperations:
 
     With `dry_run` nothing changes, and the result says what would. With `if_revision` the service
     must have that revision; 0 means that it must not exist. With `force` the change may cancel the
-    runs of other owners.
+    runs of other owners. `submission` is the apply of a declaration, by default a new one.
     """
 
     core: Administers
@@ -50,6 +51,7 @@ class ServiceOperations:
     if_revision: int | None = None
     force: bool = False
     member: Member = NO_MEMBER
+    submission: Submission | None = None
 
     async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
@@ -75,9 +77,6 @@ class ServiceOperations:
 
     async def change(self, verb: Verb) -> ServiceChanged:
         """Make any change, such as `"restart"`."""
-        match verb:
-            case {"apply": {"spec": spec}}:
-                await pin_image(cast("Server", self.core), spec, self.actor)
         change: Change = {
             "name": self.name,
             "verb": verb,
@@ -85,6 +84,11 @@ class ServiceOperations:
             "dry_run": self.dry_run,
             "if_revision": self.if_revision,
         }
+        match verb:
+            case {"apply": {"spec": spec}}:
+                submission = self.submission or Submission(is_dry_run=self.dry_run)
+                await pin_image(cast("Server", self.core), spec, self.actor, submission)
+                change["submission"] = submission.for_core()
         if self.force:
             change["force"] = True
         if self.member.user is not None:

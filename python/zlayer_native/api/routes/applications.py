@@ -12,6 +12,7 @@ from zlayer_native.api.application_routes import dead_routes, mark_dead_routes
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.submissions import submission_of
 from zlayer_native.api.messages.workloads import Forcing, read_workload
 from zlayer_native.api.operations.applications import ApplicationOperations
 from zlayer_native.api.published_ports import WithPublished, published_ports
@@ -107,6 +108,7 @@ class Applications:
             prune=body.prune,
             force=access.may_force(request, body.force),
             dry_run=body.dry_run,
+            submission=submission_of(request, dry_run=body.dry_run),
         )
         return Json(done)
 

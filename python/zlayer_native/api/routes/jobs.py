@@ -16,6 +16,7 @@ from zlayer_native.api.messages.answers import Created, Json
 from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.submissions import submission_of
 from zlayer_native.api.messages.workloads import Forcing, NoteParameters, read_workload
 from zlayer_native.api.operations.jobs import JobChanged, JobOperations, read_job
 from zlayer_native.api.operations.listing import page_of
@@ -245,6 +246,7 @@ class Jobs:
             query.if_revision,
             force=access.may_force(request, query.force),
             member=accounts.member(request),
+            submission=submission_of(request, dry_run=query.dry_run),
         )
         done = await change.apply(job, query.note(), query.only)
         return Created(done) if done["is_new"] and not query.dry_run else Json(done)

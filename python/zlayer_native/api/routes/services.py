@@ -19,6 +19,7 @@ from zlayer_native.api.messages.answers import Created, Json
 from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.messages.submissions import submission_of
 from zlayer_native.api.messages.workloads import Forcing, NoteParameters, read_workload
 from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.operations.listing import page_of
@@ -251,6 +252,7 @@ class Services:
             query.dry_run,
             query.if_revision,
             member=accounts.member(request),
+            submission=submission_of(request, dry_run=query.dry_run),
         )
         done = await change.apply(service, query.note())
         if service.route is not None:

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from zlayer_native.client.apply import checks, choosing
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.diff import diff_lines
-from zlayer_native.client.apply.parts import How, Part, error_of
+from zlayer_native.client.apply.parts import How, Part
 from zlayer_native.client.apply.shipping import Shipper, local_folder
+from zlayer_native.client.apply.unused_volumes import warn_of_dropped_shared
 from zlayer_native.client.apply.warnings import add_warnings
 from zlayer_native.client.following.backend import Changed, find
 from zlayer_native.errors import ZLayerError
-from zlayer_native.model.reporting.problems import PROBLEMS_MAX
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.views.applied import Action, Applied
 
@@ -49,6 +49,8 @@ async def apply_all(
         ConfigError: with a line for each problem; nothing was changed.
     """
     parts = await checked(backend, given, how)
+    if how.dry_run:
+        await warn_of_dropped_shared(backend, parts)
     await upload(backend, parts, how)
     started: set[str] = set()
     for at, part in enumerate(parts):
@@ -100,20 +102,14 @@ async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> lis
     # A file may get a dry run before the files that it needs have been applied.
     allows_missing = how.dry_run and not how.converges
     parts = await checks.in_order_of_needs(backend, by_name, allows_missing=allows_missing)
-    shipper, earlier, problems = Shipper(backend), list[Part](), []
+    shipper = Shipper(backend)
     for part in parts:
         part.current = await find(backend, part.kind, part.name)
     if how.only is not None:
         parts = choosing.limited(parts, how.only)
     for part in parts:
         await shipper.prepare(part)
-        if problem := await checks.plan(backend, part, how, earlier):
-            problems.append(problem)
-        if len(problems) > PROBLEMS_MAX:
-            break
-        earlier.append(part)
-    if problems:
-        raise error_of(problems)
+    await checks.plan_all(backend, parts, how)
     await checks.check_shared_volumes(backend, parts)
     await add_warnings(backend, parts)
     return parts
@@ -139,7 +135,13 @@ async def _store(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None
 
 async def _send(backend: ApplyBackend, part: Part, how: How) -> Changed:
     return await backend.apply(
-        part.workload, how.dry_run, how.if_revision, part.note, force=how.force, only=part.only
+        part.workload,
+        how.dry_run,
+        how.if_revision,
+        part.note,
+        force=how.force,
+        only=part.only,
+        submission=how.submission,
     )
 
 

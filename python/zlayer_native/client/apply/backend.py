@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from zlayer_native.client.following.applications import ApplicationBackend
     from zlayer_native.client.following.volumes import VolumeBackend
     from zlayer_native.client.generated.documents import JobChanged, ServiceChanged
+    from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
@@ -36,6 +37,7 @@ class ApplyBackend(Backend, Protocol):
         *,
         force: bool = False,
         only: str | None = None,
+        submission: Submission | None = None,
     ) -> Changed:
         """Create or update a service or job; `only` limits the run of a job to some tasks."""
 

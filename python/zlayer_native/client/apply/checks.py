@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
@@ -14,6 +15,10 @@ from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.documents.file_vars import suggestions
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
 from zlayer_native.model.services.route import Route
+from zlayer_native.system.supervision import start
+
+#: Dry runs that wait for a registry at the same time. A node looks up as many tags at once.
+_LOOKUPS_MAX = 8
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import ServiceChanged
@@ -94,7 +99,36 @@ async def in_order_of_needs(
         raise error_of([part.problem("needs", str(cycle))]) from None
 
 
-async def plan(
+async def plan_all(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+    """Have the cluster check each part. Those with an image are checked concurrently.
+
+    Raises:
+        ConfigError: with a line for each problem, in the order of the parts.
+    """
+    room = asyncio.Semaphore(_LOOKUPS_MAX)
+
+    async def planned(index: int) -> ConfigProblem | None:
+        async with room:
+            return await _plan(backend, parts[index], how, parts[:index])
+
+    with_image = (index for index, part in enumerate(parts) if part.workload.image)
+    started = {index: start(planned(index)) for index in with_image}
+    problems = []
+    try:
+        for index in range(len(parts)):
+            if problem := await (started.get(index) or planned(index)):
+                problems.append(problem)
+            if len(problems) > PROBLEMS_MAX:
+                break
+    finally:
+        for task in started.values():
+            task.cancel()
+        await asyncio.gather(*started.values(), return_exceptions=True)
+    if problems:
+        raise error_of(problems)
+
+
+async def _plan(
     backend: ApplyBackend, part: Part, how: How, earlier: Sequence[Part]
 ) -> ConfigProblem | None:
     """Have the cluster check a part; return its problem, if it has one.
@@ -156,7 +190,13 @@ async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str
     while True:
         declared = part.workload.model_copy(update=keys)
         part.planned = await backend.apply(
-            declared, True, how.if_revision, part.note, force=how.force, only=part.only
+            declared,
+            True,
+            how.if_revision,
+            part.note,
+            force=how.force,
+            only=part.only,
+            submission=how.submission,
         )
         is_same = part.current and part.planned["version"] == part.current["version"]
         if part.if_changed is None or is_same:

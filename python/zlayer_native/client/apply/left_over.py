@@ -8,6 +8,7 @@ from pathlib import Path
 
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import Part
+from zlayer_native.client.apply.unused_volumes import renamed_services
 from zlayer_native.model.applications.origin import folder_id, source_of
 from zlayer_native.model.documents.documents import STDIN
 
@@ -21,16 +22,19 @@ async def left_over(
     """Return a warning for each. `paths` are the files and folders that declare `parts`."""
     folders, files = _sources(paths)
     declared, warnings = {part.name for part in parts}, []
+    departed: list[str] = []
     for folder in sorted(folders | {source.partition("/")[0] for source in files}):
         for one in (await backend.applications.sources(folder))["items"]:
             if one["name"] not in declared and (folder in folders or one["source"] in files):
                 name, kind, file = one["name"], one["kind"], one["source"].partition("/")[2]
+                departed += [name] * (kind == "service")
                 warnings.append(
                     f"{name} came from {file}, and is no longer declared there. It stays in the"
                     f" cluster until `zlayerd {kind} rm {name}`"
                 )
     more = len(warnings) - _NAMED_MAX
-    return warnings[:_NAMED_MAX] + [f"{more} more have left these files"] * (more > 0)
+    warnings = warnings[:_NAMED_MAX] + [f"{more} more have left these files"] * (more > 0)
+    return warnings + await renamed_services(backend, departed[:_NAMED_MAX], parts)
 
 
 def _sources(paths: Sequence[str]) -> tuple[set[str], set[str]]:

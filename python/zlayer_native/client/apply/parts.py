@@ -13,6 +13,7 @@ from zlayer_native.client.following.backend import Changed, Kind, Shown
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.origin import source_of
 from zlayer_native.model.applications.sources import Sources
+from zlayer_native.model.applications.submission import Submission
 from zlayer_native.model.documents.documents import STDIN
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.packing.repository import commit_of
@@ -113,6 +114,7 @@ class How:
         only: run only these tasks, as from `only_text`; `choosing` picks the job.
         on_packed: called with the name of each part that has a local artifact, before any upload.
         store: uploads a file for a part, in place of the backend's `store`.
+        submission: identifies this apply, which is submitted when its options are made.
     """
 
     dry_run: bool = False
@@ -122,6 +124,10 @@ class How:
     only: str | None = None
     on_packed: Callable[[str, Packed], None] = lambda *_: None
     store: Callable[[str, Packed], Awaitable[object]] | None = None
+    submission: Submission = field(init=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "submission", Submission(is_dry_run=self.dry_run))
 
 
 def error_of(problems: Sequence[ConfigProblem]) -> ConfigError:

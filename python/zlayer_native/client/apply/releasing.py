@@ -31,6 +31,16 @@ class Released(NamedTuple):
     #: The cluster's response.
     answer: ApplicationChanged
 
+    def applied_with_warnings(self) -> list[Applied]:
+        """Return `applied`, where each part's notes also have the release's warnings about it."""
+
+        def with_warnings(part: Applied) -> Applied:
+            prefix = f"warning: {part.name}: "
+            warnings = (note for note in self.answer["notes"] if note.startswith(prefix))
+            return replace(part, notes=(*part.notes, *warnings))
+
+        return [*map(with_warnings, self.applied)]
+
 
 async def release(
     backend: ApplyBackend, app: str, given: Sequence[Part], how: How, *, prune: bool
@@ -65,6 +75,7 @@ async def release(
         prune=prune,
         force=how.force,
         dry_run=how.dry_run,
+        submission=how.submission,
     )
     applied = []
     for part, done in zip(parts, answer["parts"], strict=True):

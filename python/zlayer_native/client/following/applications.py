@@ -22,6 +22,7 @@ if TYPE_CHECKING:
         ReleaseView,
         SourcesPage,
     )
+    from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.generated.applications import ApplicationView
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.workload.workload import Workload
@@ -48,6 +49,7 @@ class ApplicationBackend(Protocol):
         prune: bool = False,
         force: bool = False,
         dry_run: bool = False,
+        submission: Submission | None = None,
     ) -> ApplicationChanged:
         """Make a release of services and jobs, which are in the order of their needs."""
 

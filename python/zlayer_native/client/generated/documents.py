@@ -35,6 +35,8 @@ class Advice(TypedDict):
         "job_rm",
         "volume_ls",
         "volume_export",
+        "volume_fill",
+        "volume_replace",
         "volume_discard",
         "volume_adopt",
         "volume_adopt_all",

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
         NewRelease,
         SourcesPage,
     )
+    from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.workload.workload import Workload
 
@@ -47,6 +48,7 @@ class HttpApplications:
         prune: bool = False,
         force: bool = False,
         dry_run: bool = False,
+        submission: Submission | None = None,
     ) -> ApplicationChanged:
         # What is not set is left to the server, which may be of another version.
         declarations = [
@@ -61,7 +63,8 @@ class HttpApplications:
             "message": note.get("message", ""),
             "commit": note.get("commit", ""),
         }
-        return await self._backend.send(Api.applications_release, name, body)
+        api = self._backend.api.applying(submission)
+        return await self._backend.call(api.applications_release, name, body)
 
     async def roll_back(
         self, name: str, to: int | None, *, force: bool = False

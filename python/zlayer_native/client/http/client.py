@@ -34,6 +34,8 @@ from zlayer_native.system.processes.exits import UNKNOWN_CODE
 if TYPE_CHECKING:
     import ssl
 
+    from zlayer_native.model.applications.submission import Submission
+
 #: Maximum size of a response. It duplicates the core's limit, so that commands need no extension.
 _ANSWER_BYTES_MAX = 256 << 20
 #: Read timeout of an event stream, in seconds. The server sends a keepalive every 15.
@@ -85,6 +87,7 @@ class Api(Operations):
         self._timeout = timeout
         self._is_repeatable = False
         self._patience: float | None = None
+        self._submission: Submission | None = None
         self._ca = ca
         self._addresses = deque(addresses)
         self._headers = {
@@ -127,6 +130,12 @@ class Api(Operations):
         retrying._is_repeatable = True
         retrying._patience = patience
         return retrying
+
+    def applying(self, submission: Submission | None) -> Api:
+        """Return a client on the same connections whose requests are part of this apply."""
+        other = copy.copy(self)
+        other._submission = submission
+        return other
 
     def shown(self, qualified: str) -> str:
         """Return a qualified name in the form that a user can type as an argument."""
@@ -187,16 +196,19 @@ class Api(Operations):
         self, path: str, body: Mapping[str, Any], query: Query | None = None
     ) -> dict[str, Any]:
         """Send a POST request; raises as `get`."""
-        return self._call("POST", path, query=query, body=body)
+        return self._call("POST", path, query=query, body=body, timeout=self._timeout_for(body))
 
     def put(self, path: str, body: Mapping[str, Any], query: Query | None = None) -> dict[str, Any]:
         """Send a PUT request; raises as `get`."""
-        timeout = self._timeout
-        if body.get("image"):  # The server first looks up the image's tag in a registry.
-            timeout += IMAGE_LOOKUP_SECS
+        timeout = self._timeout_for(body)
         if self._patience is not None and len(self._addresses) > 1:
             timeout = min(timeout, max(self._patience, _ANSWER_SECS_MIN))
         return self._call("PUT", path, query=query, body=body, timeout=timeout)
+
+    def _timeout_for(self, body: Mapping[str, Any]) -> float:
+        """Allow for the look-up of image tags in a declaration, or in those of a release."""
+        has_image = any(declared.get("image") for declared in body.get("declarations", [body]))
+        return self._timeout + IMAGE_LOOKUP_SECS * has_image
 
     def delete(self, path: str, query: Query | None = None) -> dict[str, Any]:
         """Remove something; raises as `get`."""
@@ -308,6 +320,8 @@ class Api(Operations):
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
                 client = self._client(address := self._address)
+                if self._submission is not None:  # Its age grows with each server that is tried.
+                    options["headers"] = self._submission.headers()
                 try:
                     response = stack.enter_context(client.request(method, path, **options))
                 except TransportError as error:

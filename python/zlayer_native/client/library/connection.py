@@ -137,7 +137,8 @@ class Connection(ProcessBound):
                 warnings = await left_over(self._backend, files, parts)
                 done = [one.applied async for one in apply_all(self._backend, parts, how)]
             else:
-                done, begun = await release(self._backend, app, parts, how, prune=prune)
+                released = await release(self._backend, app, parts, how, prune=prune)
+                done, begun = released.applied_with_warnings(), released.answer
                 warnings = remarks(begun, dry_run=dry_run)
         for warning in warnings:
             get_logger("zlayer_native.cluster.services").warning(warning)

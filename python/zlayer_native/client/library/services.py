@@ -39,7 +39,8 @@ class ClusterServices(ProcessBound):
 
     Every method raises `NoLeader` while there is no leader. A change raises `ServiceNotFound`,
     `InvalidRequest`, `ServiceBusy` when concurrent changes keep conflicting, and `OutcomeUnknown`
-    when it may have been made.
+    when it may have been made. `apply` raises `Superseded` rather than overwrite a change that was
+    submitted after it.
 
     With `connect`, a name may be that of another project, such as `vision/web`. A result then has
     the same `name`, so that it can be passed on.

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         UsageReport,
     )
     from zlayer_native.client.http.socket import Socket
+    from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
@@ -219,10 +220,11 @@ class RemoteBackend(HttpBackend):
         *,
         force: bool = False,
         only: str | None = None,
+        submission: Submission | None = None,
     ) -> Changed:
         # Unset keys are left to the server, which may be of another version.
         body: Any = declared.model_dump(mode="json", exclude_unset=True)
-        api, name = self.api, declared.name
+        api, name = self.api.applying(submission), declared.name
 
         def put(note: VersionNote) -> Changed:
             if declared.noun == "job":

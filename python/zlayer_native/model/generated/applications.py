@@ -5,7 +5,7 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
-from zlayer_native.model.generated.services import Verdict
+from zlayer_native.model.generated.services import Submission, Verdict
 from zlayer_native.model.generated.spec import Spec, VersionNote
 
 
@@ -270,6 +270,8 @@ class ApplicationRequest(TypedDict):
     """Also cancel the runs of other owners."""
     dry_run: NotRequired[bool]
     """Change nothing, and say what would be changed."""
+    submission: NotRequired[Submission | None]
+    """The apply that the request belongs to. Of feature level 8."""
 
 
 class ApplicationsPage(TypedDict):

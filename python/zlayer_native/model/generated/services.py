@@ -62,6 +62,15 @@ class TablePosition(TypedDict):
 PlainVerb: TypeAlias = Literal["restart", "stop", "start", "pause", "resume", "remove"]
 
 
+class Submission(TypedDict):
+    """The apply that a request belongs to."""
+
+    id: int
+    """A random number that all requests of one apply share."""
+    age_ms: int
+    """Milliseconds from the start of the apply until this request was sent."""
+
+
 class ReasonCount(TypedDict):
     """
     Why a replica is not placed on a group of nodes. The counts in a list add up to the number
@@ -234,6 +243,8 @@ AdviceVerb: TypeAlias = Literal[
     "job_rm",
     "volume_ls",
     "volume_export",
+    "volume_fill",
+    "volume_replace",
     "volume_discard",
     "volume_adopt",
     "volume_adopt_all",
@@ -777,6 +788,8 @@ class Change(TypedDict):
     The actor has the scope `admin`, and so may start work that runs as the account of another
     token.
     """
+    submission: NotRequired[Submission | None]
+    """The apply that the request belongs to. Of feature level 8."""
     user: NotRequired[str | None]
     """The account of the actor's token, if it has one of its own."""
 

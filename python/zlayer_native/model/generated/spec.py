@@ -518,7 +518,7 @@ class ProbeEndpoint(TypedDict):
 
 
 Probe: TypeAlias = ProbeHttp | ProbeTcp | ProbeExec | ProbeEndpoint
-"""What a replica is asked. Ports are named as in [`crate::placement::PortDemand`]."""
+"""What a replica is asked. Ports are named as in [`crate::resources::PortDemand`]."""
 
 
 class Health(TypedDict):

@@ -82,7 +82,11 @@ verbs! {
     /// List the volumes of the project.
     VolumeLs => Volume, Member, "volume ls";
     /// Write the data of a volume to a file.
-    VolumeExport => Volume, Member, "volume export {subject} --stop --file ARCHIVE";
+    VolumeExport => Volume, Member, "volume export {subject} --stop --file {argument}";
+    /// Fill a new volume with the data in a file.
+    VolumeFill => Volume, Member, "volume import {subject} --file {argument} --yes";
+    /// Replace the data of a volume with that in a file, after a confirmation.
+    VolumeReplace => Volume, Member, "volume import {subject} --file {argument}";
     /// Give up the data of a volume whose node is gone.
     VolumeDiscard => Volume, Member, "volume rm --force {subject}";
     /// Use the data that was found on a node, which is the argument.

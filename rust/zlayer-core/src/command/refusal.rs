@@ -220,6 +220,17 @@ pub enum Refusal {
         /// Name of the service.
         name: String,
     },
+    /// The apply would overwrite a change that was submitted after it.
+    #[error(
+        "the {action} of {} was submitted after this apply, which would overwrite it: apply again if you want that",
+        local_name(name)
+    )]
+    Superseded {
+        /// Name of the service, job or application.
+        name: String,
+        /// The later change, such as `apply` or `rollback`.
+        action: String,
+    },
     /// No such volume.
     #[error("there is no volume {}: see `zlayerd volume ls`", local_name(name))]
     VolumeNotFound {

@@ -30,7 +30,6 @@ mod task_verbs;
 mod verb;
 mod versions;
 mod volume_identity;
-mod volume_warning;
 mod volumes;
 mod waiting;
 

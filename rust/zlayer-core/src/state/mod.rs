@@ -35,6 +35,7 @@ mod tests;
 mod value_changes;
 mod value_cursor;
 mod value_store;
+mod volume_warnings;
 
 pub use crate::names::labels::LABELS_MAX;
 pub use commands::api_tokens::{API_TOKENS_MAX, SecretHolder};
@@ -62,3 +63,4 @@ pub use rules::{PROFILE_TEXT_MAX, USES_MAX_LIMIT};
 pub use shared_store::{RESERVE_LEVEL, SharedStore, share_of_disk};
 pub use value_changes::ValueChange;
 pub use value_cursor::{ValueCursor, ValuesNews};
+pub use volume_warnings::VolumeWarning;

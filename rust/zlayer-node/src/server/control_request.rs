@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use zlayer_core::command::Command;
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
 use zlayer_raft::{MembershipError, ProposeError, pack_command, unpack_command};
+use zlayer_scheduler::scheduling::{ApplicationRequest, ServiceRequest, Submission};
 
 use crate::options::MemberOptions;
 use crate::peers::COMMAND_LIMIT;
@@ -104,6 +105,24 @@ impl ControlRequest {
                 ANNOUNCE_LIMIT
             }
         }
+    }
+
+    /// Return a copy of an apply whose age includes a delay on this server; none if that changes nothing.
+    pub(super) fn aged_by(&self, delay: Duration) -> Option<Box<Self>> {
+        let delay_ms = u64::try_from(delay.as_millis()).ok().filter(|delay_ms| *delay_ms > 0)?;
+        let aged = |apply: Submission| {
+            Some(Submission { age_ms: apply.age_ms.saturating_add(delay_ms), ..apply })
+        };
+        let request = if let Self::Admin(AdminRequest::ChangeService(request)) = self {
+            let submission = aged(request.submission?);
+            AdminRequest::ChangeService(ServiceRequest { submission, ..request.clone() })
+        } else if let Self::Admin(AdminRequest::ChangeApplication(request)) = self {
+            let submission = aged(request.submission?);
+            AdminRequest::ChangeApplication(ApplicationRequest { submission, ..request.clone() })
+        } else {
+            return None;
+        };
+        Some(Box::new(Self::Admin(request)))
     }
 
     /// Whether it changes a service, and so may wait in that service's queue.

@@ -58,6 +58,7 @@ pub(crate) fn ask(verb: ServiceVerb) -> AdminRequest {
         force: false,
         dry_run: false,
         if_revision: None,
+        submission: None,
     })
 }
 
@@ -135,6 +136,7 @@ fn what_a_follower_is_asked_for_runs_on_the_fleet() {
         force: false,
         dry_run: true,
         if_revision: None,
+        submission: None,
     };
     let tried = fleet.admin_document(at, AdminRequest::ChangeService(request)).unwrap();
     assert_eq!((&tried["pending"], &tried["reasons"][0]["reason"]), (&json!(1), &json!("memory")));

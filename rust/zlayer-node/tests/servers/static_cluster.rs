@@ -90,6 +90,7 @@ fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
             force: false,
             dry_run: false,
             actor: "ada".into(),
+            submission: None,
         })
     };
     for ticket in 1..=25 {

@@ -203,6 +203,7 @@ impl Nodes {
             force: false,
             dry_run: false,
             actor: "ada".into(),
+            submission: None,
         };
         self.ask(at, AdminRequest::ChangeService(request))
     }

@@ -7,6 +7,7 @@ use zlayer_core::service::{ServiceVerb, Spec, VersionNote};
 use zlayer_core::state::State;
 
 use super::decision::ServiceRequest;
+use super::submission_order::Submission;
 
 /// A change of an application that somebody asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,9 @@ pub struct ApplicationRequest {
     /// Change nothing, and say what would be changed.
     #[serde(default)]
     pub dry_run: bool,
+    /// The apply that the request belongs to. Of feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submission: Option<Submission>,
 }
 
 /// What a person asks of an application.
@@ -92,6 +96,7 @@ impl ApplicationRequest {
             force: self.force,
             dry_run: self.dry_run,
             if_revision: None,
+            submission: None,
         }
     }
 }

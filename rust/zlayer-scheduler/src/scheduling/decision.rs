@@ -9,6 +9,7 @@ use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::workload::needs::NeedsStep;
 
 use super::shared_volumes::Choice;
+use super::submission_order::Submission;
 use crate::reconcile::Change;
 
 /// A change of a service that somebody asks for.
@@ -38,6 +39,9 @@ pub struct ServiceRequest {
     /// Change it only if it has this revision; 0: only if there is no such service.
     #[serde(default)]
     pub if_revision: Option<u64>,
+    /// The apply that the request belongs to. Of feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submission: Option<Submission>,
 }
 
 impl ServiceRequest {

@@ -42,6 +42,7 @@ mod shared_volumes;
 mod stalls;
 mod steady;
 mod stopped_tasks;
+mod submission_order;
 mod volume_reasons;
 mod volumes;
 
@@ -64,6 +65,7 @@ pub use report::{
 pub use revival::{cancelled_for, revives_runs};
 pub use shared_moves::Move;
 pub use shared_volumes::Announced;
+pub use submission_order::{Arrival, Effects, Submission, SubmissionOrder};
 
 #[cfg(test)]
 mod job_tests;

@@ -13,7 +13,9 @@ use zlayer_core::resources::Affinity;
 use zlayer_core::service::{ServiceVerb, VersionNote};
 use zlayer_core::state::State;
 
+use super::application_request::ApplicationRequest;
 use super::decision::ServiceRequest;
+use super::submission_order::SUBMISSIONS_LEVEL;
 
 /// Level that brought these keys.
 const LEVEL: FeatureLevel = 5;
@@ -67,11 +69,19 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     request
 }
 
+impl ApplicationRequest {
+    /// Leave out the optional keys that a leader of this level does not know: it would refuse the whole request.
+    pub fn suit_leader(&mut self, level: FeatureLevel) {
+        self.submission.take_if(|_| level < SUBMISSIONS_LEVEL);
+    }
+}
+
 impl ServiceRequest {
     /// Leave out the optional keys that a leader of this level does not know: it would refuse the whole request.
     pub fn suit_leader(&mut self, level: FeatureLevel) {
         // It matters only for work under a token's own account, which such a leader can't have.
         self.is_admin &= level >= OWNERS_LEVEL;
+        self.submission.take_if(|_| level < SUBMISSIONS_LEVEL);
         if let ServiceVerb::Apply { spec, .. } = &mut self.verb
             && level < APPLICATIONS_LEVEL
         {

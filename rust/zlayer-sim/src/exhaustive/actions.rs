@@ -239,6 +239,7 @@ impl World {
             force: false,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         for _ in 0..3 {
             let now = MonoMs(self.now);

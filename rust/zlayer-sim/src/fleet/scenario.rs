@@ -136,5 +136,6 @@ fn declare(service: u32, version: u32) -> Act {
         force: false,
         dry_run: false,
         if_revision: None,
+        submission: None,
     }))
 }

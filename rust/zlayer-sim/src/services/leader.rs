@@ -120,6 +120,7 @@ mod tests {
             force: false,
             dry_run: true,
             if_revision: None,
+            submission: None,
         };
         planner.follow(journal.state(), MonoMs(at));
         let draft = planner.draft(journal.state(), &request, MonoMs(at)).unwrap();
@@ -193,6 +194,7 @@ mod tests {
                 force: false,
                 dry_run: false,
                 if_revision: None,
+                submission: None,
             };
             assert!(planner.draft(journal.state(), &request, MonoMs(100)).is_err());
             let draft = planner.draft(journal.state(), &request, MonoMs(600)).unwrap();
@@ -218,6 +220,7 @@ mod tests {
             force: false,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         let draft = planner.draft(journal.state(), &request, MonoMs(2)).unwrap();
         let stop = planner.decide(draft, MonoMs(2)).unwrap();

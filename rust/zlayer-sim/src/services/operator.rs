@@ -26,6 +26,7 @@ pub(super) fn request(name: &str, verb: ServiceVerb) -> Wish {
         force: false,
         dry_run: false,
         if_revision: None,
+        submission: None,
     })
 }
 

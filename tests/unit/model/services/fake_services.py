@@ -105,8 +105,10 @@ class FakeServices:
             return {"items": found[:limit], "revision": self.revision}
         if "service" in request:
             return self._show(**request["service"])
-        self.changes.append(request["change_service"])
-        return self._change(**request["change_service"])
+        change = {**request["change_service"]}
+        change.pop("submission", None)  # It has a random id, and nothing overlaps here.
+        self.changes.append(change)
+        return self._change(**change)
 
     def news(self, after: dict[str, int]) -> dict[str, Any]:
         """One change after each read while `progress` lasts; else the watch asks again later."""

@@ -94,6 +94,10 @@ impl Forwarder {
         &self,
         mut request: ControlRequest,
     ) -> Result<AdminResponse, AdminError> {
+        let received = Instant::now();
+        if let ControlRequest::Admin(AdminRequest::ChangeApplication(change)) = &mut request {
+            change.suit_leader(self.admin.common.state.with_state(State::feature_level));
+        }
         if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request
             && let Some(refusal) = self.suit_leader(change).await?
         {
@@ -122,6 +126,10 @@ impl Forwarder {
         if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = request {
             let ask_leader = |request| self.route(ControlRequest::Admin(request));
             return Box::pin(service_watch::answer(&self.admin.services, query, ask_leader)).await;
+        }
+        // Copying the artifacts of an apply may have taken a long time.
+        if let Some(aged) = request.aged_by(received.elapsed()) {
+            request = *aged;
         }
         self.route(request).await
     }
@@ -242,7 +250,10 @@ impl Forwarder {
         // If an earlier try may have been carried out, a later "not the leader" does not change that.
         let mut lost = None;
         let mut leadership = self.admin.common.log.leadership();
+        let began = Instant::now();
         loop {
+            let aged = request.aged_by(began.elapsed());
+            let request = aged.as_deref().unwrap_or(request);
             let leader = leadership.borrow_and_update().leader;
             let result = match leader {
                 _ if self.is_handled_here(request) => self.handle_here(request.clone()).await,

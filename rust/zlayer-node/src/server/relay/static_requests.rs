@@ -85,14 +85,17 @@ pub(crate) async fn submit(
     }
     // The time in a former leader's queue does not count as a wait for the next one.
     let mut give_up = (!request.is_queued()).then(|| Instant::now() + LEADER_WAIT);
+    let began = Instant::now();
     loop {
+        let aged = request.aged_by(began.elapsed());
+        let request = aged.as_deref().unwrap_or(&request);
         let leader = cluster.leader(&admin.common.state);
-        let mut answer = submit_to(leader, cluster, admin, &request).await;
-        if is_undone(&answer) && is_awaited(&request) {
+        let mut answer = submit_to(leader, cluster, admin, request).await;
+        if is_undone(&answer) && is_awaited(request) {
             cluster.hurry();
             // This node has returned, and the others still follow the one that led meanwhile.
             if let Some(former) = cluster.rival().filter(|_| leader == cluster.node_id) {
-                answer = submit_to(former, cluster, admin, &request).await;
+                answer = submit_to(former, cluster, admin, request).await;
             }
         } else if let Err(AdminError::Log(ProposeError::NotLeader { leader })) = &answer
             && cluster.answers(*leader)

@@ -6,7 +6,7 @@ use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::application::{Failure, Part, Release, ReleaseState};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
-use zlayer_core::state::State;
+use zlayer_core::state::{State, VolumeWarning};
 
 use super::remarks::declared_scale;
 use crate::answers::applications::{
@@ -82,8 +82,12 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
     let removed = members().filter(is_removed).map(|member| (&*member.name, None));
     let routes = concerned.iter().map(|member| (&*member.name, member.declared_route()));
     notes.extend(before.exposed_paths(&routes.chain(removed).collect()));
-    let mut specs = members().filter(is_removed).flat_map(|member| member.current_specs());
-    if specs.any(Spec::has_named_volumes) {
+    let of_volumes = before.release_volume_warnings(after, name).into_iter();
+    notes.extend(
+        of_volumes.map(|VolumeWarning { service, text }| format!("warning: {service}: {text}")),
+    );
+    let mut specs = members().flat_map(|member| member.current_specs());
+    if release.is_none() && specs.any(Spec::has_named_volumes) {
         let list = Advice::new(AdviceVerb::VolumeLs, name);
         notes.push(format!("the volumes of what is removed stay: {list} lists them"));
     }

@@ -9,7 +9,9 @@ use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::project::project_of;
 use zlayer_core::state::{SharedStore, State};
 use zlayer_raft::{LeaderId, ProposeError};
-use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb, Undecided};
+use zlayer_scheduler::scheduling::{
+    ApplicationRequest, ApplicationVerb, Arrival, Effects, Undecided,
+};
 
 use super::application_document;
 use super::scheduler::{leader_or_error, plan};
@@ -33,10 +35,12 @@ pub(crate) async fn change(
         let why = "mode static has no applications, because its nodes can't agree on one change of several services: apply without --app, or use mode raft";
         return refused(Refusal::Invalid { field: "mode".into(), why: why.into() });
     }
+    let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
     let (request, give_up) = (Arc::new(request), Instant::now() + BUSY_LIMIT);
     while Instant::now() < give_up {
         let (leader, asked) = (leader_or_error(services)?, Arc::clone(&request));
-        let decided = plan(services, move |services| decide(services, leader, &asked)).await;
+        let decided =
+            plan(services, move |services| decide(services, leader, &asked, arrival)).await;
         let (command, mut document) = match decided.map_err(|e| ProposeError::stopped(&e))? {
             Ok(decided) => decided,
             Err(Undecided::Refused(refusal)) => return refused(refusal),
@@ -65,6 +69,7 @@ fn decide(
     services: &Services,
     leader: LeaderId,
     request: &ApplicationRequest,
+    arrival: Arrival,
 ) -> Result<(Command, ApplicationChanged), Undecided> {
     let (view, now) = (&services.common.state, services.common.clock.now());
     let is_release = matches!(request.verb, ApplicationVerb::Release { .. });
@@ -97,6 +102,8 @@ fn decide(
             services.planner.admit_bytes(view, leader, member)?;
         }
     }
+    let effects = Effects::of_application(&state, &decision.after, &request.name);
+    services.planner.admit_in_order(view, leader, now, effects, arrival, !request.dry_run)?;
     let document = application_document::changed(&state, &decision.after, &request.name);
     Ok((decision.command, document))
 }

@@ -13,7 +13,8 @@ use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, StateView};
 use zlayer_scheduler::scheduling::{
-    Decision, NodeReport, Planner, ServiceMemory, ServiceRequest, Undecided,
+    Arrival, Decision, Effects, NodeReport, Planner, ServiceMemory, ServiceRequest,
+    SubmissionOrder, Undecided,
 };
 use zlayer_scheduler::verdict::{ClusterFacts, ClusterHealth, JobFacts, Survey, Tallies};
 
@@ -59,6 +60,7 @@ struct Leading {
     planner: Planner,
     quota: ServiceQuota,
     tallies: Tallies,
+    order: SubmissionOrder,
 }
 
 /// What became of a decision.
@@ -144,6 +146,7 @@ impl SharedPlanner {
             planner: Planner::default(),
             quota: ServiceQuota::default(),
             tallies: Tallies::default(),
+            order: SubmissionOrder::new(now),
         });
         leading.planner.set_time_open(!self.clock.is_decided());
         leading.planner.set_time(now, self.clock.now());
@@ -234,6 +237,7 @@ impl SharedPlanner {
         leader: LeaderId,
         now: MonoMs,
         request: &ServiceRequest,
+        arrival: Arrival,
     ) -> Result<(Decision, ServiceChanged), Undecided> {
         let decided = self.with(state, leader, now, |planner| {
             let draft = state.with_state(|state| planner.draft(state, request, now))?;
@@ -258,7 +262,37 @@ impl SharedPlanner {
         });
         let (decision, document) = decided?;
         self.check_quota(state, leader, &decision)?;
+        let effects = state.with_state(|state| {
+            let before = state.service(&request.name).map(AsRef::as_ref);
+            Effects::of_service(&request.verb, before, &decision.service)
+        });
+        // If the check of a real apply finds a part up to date, no other request for that part follows.
+        let is_final = !request.dry_run || document.up_to_date && arrival.submission.is_some();
+        if let Err(refusal) = self.admit_in_order(state, leader, now, effects, arrival, is_final) {
+            self.settle(state, leader, now, &decision, Fate::Undone);
+            return Err(refusal);
+        }
         Ok((decision, document))
+    }
+
+    /// Refuse an apply that would overwrite a later change. If the request `is_final`, earlier applies may not overwrite it.
+    pub(super) fn admit_in_order(
+        &self,
+        state: &StateView,
+        leader: LeaderId,
+        now: MonoMs,
+        effects: Effects,
+        arrival: Arrival,
+        is_final: bool,
+    ) -> Result<(), Undecided> {
+        let mut leading = self.lock();
+        let Leading { order, .. } =
+            leading.as_mut().filter(|known| known.leader == leader).ok_or(Undecided::Busy)?;
+        state.with_state(|state| order.check(state, &effects, arrival, (now, self.clock.now())))?;
+        if is_final {
+            order.record(effects, arrival, now);
+        }
+        Ok(())
     }
 
     /// Take a decision back if services have no room for it.

@@ -11,9 +11,8 @@ use super::rollback_remarks;
 /// Return the remarks on a change that `state` does not have yet.
 pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) -> Vec<String> {
     let after = &decision.service;
-    let before = state.service(&after.name);
-    let left_behind = state.volumes().left_behind(before.map(AsRef::as_ref), after);
-    let Some(before) = before else { return left_behind.into_iter().collect() };
+    let of_volumes = volume_warnings(state, after, verb);
+    let Some(before) = state.service(&after.name) else { return of_volumes };
     let remarks = match verb {
         _ if after.intent == Intent::Remove => [dependents(state, after), kept_volumes(after)],
         ServiceVerb::Apply { .. } => [moved_tag(before, after), replacements(decision)],
@@ -23,7 +22,7 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         ServiceVerb::Restart => [None, replacements(decision)],
         _ => [None, None],
     };
-    let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(left_behind).collect();
+    let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(of_volumes).collect();
     // A release has these remarks for all of its services together.
     if verb.application().is_none() {
         remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));
@@ -31,6 +30,16 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         remarks.extend(is_lowered.then(|| declared_scale(before, after)));
     }
     remarks
+}
+
+/// Warn of the volumes that a new declaration leaves unused. A release has these warnings for all of its services together.
+fn volume_warnings(state: &State, after: &ServiceRecord, verb: &ServiceVerb) -> Vec<String> {
+    let declares = matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::RollBack { .. });
+    if !declares || verb.application().is_some() {
+        return Vec::new();
+    }
+    let warnings = state.volume_warnings(after);
+    warnings.into_iter().map(|warning| format!("warning: {}", warning.text)).collect()
 }
 
 /// Say that a declaration replaces the number of replicas.

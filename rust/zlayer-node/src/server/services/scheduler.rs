@@ -12,7 +12,7 @@ use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::{EVENTS_KEPT_MIN, State, events_kept};
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, ProposeError};
-use zlayer_scheduler::scheduling::{Decision, NodeReport, Planner, Undecided};
+use zlayer_scheduler::scheduling::{Arrival, Decision, NodeReport, Planner, Undecided};
 
 use super::planner::Fate;
 use super::revivals::confirm_revivals;
@@ -236,6 +236,7 @@ async fn decide_and_commit(
     request: Arc<ServiceRequest>,
 ) -> Result<AdminResponse, AdminError> {
     let services = &services;
+    let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
     let busy = || Refusal::ServiceBusy { name: request.name.clone() };
     let give_up = Instant::now() + BUSY_LIMIT;
     let permit = timeout_at(give_up, services.changes.enter(&request.name)).await;
@@ -253,6 +254,7 @@ async fn decide_and_commit(
                 leader,
                 services.common.clock.now(),
                 &asked,
+                arrival,
             )
         });
         let decided = decided.await.map_err(|error| ProposeError::stopped(&error))?;

@@ -155,24 +155,3 @@ fn the_records_of_a_disk_are_bounded_and_checked() {
     let disks = vec![DiskNote { node_id: OTHER, found, is_reported: true }];
     assert!(matches!(rig.commit(Command::NoteDisks { disks }), Outcome::Refused { .. }));
 }
-
-#[test]
-fn a_declaration_that_leaves_data_behind_gets_a_warning() {
-    for (was_shared, name, shared, expected) in [
-        (false, "data", false, None),
-        (false, "data", true, Some("volume data takes the place of db.0.data, and starts empty")),
-        (true, "data", false, Some("volume db.0.data takes the place of data, and starts empty")),
-        (false, "rows", false, Some("`zlayerd volume export db.0.data --stop --file ARCHIVE")),
-    ] {
-        let mut rig = cluster();
-        rig.ask("db", declare("data", was_shared)).unwrap();
-        rig.pass(500);
-        rig.propose("db", declare(name, shared)).unwrap();
-        let (volumes, after) = (rig.state.volumes(), &rig.proposed[0].service);
-        let warning = volumes.left_behind(rig.state.service("db").map(AsRef::as_ref), after);
-        assert_eq!(warning.is_some(), expected.is_some());
-        assert!(was_shared || warning == volumes.left_behind(None, after));
-        let warning = warning.unwrap_or_default();
-        assert!(warning.contains(expected.unwrap_or_default()), "{warning}");
-    }
-}

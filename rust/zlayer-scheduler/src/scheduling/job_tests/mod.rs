@@ -37,5 +37,6 @@ mod single_tasks;
 mod stalls;
 mod stop_causes;
 mod update_reserves;
+mod volume_warnings;
 mod volumes;
 mod worker;

@@ -60,6 +60,7 @@ pub(super) fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<()
         is_admin: false,
         force: false,
         dry_run: false,
+        submission: None,
     };
     let now = rig.follow();
     match rig.planner.decide_application(&rig.state, &request, now) {

@@ -62,6 +62,7 @@ fn may_create(rig: &mut Rig, spec: Spec) -> bool {
         force: false,
         dry_run: true,
         if_revision,
+        submission: None,
     };
     rig.planner.draft(&rig.state, &request, MonoMs(rig.now)).is_ok()
 }

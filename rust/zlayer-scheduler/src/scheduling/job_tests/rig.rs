@@ -251,6 +251,7 @@ impl Rig {
             force,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         let now = self.follow();
         let draft = self.planner.draft(&self.state, &request, now).map_err(|why| match why {

@@ -104,6 +104,7 @@ impl Cluster {
             force: false,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         let draft = loop {
             match self.planner.draft(self.journal.state(), &request, MonoMs(self.now)) {

@@ -209,6 +209,7 @@ impl TightWorld {
             force: false,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
         self.decide(draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?)

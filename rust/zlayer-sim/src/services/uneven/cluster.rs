@@ -92,6 +92,7 @@ impl Cluster {
             force: false,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
         let draft = draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?;

@@ -100,6 +100,7 @@ fn ask(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
         is_admin: false,
         force: false,
         dry_run: false,
+        submission: None,
     };
     let decision = loop {
         cluster.step()?;

@@ -169,6 +169,7 @@ impl Cluster {
             force: false,
             dry_run: false,
             if_revision: None,
+            submission: None,
         };
         let now = MonoMs(self.now);
         self.planner.follow(self.journal.state(), now);

@@ -1,0 +1,81 @@
+"""Warnings about volumes that take all parts of an apply without `--app` to notice.
+
+The cluster gets those parts one at a time, and warns of what a single part leaves unused.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.parts import Part
+from zlayer_native.client.following.backend import find_service
+from zlayer_native.errors import ZLayerError
+from zlayer_native.model.scalars.volume_names import volume_name
+from zlayer_native.model.services.declaration import Service
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ServiceShown
+
+#: Warnings with commands that are printed for one apply.
+_WARNINGS_MAX = 20
+
+
+async def warn_of_dropped_shared(backend: ApplyBackend, parts: Sequence[Part]) -> None:
+    """In a dry run, warn of each shared volume that loses all of its several users."""
+    droppers: dict[str, list[Part]] = {}
+    for part in parts:
+        before = part.current["spec"].get("volumes", {}) if part.current else {}
+        for name, volume in before.items():
+            if volume.get("shared") and not any(_shares(other, name) for other in parts):
+                droppers.setdefault(name, []).append(part)
+    for name, former_users in droppers.items():
+        # The volume may never have been made, and a token may lack the right to read it.
+        with contextlib.suppress(ZLayerError):
+            if 1 < len(former_users) == len((await backend.volumes.show(name)).get("users", ())):
+                former_users[-1].warnings.append(
+                    f"warning: volume {name} is left unused, and keeps its data"
+                )
+
+
+def _shares(part: Part, name: str) -> bool:
+    return name in part.workload.volumes and part.workload.volumes[name].shared
+
+
+async def renamed_services(
+    backend: ApplyBackend, departed: Sequence[str], parts: Sequence[Part]
+) -> list[str]:
+    """Warn of new services that start empty, and may replace one that has left the same files."""
+    old_services = [await find_service(backend, name) for name in departed]
+    warnings: list[str] = []
+    for part in parts if departed else ():
+        if isinstance(new := part.workload, Service):
+            advice = [text for old in old_services if old for text in _advice(old, new)]
+            if advice and await find_service(backend, new.name) is None:
+                warnings += advice
+    return warnings[:_WARNINGS_MAX]
+
+
+def _advice(old: ServiceShown, new: Service) -> Iterator[str]:
+    """Yield the commands for each named volume that both services have, by its name or its path."""
+    for old_name, old_volume in old["spec"].get("volumes", {}).items():
+        for name, volume in new.volumes.items():
+            is_named = not (
+                volume.host or volume.shared or old_volume.get("host") or old_volume.get("shared")
+            )
+            if not is_named or not (name == old_name or volume.at == old_volume.get("at", "")):
+                continue
+            slots = {replica["slot"] for replica in old["replicas"]} or range(old["wanted"])
+            for slot in sorted(slots):
+                if new.kind != "per_node" and slot >= (1 if new.replicas is None else new.replicas):
+                    break
+                exported = volume_name(old["name"], slot, old_name)
+                target = volume_name(new.name, slot, name)
+                yield (
+                    f"volume {target} starts empty. If {new.name} replaces {old['name']}, carry the"
+                    f" data over after the rollout: run `zlayerd volume export {exported} --stop"
+                    f" --file {exported}.tar` and then `zlayerd volume import {target} --file"
+                    f" {exported}.tar --yes`"
+                )

@@ -1,0 +1,86 @@
+"""An apply warns of the volumes that it leaves unused, and its commands carry the data over."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cluster.inside.caller import Caller
+from tests.harness import cluster
+from tests.patience import PATIENCE
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+
+
+@pytest.fixture(scope="module")
+def caller(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Caller]:
+    with cluster(tmp_path_factory.mktemp("cluster")) as running, Caller(running) as found:
+        running.start_worker("worker", running.token())
+        running.wait_placeable("worker", within=PATIENCE)
+        yield found
+
+
+def write(folder: Path, **volumes_by_service: dict[str, Any]) -> Path:
+    """Writes one file with a service for each keyword."""
+    keys = {"exec": ["sleep", "600"], "update": {"healthy_for": "0s"}}
+    services = ({"name": name, "volumes": own, **keys} for name, own in volumes_by_service.items())
+    (file := folder / "app.yaml").write_text("\n---\n".join(map(json.dumps, services)))
+    return file
+
+
+def apply(caller: Caller, file: Path, *options: str) -> str:
+    """Applies a file, and returns the warnings."""
+    code, _, warnings = caller.cli("apply", "-f", file, *options)
+    assert code == 0, warnings
+    return warnings
+
+
+def commands_in(warnings: str) -> list[str]:
+    return re.findall(r"`zlayerd (volume (?:export|import) [^`]*)`", warnings)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "volume", "options"),
+    [
+        ("db", "postgres", "data", ("--app", "pruned", "--prune")),
+        ("cache", "redis", "data", ("--app", "unpruned")),
+        ("queue", "rabbit", "data", ()),
+        ("search", "search", "index", ()),
+    ],
+)
+def test_the_commands_carry_the_data_over_as_printed(
+    caller: Caller, tmp_path: Path, old: str, new: str, volume: str, options: tuple[str, ...]
+) -> None:
+    apply(caller, write(tmp_path, **{old: {"data": {}}}), *options, "--wait")
+    caller.sh(old, 'echo order-17 >"$VOLUME_DATA/rows"')
+    renamed = write(tmp_path, **{new: {volume: {}}})
+    planned = apply(caller, renamed, *options, "--dry-run")
+    warnings = apply(caller, renamed, *options, "--wait")
+    assert f"volume {new}.0.{volume} starts empty" in warnings
+    assert commands_in(planned) == commands_in(warnings)
+    for command in commands_in(warnings):
+        caller.shown(*shlex.split(command), cwd=tmp_path)
+    caller.api.services.wait(new, PATIENCE)
+    assert caller.sh(new, f'cat "$VOLUME_{volume.upper()}/rows"') == "order-17\n"
+    assert "starts empty" not in apply(caller, renamed, *options)
+
+
+def test_python_gets_the_warning_of_a_release_in_the_notes(caller: Caller, tmp_path: Path) -> None:
+    caller.api.apply(write(tmp_path, mail={"data": {}}), app="mail", wait=True, timeout=PATIENCE)
+    (applied,) = caller.api.apply(write(tmp_path, mail={}), app="mail", dry_run=True)
+    assert sum("volume mail.0.data is left unused" in note for note in applied.notes) == 1
+
+
+def test_a_shared_volume_that_loses_all_users_is_named_once(caller: Caller, tmp_path: Path) -> None:
+    media = {"media": {"shared": True}}
+    apply(caller, write(tmp_path, web=media, thumbnails=media), "--wait")
+    assert "unused" not in apply(caller, write(tmp_path, web={}, thumbnails=media), "--dry-run")
+    for option in ("--dry-run", "--wait"):
+        warnings = apply(caller, write(tmp_path, web={}, thumbnails={}), option)
+        assert warnings.count("volume media is left unused") == 1, option
