@@ -97,7 +97,7 @@ fn lease_renew(criterion: &mut Criterion) {
 }
 
 fn lease_renew_many(criterion: &mut Criterion) {
-    let (table, handles) = granted(LEASES);
+    let (mut table, handles) = granted(LEASES);
     let random: Vec<u64> = shuffled(LEASES).into_iter().map(|index| handles[index]).collect();
     let mut batches = random.chunks_exact(BATCH).cycle();
     let (mut now, mut failed) = (1, Vec::new());

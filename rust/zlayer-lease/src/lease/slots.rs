@@ -32,12 +32,20 @@ pub struct LeaseSlots {
     /// Time of `KEY_ORIGIN`. Set at the first grant, later only raised by shifts.
     origin: AtomicU64,
     capacity: u32,
+    /// Generation of each slot's first lease.
+    first_generation: u32,
     chunks: [OnceLock<Box<[AtomicU64]>>; CHUNKS],
 }
 
 impl LeaseSlots {
-    pub(super) fn new(capacity: u32) -> Self {
-        Self { origin: AtomicU64::new(0), capacity, chunks: [const { OnceLock::new() }; CHUNKS] }
+    pub(super) fn new(capacity: u32, seed: u32) -> Self {
+        let first_generation = 1 + seed % GENERATION_MAX;
+        Self {
+            origin: AtomicU64::new(0),
+            capacity,
+            first_generation,
+            chunks: [const { OnceLock::new() }; CHUNKS],
+        }
     }
 
     /// Move a lease's deadline to `now + window_ms` and returns the deadline it now has.
@@ -160,7 +168,7 @@ impl LeaseSlots {
         let cells = self.chunks[chunk].get_or_init(|| {
             let first = (1_u32 << FIRST_CHUNK_BITS << chunk) - (1 << FIRST_CHUNK_BITS);
             let len = (1_u32 << FIRST_CHUNK_BITS << chunk).min(self.capacity - first);
-            (0..len).map(|_| AtomicU64::new(word_of(1, 0))).collect()
+            (0..len).map(|_| AtomicU64::new(word_of(self.first_generation, 0))).collect()
         });
         let generation = generation_of(cells[offset].load(Ordering::Acquire));
         cells[offset].store(word_of(generation, key), Ordering::Release);
@@ -277,7 +285,7 @@ mod tests {
 
     /// A slot with a lease until `deadline`, in a table whose first grant was at time 0.
     fn held(deadline: u64) -> (LeaseSlots, LeaseHandle) {
-        let slots = LeaseSlots::new(10);
+        let slots = LeaseSlots::new(10, 0);
         let handle = slots.occupy(0, slots.key_at(MonoMs(deadline)));
         (slots, handle)
     }
@@ -294,7 +302,7 @@ mod tests {
 
     #[test]
     fn chunks_hold_the_capacity_and_no_more() {
-        let slots = LeaseSlots::new(5_000);
+        let slots = LeaseSlots::new(5_000, 0);
         for slot in [0, 4_095, 4_096, 4_999] {
             assert_eq!(slots.occupy(slot, KEY_ORIGIN).slot(), slot);
         }
@@ -388,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_batch_reports_its_stale_handles_in_order() {
-        let slots = LeaseSlots::new(100);
+        let slots = LeaseSlots::new(100, 0);
         let handles: Vec<u64> =
             (0..40).map(|slot| slots.occupy(slot, KEY_ORIGIN).as_u64()).collect();
         for slot in [3, 17, 39] {

@@ -40,6 +40,7 @@ pub struct LeaseTable {
     vacant: VecDeque<u32>,
     /// Slots ever used; the next one is new.
     used: u32,
+    /// While frozen: the time up to which the deadlines have already been postponed.
     frozen_at: Option<MonoMs>,
     stats: LeaseStats,
 }
@@ -49,8 +50,15 @@ impl LeaseTable {
     /// taken as leases are granted.
     #[must_use]
     pub fn new(capacity_max: u32) -> Self {
+        Self::with_seed(capacity_max, 0)
+    }
+
+    /// As [`Self::new`], but `seed` selects the first generation. Use a random seed if handles can outlive the table,
+    /// so that they are stale in its successor.
+    #[must_use]
+    pub fn with_seed(capacity_max: u32, seed: u32) -> Self {
         Self {
-            slots: Arc::new(LeaseSlots::new(capacity_max.min(LEASES_MAX))),
+            slots: Arc::new(LeaseSlots::new(capacity_max.min(LEASES_MAX), seed)),
             wheel: Wheel::new(KEY_ORIGIN),
             vacant: VecDeque::new(),
             used: 0,
@@ -71,6 +79,7 @@ impl LeaseTable {
     /// [`LeaseError::Full`] when every slot is taken.
     pub fn grant(&mut self, now: MonoMs, window_ms: u64) -> Result<LeaseHandle, LeaseError> {
         let slot = self.take_slot().ok_or(LeaseError::Full { capacity: self.slots.capacity() })?;
+        self.postpone_while_frozen(now);
         if self.stats.granted == 0 {
             self.slots.set_origin(now);
         }
@@ -109,22 +118,24 @@ impl LeaseTable {
     /// # Errors
     /// [`LeaseError::Stale`] when the lease is no longer held.
     pub fn renew(
-        &self,
+        &mut self,
         handle: LeaseHandle,
         now: MonoMs,
         window_ms: u64,
     ) -> Result<MonoMs, LeaseError> {
+        self.postpone_while_frozen(now);
         self.slots.renew(handle, now, window_ms)
     }
 
     /// Renew a batch as [`LeaseSlots::renew_many`] does.
     pub fn renew_many(
-        &self,
+        &mut self,
         handles: &[u64],
         now: MonoMs,
         window_ms: u64,
         failed: &mut Vec<u64>,
     ) -> usize {
+        self.postpone_while_frozen(now);
         self.slots.renew_many(handles, now, window_ms, failed)
     }
 
@@ -255,6 +266,7 @@ impl LeaseTable {
     /// Extend every lease to at least `now + window(handle)`, in milliseconds, and a share of
     /// `spread_ms`: the shares are even, rising with the slot. No deadline gets earlier. O(slots).
     pub fn promote(&mut self, now: MonoMs, window: impl Fn(LeaseHandle) -> u64, spread_ms: u64) {
+        self.postpone_while_frozen(now);
         let live = self.stats().live.max(1);
         let mut rank = 0_u64;
         for slot in 0..self.used {
@@ -266,15 +278,24 @@ impl LeaseTable {
         }
     }
 
-    /// Stop expiry from `now` on; renewals, grants and revocations continue. Idempotent.
+    /// Stops the time of all leases. Grants, renewals and revocations continue. Idempotent.
+    ///
+    /// Until the thaw, renew through the table: a renewal through [`LeaseSlots`] is extended by the whole freeze.
     pub fn freeze(&mut self, now: MonoMs) {
         self.frozen_at.get_or_insert(now);
     }
 
-    /// Resume expiry, with every deadline later by the time that the table was frozen.
+    /// Resumes expiry. Each lease has the time that it had left at the freeze, or the window of a later renewal.
     pub fn thaw(&mut self, now: MonoMs) {
-        if let Some(since) = self.frozen_at.take() {
+        self.postpone_while_frozen(now);
+        self.frozen_at = None;
+    }
+
+    /// Postpones all deadlines by the frozen time so far, so that a deadline that is set next does not receive it too.
+    fn postpone_while_frozen(&mut self, now: MonoMs) {
+        if let Some(since) = self.frozen_at.filter(|since| *since < now) {
             self.shift_by(now.since(since));
+            self.frozen_at = Some(now);
         }
     }
 

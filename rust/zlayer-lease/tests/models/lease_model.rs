@@ -89,6 +89,14 @@ impl Pair {
         MonoMs(self.now)
     }
 
+    /// A frozen lease keeps its remaining time, so its deadline moves with the clock.
+    fn postpone_while_frozen(&mut self) {
+        if let Some(since) = self.model.frozen_at.filter(|since| *since < self.now) {
+            self.model.shift(self.now - since);
+            self.model.frozen_at = Some(self.now);
+        }
+    }
+
     fn step(&mut self, op: &Op) {
         match *op {
             Op::Advance { ms } => self.now += ms,
@@ -116,9 +124,8 @@ impl Pair {
             }
             Op::Thaw => {
                 self.table.thaw(self.now());
-                if let Some(since) = self.model.frozen_at.take() {
-                    self.model.shift(self.now - since);
-                }
+                self.postpone_while_frozen();
+                self.model.frozen_at = None;
             }
         }
     }
@@ -136,6 +143,7 @@ impl Pair {
     fn granted(&mut self, handle: LeaseHandle, window_ms: u64) {
         let other = self.model.deadlines.keys().find(|held| held.slot() == handle.slot());
         assert_eq!(other, None, "a slot that is held was granted");
+        self.postpone_while_frozen();
         self.model.stale.retain(|stale| *stale != handle);
         self.model.set(handle, self.now + window_ms);
     }
@@ -154,6 +162,7 @@ impl Pair {
     fn renew(&mut self, pick: usize, window_ms: u64) {
         let Some(handle) = self.model.pick(pick) else { return };
         let renewed = self.table.renew(handle, self.now(), window_ms).unwrap();
+        self.postpone_while_frozen();
         assert_eq!(renewed.0, self.model.renew(handle, self.now + window_ms));
     }
 
@@ -174,6 +183,7 @@ impl Pair {
         assert_eq!(renewed, live.len());
         let stale: Vec<u64> = stale.map(|stale| stale.as_u64()).collect();
         assert_eq!((failed[0], &failed[1..]), (42, &stale[..]));
+        self.postpone_while_frozen();
         for handle in live {
             let deadline = self.model.renew(handle, self.now + window_ms);
             assert_eq!(self.table.deadline(handle), Some(MonoMs(deadline)));
@@ -185,6 +195,7 @@ impl Pair {
         let Some(&handle) = stale.get(pick % stale.len().max(1)) else { return };
         assert_eq!(self.table.deadline(handle), None);
         assert_eq!(self.table.renew(handle, self.now(), 9), Err(LeaseError::Stale(handle)));
+        self.postpone_while_frozen();
         assert_eq!(self.table.revoke(handle), Err(LeaseError::Stale(handle)));
         // The slot's next generation is as unknown, until it is granted.
         let next = LeaseHandle::from_u64(handle.as_u64() + (1 << 32));
@@ -227,6 +238,7 @@ impl Pair {
     fn promote(&mut self, window_ms: u64, spread_ms: u64) {
         let window = |handle: LeaseHandle| window_ms + u64::from(handle.slot() % 7);
         self.table.promote(self.now(), window, spread_ms);
+        self.postpone_while_frozen();
         let live = self.model.deadlines.len() as u64;
         let handles: Vec<LeaseHandle> = self.model.deadlines.keys().copied().collect();
         for (rank, handle) in handles.into_iter().enumerate() {

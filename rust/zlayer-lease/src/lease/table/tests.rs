@@ -115,6 +115,31 @@ fn frozen_nothing_ends_and_thawing_gives_the_time_back() {
 }
 
 #[test]
+fn a_window_that_starts_during_a_freeze_runs_from_the_thaw() {
+    let mut table = LeaseTable::new(8);
+    let [idle, renewed, in_batch] = [(); 3].map(|()| table.grant(MonoMs(0), 100).unwrap());
+    table.freeze(MonoMs(90));
+    table.renew(renewed, MonoMs(1_000), 100).unwrap();
+    table.renew_many(&[in_batch.as_u64()], MonoMs(2_000), 200, &mut Vec::new());
+    let granted = table.grant(MonoMs(3_000), 300).unwrap();
+    table.promote(MonoMs(4_000), |_| 50, 0);
+    table.thaw(MonoMs(5_000));
+    let deadlines =
+        [idle, renewed, in_batch, granted].map(|lease| table.deadline(lease).unwrap().0);
+    assert_eq!(deadlines, [5_050, 5_100, 5_200, 5_300]);
+}
+
+#[test]
+fn a_handle_of_a_table_with_another_seed_is_stale() {
+    let mut tables = [0, 1, u32::MAX].map(|seed| LeaseTable::with_seed(8, seed));
+    let handles = tables.each_mut().map(|table| table.grant(MonoMs(0), 100).unwrap());
+    assert!(handles.iter().all(|handle| handle.as_u64() < 1 << 63));
+    for foreign in &handles[1..] {
+        assert_eq!(tables[0].revoke(*foreign), Err(LeaseError::Stale(*foreign)));
+    }
+}
+
+#[test]
 fn a_new_leader_gives_every_lease_its_window_and_an_even_share() {
     let mut table = LeaseTable::new(8);
     let leases = [(); 4].map(|()| table.grant(MonoMs(0), 1_000).unwrap());
