@@ -1,8 +1,11 @@
 """Locks that keep two workers from sharing an identity or a guard.
 
 Two workers with one identity would take over each other's session for ever, and two with one guard
-would stop each other's replicas. A record lock, unlike `flock`, belongs to the process: a forked
-child neither holds it nor keeps it after its parent ends.
+would stop each other's replicas.
+
+These are open file description (OFD) locks: unlike a POSIX record lock, they survive when the
+program reads or copies the lock file. They conflict with the record locks of earlier releases. A
+forked child closes its copies, so that it does not keep them after its parent exits.
 """
 
 from __future__ import annotations
@@ -23,8 +26,19 @@ _MODE = 0o600
 #: `struct flock` of fcntl(2) on Linux: type, whence, start, length, pid, with native alignment.
 _FLOCK = "hhqqi"
 
-#: Locks held by this process, by pid and file. Record locks don't conflict within a process.
-_held: set[tuple[int, Path]] = set()
+#: Not every build of Python has this constant of Linux.
+_F_OFD_SETLK = 37
+
+#: The descriptor of each file that this process has locked.
+_held: dict[Path, int] = {}
+
+
+def _close_inherited() -> None:
+    while _held:
+        os.close(_held.popitem()[1])
+
+
+os.register_at_fork(after_in_child=_close_inherited)
 
 
 @dataclass(frozen=True)
@@ -53,17 +67,21 @@ class InstanceLock:
         # Don't tighten an existing replicas folder: the modes of the replicas' files must stay.
         if resource is IDENTITY or not files.exists(folder):
             files.make_private_dir(folder)
-        self._key = (os.getpid(), folder.resolve() / resource.file)
-        if self._key in _held:
+        self._path = folder.resolve() / resource.file
+        if self._path in _held:
             raise _in_use(folder, "another Worker of this process", resource)
-        self._descriptor = _lock(folder / resource.file, resource)
-        _held.add(self._key)
+        _held[self._path] = _lock(folder / resource.file, resource)
+        self._process: int | None = os.getpid()
 
     def release(self) -> None:
         """Unlock the folder. Does nothing the second time, or in a forked child."""
-        if self._key in _held and self._key[0] == os.getpid():
-            _held.discard(self._key)
-            os.close(self._descriptor)
+        if self._process == os.getpid():
+            self._process = None
+            descriptor = _held.pop(self._path)
+            # A child that was just started may still have a copy of the descriptor.
+            with contextlib.suppress(OSError):
+                _set_lock(descriptor, fcntl.F_UNLCK)
+            os.close(descriptor)
 
 
 def _in_use(folder: Path, holder: str, resource: Resource) -> FolderInUse:
@@ -80,20 +98,27 @@ def _lock(path: Path, resource: Resource) -> int:
     except OSError as error:
         raise IdentityError(f"{path}: can't be opened: {error.strerror}") from error
     try:
-        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        _set_lock(descriptor, fcntl.F_WRLCK)
     except OSError as error:
         holder = _holder(descriptor)
         os.close(descriptor)
         if error.errno not in (errno.EACCES, errno.EAGAIN):
             raise IdentityError(f"{path}: can't be locked: {error.strerror}") from error
         raise _in_use(path.parent, holder, resource) from error
+    # The kernel does not report the holder of an OFD lock.
+    with contextlib.suppress(OSError):
+        os.ftruncate(descriptor, os.write(descriptor, b"%d" % os.getpid()))
     return descriptor
+
+
+def _set_lock(descriptor: int, kind: int) -> None:
+    fcntl.fcntl(descriptor, _F_OFD_SETLK, struct.pack(_FLOCK, kind, os.SEEK_SET, 0, 0, 0))
 
 
 def _holder(descriptor: int) -> str:
     query = struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-    with contextlib.suppress(OSError):
+    with contextlib.suppress(OSError, ValueError):
         kind, _, _, _, pid = struct.unpack(_FLOCK, fcntl.fcntl(descriptor, fcntl.F_GETLK, query))
-        if kind != fcntl.F_UNLCK and pid > 0:
-            return f"process {pid}"
+        if kind != fcntl.F_UNLCK:
+            return f"process {pid if pid > 0 else int(os.read(descriptor, 16))}"
     return "another process"

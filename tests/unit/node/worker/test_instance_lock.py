@@ -15,7 +15,9 @@ from zlayer_native.node.worker.instance_lock import InstanceLock
 _HOLD = (
     "import sys; from pathlib import Path\n"
     "from zlayer_native.node.worker.instance_lock import InstanceLock\n"
-    "lock = InstanceLock(Path(sys.argv[1])); print('held', flush=True); sys.stdin.read()"
+    "lock = InstanceLock(Path(sys.argv[1]))\n"
+    "Path(sys.argv[1], 'lock').read_bytes()  # As a backup does. This must not unlock it.\n"
+    "print('held', flush=True); sys.stdin.read()"
 )
 
 
