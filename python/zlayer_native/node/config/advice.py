@@ -49,6 +49,22 @@ def advise_ignored(
     return advice
 
 
+def advise_missing_mode(cluster: ClusterMode, block_origin: Origin) -> list[Advice]:
+    """Return the advice for a `cluster` block without `mode`, as a server reads it.
+
+    Args:
+        cluster: the block, with the daemon's defaults.
+        block_origin: the block's place in its file.
+    """
+    if not isinstance(cluster, WorkerTierServer):
+        return []
+    text = (
+        "not set, so this server runs in mode worker-tier and accepts workers on"
+        f" {cluster.worker_grpc_addr}; a new cluster of one machine can use `mode: single-node`"
+    )
+    return [Advice("cluster.mode", text, block_origin)]
+
+
 def failover_limit(cluster: WorkerTier) -> tuple[int, int] | None:
     """Return the fleet size at which `failover_heartbeat_ttl` becomes shorter than a lease.
 

@@ -29,7 +29,7 @@ from zlayer_native.node.config import (
     worker_limits,
     worker_tier,
 )
-from zlayer_native.node.config.advice import advise, advise_ignored
+from zlayer_native.node.config.advice import advise, advise_ignored, advise_missing_mode
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.document import CONFIG_VERSION, Config
 from zlayer_native.node.config.environment import read_environment
@@ -53,6 +53,8 @@ class Resolved:
     #: Title of reports, such as the file's path.
     what: str
     _layer: Layer = field(repr=False, compare=False)
+    #: The file's `cluster` block, if it has one.
+    _block_origin: Origin | None = field(default=None, repr=False, compare=False)
 
     def origin_of(self, path: Path) -> Origin:
         """Return the origin of one value, such as `("cluster", "peers", 0, "id")`."""
@@ -70,12 +72,19 @@ class Resolved:
         located = [ConfigProblem(path, text) for path, text in problems]
         return report(located, self._layer, what=self.what)
 
+    def advice_at_start(self) -> list[Advice]:
+        """Return the part of `advice` that a daemon also prints when it starts."""
+        advice = advise(self.config, self.origin_of)
+        if self._block_origin and self.origin_of(("cluster", "mode")).kind == "implied":
+            advice += advise_missing_mode(self.config.cluster, self._block_origin)
+        return advice
+
     def advice(self) -> list[Advice]:
         """Return the advice on settings that work now and cause trouble later."""
         cluster = self.config.cluster
         written = look_up(self._layer.data, ("cluster",))
         return [
-            *advise(self.config, self.origin_of),
+            *self.advice_at_start(),
             *advise_ignored(cluster, written, self.origin_of),
         ]
 
@@ -178,7 +187,7 @@ def resolve(
         problems += [problem for problem in invalid if problem.path not in unread]
     if problems:
         raise report(problems, layer, what=what)
-    return Resolved(config, what, layer)
+    return Resolved(config, what, layer, file.layer.origins.get(("cluster",)))
 
 
 def is_document(data: Mapping[str, Any]) -> bool:

@@ -57,7 +57,6 @@ def resolved(
     Raises:
         ConfigError: with a line for each problem.
     """
-    from zlayer_native.node.config import advise
     from zlayer_native.node.config.load import resolve
 
     given = {key: value for key, value in flags.items() if value is not None}
@@ -69,7 +68,7 @@ def resolved(
     result = resolve(path, env=env, flags=given, implied=implied)
     for key, count in Counter(text.partition("=")[0] for text in settings or ()).items():
         warn_of_repeats(f"--set {key}", count)
-    for advice in advise(result.config, result.origin_of):
+    for advice in result.advice_at_start():
         if advice.origin.kind in ("default", "implied"):
             continue  # Not set by the user, so only `zlayerd config validate` mentions it.
         print(f"warning: {advice}", file=sys.stderr)

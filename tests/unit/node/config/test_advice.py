@@ -10,6 +10,7 @@ import pytest
 from tests.unit.node.config.documents import LEAST, RAFT, SERVER, STATIC, WORKER, bent
 from zlayer_native.node.config import ClusterMode, Config, WorkerTier, advise, resolve
 from zlayer_native.node.config.advice import failover_limit
+from zlayer_native.node.daemon.settings import single_server_defaults
 
 
 def _advice(cluster: dict[str, Any]) -> dict[str, str]:
@@ -101,6 +102,20 @@ def test_other_advice(least: dict[str, Any], changes: dict[str, Any], key: str, 
     assert f"cluster.{key}" not in _advice(least)
     if least is SERVER:  # A worker has these keys too, and its server decides.
         assert _advice(bent(WORKER, **changes)) == {}
+
+
+@pytest.mark.parametrize(
+    ("text", "is_reported"),
+    [("cluster: {}", True), ("cluster: {mode: single-node}", False), ("name: a", False)],
+)
+def test_a_server_reports_a_block_without_a_mode(
+    tmp_path: Path, text: str, is_reported: bool
+) -> None:
+    (file := tmp_path / "server.yaml").write_text(text)
+    resolved = resolve(file, env={}, implied=single_server_defaults())
+    for advice in (resolved.advice(), resolved.advice_at_start()):
+        texts = [each.text for each in advice if each.key == "cluster.mode"]
+        assert ["mode worker-tier" in text for text in texts] == ([True] if is_reported else [])
 
 
 def test_advice_says_where_its_value_came_from(tmp_path: Path) -> None:
