@@ -1,4 +1,4 @@
-"""Write the keywords of `Service` and `Job` for type checkers.
+"""Write the keywords of `Service`, `Job` and the cluster modes for type checkers.
 
 A model's fields have the types of what it keeps, such as a tuple for `exec`. Its constructor takes
 whatever a file may have, such as a list.
@@ -8,6 +8,7 @@ Usage: gen_keys.py [--check]
 
 from __future__ import annotations
 
+import enum
 import sys
 import types
 from pathlib import Path
@@ -15,17 +16,25 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from gen_blocking import tidied
 from pydantic import BaseModel
+from pydantic.fields import FieldInfo
 
 from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.scalars.labels import Labels
 from zlayer_native.model.services.declaration import Service
+from zlayer_native.node.config.peers import StaticPeer
+from zlayer_native.node.config.raft import Raft
+from zlayer_native.node.config.static import Static
+from zlayer_native.node.config.worker_tier import WorkerTierServer, WorkerTierWorker
 
-PATH = Path(__file__).parent.parent / "python/zlayer_native/model/workload/keywords.py"
+PACKAGE = Path(__file__).parent.parent / "python/zlayer_native"
 HEAD = '''"""Written by tools/gen_keys.py from the models. Do not edit."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from os import PathLike
+from pathlib import Path
 from typing import Any, Literal, Required, TypedDict
 
 from pydantic import BaseModel
@@ -76,14 +85,55 @@ def _keywords(model: type[BaseModel]) -> str:
     return "\n".join(["\n", *lines, ""])
 
 
+def _setting_types(field: FieldInfo) -> list[str]:
+    """Return the types that a setting of a cluster mode accepts."""
+    kinds = {getattr(validator, "kind", None) for validator in field.metadata}
+    values = get_args(field.annotation)
+    if "duration" in kinds:
+        accepted = ["int", "str", "timedelta"]
+    elif "path" in kinds:
+        accepted = ["str", "Path"]
+    elif field.annotation is Labels:
+        accepted = ["Mapping[str, str]"]
+    elif values and isinstance(values[0], enum.Enum):
+        accepted = ["str"]
+    else:
+        accepted = _written(field.annotation)
+    return [*accepted, "None"] if field.default is None else accepted
+
+
+def _settings(name: str, *models: type[BaseModel]) -> str:
+    """Return the keywords of a class that creates one of these models."""
+    lines = [
+        f"class {name}Keywords(TypedDict, total=False):",
+        f'    """The keywords of `{name}`."""\n',
+    ]
+    fields = {key: field for model in models for key, field in model.model_fields.items()}
+    for key, field in fields.items():
+        text = " | ".join(_setting_types(field))
+        is_required = field.is_required() if len(models) == 1 else key == "role"
+        lines.append(f"    {key}: {f'Required[{text}]' if is_required else text}")
+    return "\n".join(["\n", *lines, ""])
+
+
 def main() -> int:
-    """Write the module; with `--check`, fail if it differs."""
-    text = tidied(HEAD + _keywords(Service) + _keywords(Job), PATH)
-    if "--check" not in sys.argv:
-        PATH.write_text(text)
-    elif not PATH.exists() or PATH.read_text() != text:
-        print(f"{PATH} is out of date: run `make bridge`", file=sys.stderr)
-        return 1
+    """Write the modules; with `--check`, fail if one of them differs."""
+    modes = [Raft, Static, StaticPeer, WorkerTierServer, WorkerTierWorker]
+    modules = {
+        "model/workload/keywords.py": [_keywords(Service), _keywords(Job)],
+        "node/config/keywords.py": [
+            *(_settings(mode.__name__, mode) for mode in modes),
+            _settings("WorkerTier", WorkerTierServer, WorkerTierWorker),
+        ],
+    }
+    for name, classes in modules.items():
+        path = PACKAGE / name
+        text = tidied(HEAD + "".join(classes), path)
+        if "--check" not in sys.argv:
+            path.write_text(text)
+        elif not path.exists() or path.read_text() != text:
+            print(f"{path} is out of date: run `make bridge`", file=sys.stderr)
+            return 1
     return 0
 
 

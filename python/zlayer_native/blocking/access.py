@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.values import KV
@@ -70,11 +70,29 @@ class Client(ProcessBound):
     `opening.close()` instead.
     """
 
-    def __init__(self, **options: Any) -> None:
+    def __init__(
+        self,
+        *,
+        servers: Sequence[str] | None = None,
+        token_file: Path | str | None = None,
+        token: str | None = None,
+        name: str | None = None,
+        identity_dir: Path | str | None = None,
+        data_dir: Path | str | None = None,
+        enrol_timeout: float | None = 60.0,
+    ) -> None:
         """Accept the same arguments as `zlayer_native.Client`."""
         from zlayer_native.node.worker.client import Client as AsyncClient
 
-        self._client = AsyncClient(**options)
+        self._client = AsyncClient(
+            servers=servers,
+            token_file=token_file,
+            token=token,
+            name=name,
+            identity_dir=identity_dir,
+            data_dir=data_dir,
+            enrol_timeout=enrol_timeout,
+        )
         self._exits = contextlib.ExitStack()
 
     def _describe(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from pydantic import ValidationInfo, ValidatorFunctionWrapHandler, WrapValidator
 
@@ -16,6 +16,9 @@ from zlayer_native.model.scalars.addresses import parse_dial
 from zlayer_native.model.scalars.labels import Labels
 from zlayer_native.model.validation.fields import DialAddress, Items, LabelMap, Name, ServerId
 from zlayer_native.model.validation.model import Model
+
+if TYPE_CHECKING:
+    from zlayer_native.node.config.keywords import StaticPeerKeywords
 
 
 class RaftPeer(Model):
@@ -46,6 +49,10 @@ class StaticPeer(Model):
     api_addr: DialAddress
     os: Name = "linux"
     labels: LabelMap = Labels()
+
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[StaticPeerKeywords]) -> None: ...
 
 
 def peer_checks(limits: Items) -> WrapValidator:

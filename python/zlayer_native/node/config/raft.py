@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal, Unpack
 
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.validation.fields import (
@@ -13,6 +13,9 @@ from zlayer_native.model.validation.fields import (
 )
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import RaftPeer, peer_checks
+
+if TYPE_CHECKING:
+    from zlayer_native.node.config.keywords import RaftKeywords
 
 #: Recommended maximum number of voters, since every write waits for a majority of their disks. The
 #: core adds no server to a cluster of this size.
@@ -40,3 +43,7 @@ class Raft(ClusterMode):
     peers: Annotated[tuple[RaftPeer, ...], _VOTERS, peer_checks(_VOTERS)]
     raft_bind: BindAddressOrNull = None
     election_timeout: ElectionTimeout = None
+
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[RaftKeywords]) -> None: ...

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal, Unpack
 
 from pydantic import ValidationInfo, field_validator
 
@@ -11,6 +11,9 @@ from zlayer_native.model.reporting.field_errors import field_error
 from zlayer_native.model.validation.fields import SERVER_ID_MAX, ActWith, Items, Seconds, ServerId
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import StaticPeer, peer_checks
+
+if TYPE_CHECKING:
+    from zlayer_native.node.config.keywords import StaticKeywords
 
 _NODES = Items(1, SERVER_ID_MAX)
 
@@ -35,6 +38,10 @@ class Static(ClusterMode):
     heartbeat_interval: Seconds = 5
     failure_threshold: Seconds = 15
     act_with: ActWith = 1
+
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[StaticKeywords]) -> None: ...
 
     @field_validator("act_with")
     @classmethod

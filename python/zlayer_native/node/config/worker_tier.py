@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 import pathlib
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
 from pydantic import (
     Field,
@@ -41,6 +41,11 @@ from zlayer_native.system.files.data_dir import default_data_dir
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.lease import AdaptiveTtlConfig
+    from zlayer_native.node.config.keywords import (
+        WorkerTierKeywords,
+        WorkerTierServerKeywords,
+        WorkerTierWorkerKeywords,
+    )
 
 _SERVERS = Items(1, 7)  # 3-7 servers, or a single one for development.
 _SERVERS_MIN = 3
@@ -102,6 +107,9 @@ class WorkerTier(ClusterMode):
         servers: tuple[str, ...] = ()
         token_file: pathlib.Path | None = None
         identity_dir: pathlib.Path | None = None
+
+        def __init__(self, **keys: Unpack[WorkerTierKeywords]) -> None: ...
+
     else:
 
         def __new__(cls, **data: Any) -> WorkerTier:
@@ -180,7 +188,11 @@ class WorkerTierServer(WorkerTier):
         json_schema_extra={"default": "<data_dir>/cluster"},
     )
 
-    if not TYPE_CHECKING:  # Fields of a worker.
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[WorkerTierServerKeywords]) -> None: ...
+
+    else:  # Fields of a worker.
         servers: ClassVar[tuple[str, ...]] = ()
         token_file: ClassVar[pathlib.Path | None] = None
         identity_dir: ClassVar[pathlib.Path | None] = None
@@ -224,7 +236,11 @@ class WorkerTierWorker(WorkerTier):
         json_schema_extra={"default": "<data_dir>/worker/identity"},
     )
 
-    if not TYPE_CHECKING:  # Fields of a server.
+    if TYPE_CHECKING:
+
+        def __init__(self, **keys: Unpack[WorkerTierWorkerKeywords]) -> None: ...
+
+    else:  # Fields of a server.
         node_id: ClassVar[int | None] = None
         peers: ClassVar[tuple[RaftPeer, ...]] = ()
         raft_bind: ClassVar[str | None] = None
