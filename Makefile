@@ -251,6 +251,7 @@ lint-built: build $(VENV)/.dev-installed
 	@$(EACH) \
 	  '$(BIN)/python tools/gen_blocking.py --check' \
 	  '$(BIN)/python tools/gen_keys.py --check' \
+	  '$(BIN)/python tools/gen_stub.py --check' \
 	  '$(BIN)/python tools/gen_protos.py --check' \
 	  '$(BIN)/python tools/gen_bridge.py --check' \
 	  '$(BIN)/python tools/gen_openapi.py --check' \
@@ -271,10 +272,11 @@ protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
 .PHONY: bridge
-bridge: build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, and the keywords of Service and Job
+bridge: build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, the models' keywords and the stub's docstrings
 	$(BIN)/python tools/gen_bridge.py
 	$(BIN)/python tools/gen_blocking.py
 	$(BIN)/python tools/gen_keys.py
+	$(BIN)/python tools/gen_stub.py
 
 .PHONY: openapi
 openapi: build $(VENV)/.dev-installed ## Regenerate the OpenAPI document of the HTTP API, its typed client, and the manual's tables of keys and limits

@@ -2,10 +2,13 @@
 
 Every class is a frozen handle; every call that may take longer than some microseconds releases the
 GIL. JSON documents cross as `bytes`. Errors are the classes of `zlayer_native.errors`.
+`make bridge` copies the docstrings of the public classes from the Rust source: edit them there.
 """
 
 from collections.abc import Iterable, Sequence
+from datetime import timedelta
 from os import PathLike
+from pathlib import Path
 from typing import Self, final
 
 from typing_extensions import Buffer
@@ -17,6 +20,7 @@ __all__ = [
     "ExpiredLease",
     "LeaseTable",
     "RaftLog",
+    "RaftLogRepair",
     "Selector",
     "ServerNode",
     "WorkerSession",
@@ -164,11 +168,11 @@ class AdaptiveTtlConfig:
 
     def __new__(
         cls,
-        min_ttl_secs: int = 10,
-        max_ttl_secs: int = 600,
-        grace_secs: int = 10,
+        min_ttl_secs: int | timedelta = 10,
+        max_ttl_secs: int | timedelta = 600,
+        grace_secs: int | timedelta = 10,
         max_heartbeats_per_second: int = 50,
-        failover_ttl_secs: int = 300,
+        failover_ttl_secs: int | timedelta = 300,
     ) -> AdaptiveTtlConfig: ...
     @property
     def min_ttl_secs(self) -> int: ...
@@ -196,6 +200,8 @@ class ExpiredLease:
     def deadline_ms(self) -> int: ...
     @property
     def overdue_ms(self) -> int: ...
+    def __eq__(self, other: object, /) -> bool: ...
+    def __hash__(self) -> int: ...
 
 @final
 class LeaseTable:
@@ -205,13 +211,13 @@ class LeaseTable:
     """
 
     def __new__(cls, capacity_max: int = 1_000_000) -> LeaseTable: ...
-    def grant(self, *, now_ms: int, window_ms: int) -> int:
+    def grant(self, *, now_ms: int, window_ms: int | timedelta) -> int:
         """Grant a lease until `now_ms + window_ms`; return its handle. Raises `LeaseTableFull`."""
-    def grant_many(self, count: int, *, now_ms: int, window_ms: int) -> bytes:
+    def grant_many(self, count: int, *, now_ms: int, window_ms: int | timedelta) -> bytes:
         """Grant `count` leases or none; return their handles as packed native 64-bit numbers."""
-    def renew(self, handle: int, *, now_ms: int, window_ms: int) -> int:
+    def renew(self, handle: int, *, now_ms: int, window_ms: int | timedelta) -> int:
         """Move the deadline to `now_ms + window_ms` and return it. Raises `StaleLease`."""
-    def renew_many(self, handles: Buffer, *, now_ms: int, window_ms: int) -> list[int]:
+    def renew_many(self, handles: Buffer, *, now_ms: int, window_ms: int | timedelta) -> list[int]:
         """Renew a buffer of native 64-bit handles without the GIL; return the stale ones."""
     def revoke(self, handle: int) -> None:
         """End a lease before its deadline. Raises `StaleLease`."""
@@ -223,9 +229,11 @@ class LeaseTable:
         """Return a time before which no lease is due; None if the table is empty or frozen."""
     def deadline_ms(self, handle: int) -> int | None:
         """Return a lease's deadline, or None if it has ended."""
-    def shift_by(self, ms: int) -> None:
+    def shift_by(self, ms: int | timedelta) -> None:
         """Postpone every deadline."""
-    def promote(self, *, now_ms: int, window_ms: int, spread_ms: int = 0) -> None:
+    def promote(
+        self, *, now_ms: int, window_ms: int | timedelta, spread_ms: int | timedelta = 0
+    ) -> None:
         """Give every lease at least a new window, and an even share of `spread_ms`."""
     def freeze(self, *, now_ms: int) -> None:
         """Stop expiry until `thaw`."""
@@ -254,8 +262,10 @@ class RaftLog:
         RaftLogFailed: the folder can't be read or written.
     """
 
-    def __new__(cls, folder: str | PathLike[str], *, bytes_max: int = 1073741824) -> RaftLog: ...
-    def append(self, term: int, data: bytes | bytearray, *, index: int | None = None) -> int:
+    def __new__(
+        cls, folder: str | PathLike[str], *, bytes_max: int = 1073741824, read_only: bool = False
+    ) -> RaftLog: ...
+    def append(self, term: int, data: Buffer, *, index: int | None = None) -> int:
         """Append one entry, and return its index. Indices count from 1.
 
         Raises:
@@ -265,13 +275,15 @@ class RaftLog:
             ValueError: the term is below that of the entry before.
         """
     def append_many(
-        self, entries: Iterable[tuple[int, bytes | bytearray]], *, index: int | None = None
+        self, entries: Iterable[Sequence[int | Buffer]], *, index: int | None = None
     ) -> int:
         """Append `(term, data)` pairs with one sync, and return the last index; raises as `append`.
 
         All are stored or none, even in a crash. They may take 32 MiB. `index` is that of the first.
         """
-    def read(self, start: int | None = None, stop: int | None = None) -> list[tuple[int, bytes]]:
+    def read(
+        self, start: int | None = None, stop: int | None = None, *, max_bytes: int | None = None
+    ) -> list[tuple[int, bytes]]:
         """Return the `(term, data)` pairs from index `start` on and before `stop`, or the end.
 
         Raises:
@@ -300,6 +312,9 @@ class RaftLog:
         """
     def save_vote(self, term: int, candidate: int | None = None) -> None:
         """Store the current term, and the id of the candidate that has the vote in it."""
+    def backup(self, folder: str | PathLike[str]) -> None: ...
+    @staticmethod
+    def repair(folder: str | PathLike[str]) -> RaftLogRepair: ...
     @property
     def vote(self) -> tuple[int, int | None]:
         """The term and the candidate that were saved last; `(0, None)` in a new log."""
@@ -316,6 +331,21 @@ class RaftLog:
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: object) -> None: ...
     def __len__(self) -> int: ...
+
+@final
+class RaftLogRepair:
+    """."""
+
+    @property
+    def damage(self) -> str | None: ...
+    @property
+    def moved_to(self) -> Path | None: ...
+    @property
+    def lost(self) -> list[range]: ...
+    @property
+    def may_have_lost_more(self) -> bool: ...
+    @property
+    def may_have_lost_vote(self) -> bool: ...
 
 @final
 class ServerNode:
@@ -396,6 +426,7 @@ class ServerNode:
     def value(self, key: str) -> bytes | None:
         """Return a key's record, its value in base64."""
     def values(self, prefix: str, after: str, limit: int) -> bytes: ...
+    def lock(self, name: str) -> bytes | None: ...
     def locks(self) -> bytes: ...
     def events(self, query_json: bytes, project: str | None = None) -> bytes: ...
     def revision(self) -> int:

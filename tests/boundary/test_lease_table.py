@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import array
+import ctypes
 import pickle
 import threading
+from datetime import timedelta
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.boundary.scripts import run_script
 from zlayer_native import AdaptiveTtlConfig, LeaseTable, ManualClock
 from zlayer_native.errors import ConfigError, LeaseTableFull, StaleLease
 
@@ -87,6 +90,85 @@ def test_renew_many_takes_arrays_and_bytes_and_names_the_stale():
     assert table.renew_many(raw, now_ms=10, window_ms=1000) == [handles[1]]
     with pytest.raises(ValueError, match="8 bytes"):
         table.renew_many(raw[:-1], now_ms=10, window_ms=1000)
+
+
+def test_renew_many_accepts_every_buffer_of_64_bit_integers():
+    table = LeaseTable()
+    raw = table.grant_many(4, now_ms=0, window_ms=1000)
+    handles = array.array("Q", raw)
+    table.revoke(handles[2])
+    buffers = [
+        array.array("q", raw),
+        memoryview(handles)[::2],
+        memoryview(b"-" + raw)[1:].cast("Q"),
+        (ctypes.c_uint64 * 4)(*handles),
+        bytearray(raw),
+    ]
+    for buffer in buffers:
+        assert table.renew_many(buffer, now_ms=10, window_ms=1000) == [handles[2]]
+    for empty in (array.array("Q"), b"", memoryview(handles)[:0]):
+        assert table.renew_many(empty, now_ms=10, window_ms=1000) == []
+    for wrong in (array.array("d", raw), array.array("I", raw), [*handles], None):
+        with pytest.raises(TypeError, match="buffer of 64-bit integers"):
+            table.renew_many(wrong, now_ms=10, window_ms=1000)
+
+
+def test_a_duration_may_be_a_timedelta():
+    second, table, clock = timedelta(seconds=1), LeaseTable(), ManualClock()
+    handle = table.grant(now_ms=0, window_ms=timedelta(microseconds=1))
+    assert table.deadline_ms(handle) == 1
+    assert table.renew(handle, now_ms=clock.advance(second), window_ms=second) == 2000
+    table.shift_by(second)
+    assert table.deadline_ms(handle) == 3000
+    table.promote(now_ms=0, window_ms=5 * second, spread_ms=second)
+    assert table.deadline_ms(handle) == 5000
+    with pytest.raises(ValueError, match="negative"):
+        table.shift_by(-second)
+    assert AdaptiveTtlConfig(max_ttl_secs=300 * second) == AdaptiveTtlConfig(max_ttl_secs=300)
+    with pytest.raises(ValueError, match="whole number of seconds"):
+        AdaptiveTtlConfig(grace_secs=second / 2)
+
+
+def test_a_handle_of_another_table_is_stale():
+    tables = [LeaseTable() for _ in range(5)]
+    handles = [table.grant(now_ms=0, window_ms=1000) for table in tables]
+    assert all(0 < handle < 2**63 for handle in handles)
+    # Two tables share a generation once in 16 million times.
+    assert sum(tables[0].deadline_ms(handle) is None for handle in handles[1:]) >= 3
+
+
+def test_a_thaw_does_not_add_the_time_before_a_renewal():
+    table, hour = LeaseTable(), 3_600_000
+    single, in_batch = array.array("Q", table.grant_many(2, now_ms=0, window_ms=1000))
+    table.freeze(now_ms=0)
+    table.renew(single, now_ms=hour, window_ms=2000)
+    table.renew_many(array.array("Q", [in_batch]), now_ms=2 * hour, window_ms=3000)
+    table.thaw(now_ms=2 * hour)
+    assert [table.deadline_ms(lease) - 2 * hour for lease in (single, in_batch)] == [2000, 3000]
+
+
+def test_a_child_that_is_forked_during_another_threads_call_can_use_the_table():
+    code = """
+        import os, signal, threading, zlayer_native as zl
+        table, is_done = zl.LeaseTable(), False
+        table.grant_many(20_000, now_ms=0, window_ms=1)
+
+        def keep_locked():
+            while not is_done:
+                table.promote(now_ms=0, window_ms=1)
+
+        threading.Thread(target=keep_locked).start()
+        for _ in range(10):
+            if not os.fork():
+                signal.alarm(20)
+                os._exit(len(table) != 20_000)
+            if status := os.wait()[1]:
+                break
+        is_done = True
+        print(status)
+    """
+    ended = run_script(code)
+    assert ended.output.split() == ["0"], ended.errors
 
 
 def test_a_full_table_says_so_and_grants_nothing():

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import ctypes
+import itertools
+import shutil
 import tempfile
 import zlib
+from array import array
+from collections import UserList, deque
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -16,6 +22,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 import zlayer_native as zl
+from tests.boundary.raft_log_files import contents
 from tests.boundary.scripts import run_script
 from zlayer_native._bridge.server import Server
 from zlayer_native.bench.server_options import server_options
@@ -111,10 +118,6 @@ def gap_if(is_expected: bool) -> contextlib.AbstractContextManager[Any]:
     return pytest.raises(zl.RaftLogGap) if is_expected else contextlib.nullcontext()
 
 
-def contents(folder: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
-
-
 def test_a_log_of_the_first_release_opens(tmp_path: Path) -> None:
     (tmp_path / f"{1:010}-{1:020}.wal").write_bytes(zlib.decompress(base64.b64decode(STORED)))
     with zl.RaftLog(tmp_path) as log:
@@ -163,6 +166,86 @@ def test_a_second_opener_and_a_forked_child_are_refused(tmp_path: Path) -> None:
     assert printed == ["RaftLogInUse", "ForkedProcess", "RaftLogInUse", "1"]
 
 
+@pytest.mark.parametrize(
+    "handle_files",
+    [
+        lambda folder: shutil.copytree(folder, folder.with_name("copy")),
+        lambda folder: (folder / "LOCK").write_text(""),
+        lambda folder: (folder / "LOCK").unlink(),
+        lambda folder: zl.RaftLog(folder, read_only=True).close(),
+    ],
+)
+def test_the_owner_keeps_the_lock_whatever_it_does_with_the_files(
+    tmp_path: Path, handle_files: Callable[[Path], object]
+) -> None:
+    folder = tmp_path / "log"
+    with zl.RaftLog(folder):
+        handle_files(folder)
+        second = run_script("import sys, zlayer_native as zl; zl.RaftLog(sys.argv[1])", folder)
+    assert "RaftLogInUse" in second.errors
+
+
+def test_a_forked_child_does_not_keep_the_lock_of_its_dead_parent(tmp_path: Path) -> None:
+    code = """
+        import os, sys, zlayer_native as zl
+
+        started, has_started = os.pipe()
+        released, release = os.pipe()
+        if not (owner := os.fork()):
+            log = zl.RaftLog(sys.argv[1])
+            if not os.fork():
+                os.close(release)
+                os.write(has_started, b"+")
+                os.read(released, 1)
+            os._exit(0)
+        os.waitpid(owner, 0)
+        os.read(started, 1)
+        print(zl.RaftLog(sys.argv[1]).append(1, b"successor"))
+    """
+    ended = run_script(code, tmp_path)
+    assert ended.output.split() == ["1"], ended.errors
+
+
+def test_a_read_stops_at_max_bytes_but_returns_one_entry(tmp_path: Path) -> None:
+    with zl.RaftLog(tmp_path) as log:
+        log.append_many([(1, b"x" * 30_000)] * 10)
+        counts = [len(log.read(2, 9, max_bytes=n)) for n in (0, 59_999, 60_000, 150_000, 2**64 - 1)]
+        assert counts == [1, 1, 2, 5, 7]
+        assert log.read(11, max_bytes=1) == []
+
+
+def test_data_is_any_buffer_and_a_pair_is_any_sequence(tmp_path: Path) -> None:
+    buffers = [
+        memoryview(b"a-b-")[::2],
+        array("H", b"ab"),
+        (ctypes.c_char * 2)(b"a", b"b"),
+        bytearray(b"ab"),
+    ]
+    with zl.RaftLog(tmp_path) as log:
+        for buffer in buffers:
+            log.append(1, buffer)
+        log.append_many(iter([[1, b"ab"], deque([True, buffers[0]]), UserList([1, b"ab"])]))
+        log.append(1, array("Q"))
+        assert log.read() == [(1, b"ab")] * 7 + [(1, b"")]
+        not_pairs: list[Any] = [[1], [1, b"a", b"b"], {1: b"a", 2: b"b"}, {1, b"a"}, "ab", None]
+        for entry in not_pairs:
+            with pytest.raises(TypeError, match=r"entries\[0\] is not"):
+                log.append_many([entry])
+
+
+def test_an_endless_or_failing_iterable_appends_nothing(tmp_path: Path) -> None:
+    def interrupted() -> Iterator[tuple[int, bytes]]:
+        yield 1, b"a"
+        raise KeyboardInterrupt
+
+    with zl.RaftLog(tmp_path) as log:
+        with pytest.raises(zl.EntryTooLarge, match="fewer entries"):
+            log.append_many(itertools.repeat((1, LARGEST)))
+        with pytest.raises(KeyboardInterrupt):
+            log.append_many(interrupted())
+        assert log.append_many([]) == 0
+
+
 async def test_a_server_and_a_log_refuse_each_others_folder(tmp_path: Path) -> None:
     (options,) = server_options(tmp_path)
     control = Path(options["control_dir"])
@@ -170,12 +253,16 @@ async def test_a_server_and_a_log_refuse_each_others_folder(tmp_path: Path) -> N
     try:
         with pytest.raises(zl.NotARaftLog, match="log of a server, node 1"):
             zl.RaftLog(control)
+        with pytest.raises(zl.NotARaftLog, match="log of a server, node 1"):
+            zl.RaftLog(control, read_only=True)
     finally:
         await server.stop()
     before = contents(tmp_path)
     for folder in (control, control.parent):
         with pytest.raises(zl.NotARaftLog, match="choose a new or empty folder"):
             zl.RaftLog(folder)
+        with pytest.raises(zl.NotARaftLog, match="never a server's"):
+            zl.RaftLog.repair(folder)
     assert contents(tmp_path) == before
     zl.RaftLog(tmp_path / "log").close()
     with pytest.raises(zl.CoreError, match="a RaftLog"):
@@ -205,12 +292,13 @@ def test_damage_is_refused_and_left_as_it_is(tmp_path: Path, damaged: bytes) -> 
 
 
 def test_a_torn_append_is_dropped_whole(tmp_path: Path) -> None:
-    with zl.RaftLog(tmp_path) as log:
+    with zl.RaftLog(tmp_path / "log") as log:
         log.append(1, b"kept")
         log.append_many([(1, b"whole"), (1, b"t" * 2000)])
-    (segment,) = tmp_path.glob("*.wal")
+        crashed = shutil.copytree(tmp_path / "log", tmp_path / "crashed")
+    (segment,) = crashed.glob("*.wal")
     segment.write_bytes(segment.read_bytes().replace(b"t" * 2000, bytes(2000)))
-    with zl.RaftLog(tmp_path) as log:
+    with zl.RaftLog(crashed) as log:
         assert log.read() == [(1, b"kept")]
 
 

@@ -7,8 +7,6 @@ import sys
 import textwrap
 from pathlib import Path
 
-import pytest
-
 from tests.boundary.scripts import run_script
 from tests.requirements import require
 from zlayer_native import RaftLog
@@ -34,8 +32,7 @@ def test_200_kills_lose_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     assert not list(tmp_path.glob("0000000001-*")), "no segment was filled and purged"
 
 
-@pytest.mark.parametrize(("call", "error"), [("fdatasync", "EIO"), ("pwrite64", "ENOSPC")])
-def test_one_failure_of_the_disk_is_final(tmp_path: Path, call: str, error: str) -> None:
+def test_a_failed_sync_is_final(tmp_path: Path) -> None:
     code = """
         def append_many_times():
             for _ in range(20):
@@ -48,11 +45,26 @@ def test_one_failure_of_the_disk_is_final(tmp_path: Path, call: str, error: str)
             except zl.RaftLogError as error:
                 print(type(error).__name__)
     """
-    printed = run_with_fault(tmp_path, call, f"error={error}:when=8", code)
+    printed = run_with_fault(tmp_path, "fdatasync", "error=EIO:when=8", code)
     assert printed[-4:] == [*["RaftLogFailed"] * 3, "RaftLogInUse"]
     acknowledged = int(printed[-5])
     with RaftLog(tmp_path) as log:
         assert log.read() in ([(1, b"data")] * acknowledged, [(1, b"data")] * (acknowledged + 1))
+
+
+def test_a_failed_write_fails_only_its_own_append(tmp_path: Path) -> None:
+    code = """
+        for number in range(20):
+            try:
+                log.append(1, b"%d" % number)
+            except zl.RaftLogFailed as error:
+                print(number, error.is_final)
+    """
+    (failure,) = run_with_fault(tmp_path, "pwrite64", "error=ENOSPC:when=12", code)
+    failed, is_final = failure.split()
+    assert is_final == "False"
+    with RaftLog(tmp_path) as log:
+        assert [int(data) for _, data in log.read()] == [n for n in range(20) if n != int(failed)]
 
 
 def test_threads_share_a_sync(tmp_path: Path) -> None:

@@ -31,6 +31,7 @@ OTHER_LIBRARIES = re.compile(
 )
 #: The forms that the pages on files allow, as keywords. Each line with `# wrong` must be reported.
 DECLARATIONS = """\
+from datetime import timedelta
 from pathlib import Path
 
 zl.Job(name="a", exec=["a"], each=[1, 2], timeout=60, artifact=Path(), schedule="@daily")
@@ -42,6 +43,23 @@ zl.Job(name="a", count="many")  # wrong
 zl.Service(exec=["a"])  # wrong
 zl.blocking.connect().projects.create("a", share=2)  # wrong
 zl.blocking.connect().api_tokens.create("a", scope="root")  # wrong
+peers = [{"id": 1, "raft_addr": "a:1", "api_addr": "a:2"}]
+zl.WorkerTier(role="server", node_id=1, peers=peers, heartbeat_max_ttl="5m", labels={"a": "b"})
+zl.WorkerTierServer(node_id=1, peers=peers, token_max_ttl=timedelta(1), worker_ca_dir="ca")
+zl.WorkerTierWorker(servers=["a:1"], token_file="token", heartbeat_grace="5s")
+zl.Raft(node_id=1, peers=[zl.RaftPeer(id=1, raft_addr="a:1", api_addr="b:1")], raft_bind=None)
+zl.Static(node_id=1, peers=[zl.StaticPeer(id=1, api_addr="a:1", labels={})], act_with="majority")
+zl.Static(node_id=1, peers=peers, heartbeat_interval=1.5)  # wrong
+zl.Raft(peers=peers)  # wrong
+zl.blocking.Client(server=3)  # wrong
+zl.blocking.Client(servers=3)  # wrong
+zl.blocking.Client().start().lock("a", ttl=timedelta(1), wait="5s")
+zl.blocking.Client().start().lock("a", ttl=[1])  # wrong
+zl.RaftLog("a").append_many([[1, memoryview(b"")], (1, bytearray())])
+zl.RaftLog("a").append(1, "text")  # wrong
+zl.RaftLog("a").append_many([(1, "text")])  # wrong
+zl.LeaseTable().grant(now_ms=0, window_ms=timedelta(1))
+zl.LeaseTable().grant(now_ms=0.5, window_ms=1)  # wrong
 """
 
 

@@ -1,5 +1,5 @@
 """The servers' durable log, as a class of its own."""
 
-from zlayer_native._native import RaftLog
+from zlayer_native._native import RaftLog, RaftLogRepair
 
-__all__ = ["RaftLog"]
+__all__ = ["RaftLog", "RaftLogRepair"]

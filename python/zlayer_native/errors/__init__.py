@@ -70,7 +70,9 @@
     │   ├── RaftLogGap
     │   ├── EntryTooLarge
     │   ├── RaftLogFull
-    │   └── RaftLogFailed
+    │   ├── RaftLogReadOnly
+    │   ├── FolderNotEmpty
+    │   └── RaftLogFailed                 .is_final
     ├── CoreError                         the Rust core could not start or do what was asked
     │   └── CoreStopped                   the core stopped permanently (fail-stop)
     │       ├── RemovedFromCluster        because this server was removed
@@ -121,6 +123,7 @@ from zlayer_native.errors.identity import (
 from zlayer_native.errors.leases import LeaseError, LeaseTableFull, StaleLease
 from zlayer_native.errors.raft_log import (
     EntryTooLarge,
+    FolderNotEmpty,
     NotARaftLog,
     RaftLogDamaged,
     RaftLogError,
@@ -128,6 +131,7 @@ from zlayer_native.errors.raft_log import (
     RaftLogFull,
     RaftLogGap,
     RaftLogInUse,
+    RaftLogReadOnly,
 )
 from zlayer_native.errors.refusals import (
     REFUSALS,
@@ -197,6 +201,7 @@ __all__ = [
     "FeatureLevelNotSpoken",
     "FeatureLevelTooLow",
     "FolderInUse",
+    "FolderNotEmpty",
     "ForkedProcess",
     "IdentityError",
     "IdentityInUse",
@@ -235,6 +240,7 @@ __all__ = [
     "RaftLogFull",
     "RaftLogGap",
     "RaftLogInUse",
+    "RaftLogReadOnly",
     "Refused",
     "RemovedFromCluster",
     "RevisionMismatch",

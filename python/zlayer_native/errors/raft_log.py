@@ -33,5 +33,20 @@ class RaftLogFull(RaftLogError):
     """The entries would exceed the log's `bytes_max`. Nothing was appended."""
 
 
+class RaftLogReadOnly(RaftLogError):
+    """The log was opened with `read_only=True`. Nothing was changed."""
+
+
+class FolderNotEmpty(RaftLogError):
+    """The target folder of a backup already has files. Nothing was written."""
+
+
 class RaftLogFailed(RaftLogError):
-    """The file system failed. An open log stops permanently; its last change may be stored."""
+    """The file system failed, or is full.
+
+    Attributes:
+        is_final: True after a failed sync: the log has stopped until the process ends, and its last
+            change may be stored. Otherwise nothing was stored, and the call can be repeated.
+    """
+
+    is_final: bool = False

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import math
+from datetime import timedelta
+
 from zlayer_native._public import public
 
 
@@ -22,12 +25,14 @@ class ManualClock:
         """Return the present time in milliseconds."""
         return self._now_ms
 
-    def advance(self, ms: int) -> int:
-        """Advance by `ms` milliseconds and return the new time.
+    def advance(self, ms: int | timedelta) -> int:
+        """Advance by `ms` milliseconds, or by a `timedelta`, and return the new time.
 
         Raises:
             ValueError: the step is negative.
         """
+        if isinstance(ms, timedelta):
+            ms = math.ceil(ms / timedelta(milliseconds=1))
         if ms < 0:
             raise ValueError(f"a monotonic clock can't go backwards, got {ms}")
         self._now_ms += ms

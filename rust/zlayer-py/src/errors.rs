@@ -4,18 +4,20 @@
 use std::path::Path;
 
 use pyo3::exceptions::PyValueError;
-use pyo3::{import_exception, prelude::*};
-use zlayer_core::selector::SelectorError;
+use pyo3::types::PyString;
+use pyo3::{PyTypeInfo, import_exception, prelude::*};
 use zlayer_lease::lease;
-use zlayer_lease::ttl::TtlConfigError;
 use zlayer_node::{AdminError, MembershipError, ProposeError};
 use zlayer_raft::{StandaloneError, WalError};
+
+use crate::host_call;
 
 import_exception!(zlayer_native.errors, Closed);
 import_exception!(zlayer_native.errors, ConfigError);
 import_exception!(zlayer_native.errors, CoreError);
 import_exception!(zlayer_native.errors, CoreStopped);
 import_exception!(zlayer_native.errors, EntryTooLarge);
+import_exception!(zlayer_native.errors, FolderNotEmpty);
 import_exception!(zlayer_native.errors, ForkedProcess);
 import_exception!(zlayer_native.errors, LeaseTableFull);
 import_exception!(zlayer_native.errors, LoadError);
@@ -25,33 +27,69 @@ import_exception!(zlayer_native.errors, RaftLogFailed);
 import_exception!(zlayer_native.errors, RaftLogFull);
 import_exception!(zlayer_native.errors, RaftLogGap);
 import_exception!(zlayer_native.errors, RaftLogInUse);
+import_exception!(zlayer_native.errors, RaftLogReadOnly);
 import_exception!(zlayer_native.errors, StaleLease);
 
-/// Convert the error of a lease call.
+/// Creates an exception whose class has an `__init__` in Python.
+fn exception<E: PyTypeInfo>(py: Python<'_>, message: &str) -> PyErr {
+    let created =
+        host_call::call(py.get_type::<E>().as_any(), &[PyString::new(py, message).as_any()]);
+    created.map_or_else(|error| error, PyErr::from_value)
+}
+
+fn with_attribute<'py>(
+    py: Python<'py>,
+    error: PyErr,
+    name: &str,
+    value: impl IntoPyObject<'py>,
+) -> PyErr {
+    // A failure to set the attribute must not hide the error itself.
+    let _ = error.value(py).setattr(name, value);
+    error
+}
+
+/// Converts the error of a lease call.
 pub(crate) fn lease_error(py: Python<'_>, error: lease::LeaseError) -> PyErr {
     match error {
         lease::LeaseError::Full { .. } => LeaseTableFull::new_err(error.to_string()),
         lease::LeaseError::Stale(handle) => {
-            let raised = StaleLease::new_err(error.to_string());
-            // A field of an exception that was just made; failing to set it would hide the error itself.
-            let _ = raised.value(py).setattr("handle", handle.as_u64());
-            raised
+            let stale = exception::<StaleLease>(py, &error.to_string());
+            with_attribute(py, stale, "handle", handle.as_u64())
         }
     }
 }
 
-/// Convert the error of the Raft log in `folder`.
-pub(crate) fn raft_log_error(folder: &Path, error: &StandaloneError) -> PyErr {
+/// Converts the error of the Raft log in `folder`.
+pub(crate) fn raft_log_error(py: Python<'_>, folder: &Path, error: &StandaloneError) -> PyErr {
     let folder = folder.display();
     let message = format!("{folder}: {error}");
     match error {
-        StandaloneError::Open(error) => open_error(error),
-        StandaloneError::Ended(WalError::ShutDown) => {
-            Closed::new_err(format!("the log in {folder} is closed: open it again"))
+        StandaloneError::Open(error) => open_error(error, "opened"),
+        StandaloneError::Repair(error @ (WalError::WrongOwner { .. } | WalError::NoLog { .. })) => {
+            NotARaftLog::new_err(format!(
+                "{error}: `repair` only accepts the folder of a RaftLog, and never a server's"
+            ))
         }
-        StandaloneError::Ended(error) => RaftLogFailed::new_err(format!(
-            "{error}. The log has stopped: free or repair the disk, and restart this process"
+        StandaloneError::Repair(error) => open_error(error, "repaired"),
+        StandaloneError::Backup(WalError::NotEmpty { dir, name }) => FolderNotEmpty::new_err(
+            format!("{} already has {name}: back up into a new or empty folder", dir.display()),
+        ),
+        StandaloneError::Backup(error) => RaftLogFailed::new_err(format!(
+            "{error}. No backup was made: free space there, or choose another folder"
         )),
+        StandaloneError::Storage(WalError::ShutDown) => {
+            exception::<Closed>(py, &format!("the log in {folder} is closed: open it again"))
+        }
+        StandaloneError::Storage(error) if error.is_final() => {
+            let failed = RaftLogFailed::new_err(format!(
+                "{error}. The log has stopped: free or repair the disk, and restart this process"
+            ));
+            with_attribute(py, failed, "is_final", true)
+        }
+        StandaloneError::Storage(error) => RaftLogFailed::new_err(format!(
+            "{error}. Nothing was stored: free disk space or purge entries, and try again"
+        )),
+        StandaloneError::ReadOnly => RaftLogReadOnly::new_err(message),
         StandaloneError::Gap(_) => RaftLogGap::new_err(message),
         StandaloneError::TooLarge(_) => EntryTooLarge::new_err(message),
         StandaloneError::Full { .. } => RaftLogFull::new_err(message),
@@ -59,7 +97,8 @@ pub(crate) fn raft_log_error(folder: &Path, error: &StandaloneError) -> PyErr {
     }
 }
 
-fn open_error(error: &WalError) -> PyErr {
+/// Converts an error that kept a log from being opened or repaired; `action` is one of those two words.
+fn open_error(error: &WalError, action: &str) -> PyErr {
     match error {
         WalError::Locked { .. } => RaftLogInUse::new_err(format!(
             "{error}: close the log there, or end that process if its log has failed"
@@ -71,26 +110,29 @@ fn open_error(error: &WalError) -> PyErr {
         WalError::NotEmpty { .. } => {
             NotARaftLog::new_err(format!("{error}: choose a new or empty folder"))
         }
+        WalError::NoLog { .. } => {
+            NotARaftLog::new_err(format!("{error}: to create one, leave out read_only=True"))
+        }
         WalError::Unsupported { .. } => {
             NotARaftLog::new_err(format!("{error}: open it with the version that wrote it"))
         }
         WalError::Corrupt { .. } | WalError::Missing { .. } | WalError::Unreadable { .. } => {
-            RaftLogDamaged::new_err(format!("{error}. Restore the folder from a copy"))
+            RaftLogDamaged::new_err(format!(
+                "{error}. Restore the folder from a backup, or keep what is intact with RaftLog.repair"
+            ))
         }
-        WalError::Io { .. } | WalError::Panicked(_) | WalError::ShutDown => {
-            RaftLogFailed::new_err(format!("the log can't be opened: {error}"))
+        WalError::Io { .. }
+        | WalError::NotWritten(_)
+        | WalError::Panicked(_)
+        | WalError::ShutDown => {
+            RaftLogFailed::new_err(format!("the log can't be {action}: {error}"))
         }
     }
 }
 
-/// Convert the error of a TTL configuration.
-pub(crate) fn ttl_error(error: &TtlConfigError) -> PyErr {
-    ConfigError::new_err(error.to_string())
-}
-
-/// Convert the error of a selector.
-pub(crate) fn selector_error(error: &SelectorError) -> PyErr {
-    ConfigError::new_err(error.to_string())
+/// Converts an invalid TTL configuration or selector.
+pub(crate) fn config_error(py: Python<'_>, error: &impl ToString) -> PyErr {
+    exception::<ConfigError>(py, &error.to_string())
 }
 
 /// Describe the error of a command or an administrative request as JSON: code, message, and the leader if known.

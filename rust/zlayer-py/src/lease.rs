@@ -1,107 +1,27 @@
-//! Lease table and TTL classes. Twin of `_bridge/lease.py`.
+//! `LeaseTable` and `ExpiredLease` as Python classes.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use pyo3::buffer::PyBuffer;
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict};
-use zlayer_core::time::MonoMs;
+use pyo3::types::{IntoPyDict, PyBytes, PyDict};
 use zlayer_lease::lease::{LeaseHandle, LeaseSlots, LeaseTable as Table};
-use zlayer_lease::ttl::AdaptiveTtlConfig as Config;
+use zlayer_core::time::MonoMs;
 
-use crate::errors::{lease_error, ttl_error};
+use crate::arguments::{self, Int, Millis, integer, milliseconds};
+use crate::errors::lease_error;
+use crate::fork_barrier;
 
-/// Heartbeat TTL as a function of the number of workers. All durations in seconds.
-#[pyclass(frozen, eq, hash, module = "zlayer_native")]
+/// A lease that `LeaseTable.expire` has ended.
+#[pyclass(frozen, get_all, eq, hash, module = "zlayer_native")]
 #[derive(PartialEq, Eq, Hash)]
-pub(crate) struct AdaptiveTtlConfig(Config);
-
-#[pymethods]
-impl AdaptiveTtlConfig {
-    #[new]
-    #[pyo3(signature = (min_ttl_secs=10, max_ttl_secs=600, grace_secs=10, max_heartbeats_per_second=50, failover_ttl_secs=300))]
-    fn new(
-        min_ttl_secs: u32,
-        max_ttl_secs: u32,
-        grace_secs: u32,
-        max_heartbeats_per_second: u32,
-        failover_ttl_secs: u32,
-    ) -> PyResult<Self> {
-        Config::new(
-            min_ttl_secs,
-            max_ttl_secs,
-            grace_secs,
-            max_heartbeats_per_second,
-            failover_ttl_secs,
-        )
-        .map(Self)
-        .map_err(|error| ttl_error(&error))
-    }
-
-    #[getter]
-    fn min_ttl_secs(&self) -> u32 {
-        self.0.min_ttl_secs
-    }
-
-    #[getter]
-    fn max_ttl_secs(&self) -> u32 {
-        self.0.max_ttl_secs
-    }
-
-    #[getter]
-    fn grace_secs(&self) -> u32 {
-        self.0.grace_secs
-    }
-
-    #[getter]
-    fn max_heartbeats_per_second(&self) -> u32 {
-        self.0.max_heartbeats_per_second
-    }
-
-    #[getter]
-    fn failover_ttl_secs(&self) -> u32 {
-        self.0.failover_ttl_secs
-    }
-
-    fn compute_ttl(&self, n_workers: u64) -> u32 {
-        self.0.compute_ttl(n_workers)
-    }
-
-    fn __repr__(&self) -> String {
-        let Config {
-            min_ttl_secs,
-            max_ttl_secs,
-            grace_secs,
-            max_heartbeats_per_second,
-            failover_ttl_secs,
-        } = self.0;
-        format!(
-            "AdaptiveTtlConfig(min_ttl_secs={min_ttl_secs}, max_ttl_secs={max_ttl_secs}, \
-             grace_secs={grace_secs}, max_heartbeats_per_second={max_heartbeats_per_second}, \
-             failover_ttl_secs={failover_ttl_secs})"
-        )
-    }
-
-    fn __reduce__<'py>(slf: &Bound<'py, Self>) -> (Bound<'py, PyAny>, (u32, u32, u32, u32, u32)) {
-        let Config {
-            min_ttl_secs,
-            max_ttl_secs,
-            grace_secs,
-            max_heartbeats_per_second,
-            failover_ttl_secs,
-        } = slf.get().0;
-        let fields =
-            (min_ttl_secs, max_ttl_secs, grace_secs, max_heartbeats_per_second, failover_ttl_secs);
-        (slf.get_type().into_any(), fields)
-    }
-}
-
-/// Expired lease: its handle, its deadline, and how late the expiry was.
-#[pyclass(frozen, get_all, module = "zlayer_native")]
 pub(crate) struct ExpiredLease {
+    /// The lease's handle, which is now stale.
     handle: u64,
+    /// When the lease was due.
     deadline_ms: u64,
+    /// How long after its deadline the lease was expired.
     overdue_ms: u64,
 }
 
@@ -113,19 +33,28 @@ impl ExpiredLease {
     }
 }
 
-/// Lease table with O(1) renewal and an exact expiry order. Time is an argument, in milliseconds.
+/// A table of leases with O(1) renewal and an exact expiry order. Threads can share it.
 ///
-/// Renewals are lock-free; everything else takes the table's lock, which no call holds across Python code.
-#[pyclass(frozen, module = "zlayer_native")]
+/// The table reads no clock: `now_ms` is the time of a monotonic clock, in milliseconds. A duration
+/// is a number of milliseconds, or a `timedelta`. A handle is an `int` below 2**63. Each table
+/// starts at a random generation, so the handles of other tables and earlier runs are stale.
+///
+/// Args:
+///     capacity_max: the maximum number of leases. Memory is allocated as leases are granted.
+#[pyclass(frozen, weakref, module = "zlayer_native")]
 pub(crate) struct LeaseTable {
+    /// Renewals go here without a lock, unless the table is frozen.
     slots: Arc<LeaseSlots>,
+    is_frozen: AtomicBool,
     table: Mutex<Table>,
 }
 
 impl LeaseTable {
-    /// Run `work` on the table with the GIL released: a holder of the lock never waits for the GIL.
-    fn with<T: Send>(&self, py: Python<'_>, work: impl FnOnce(&mut Table) -> T + Send) -> T {
-        py.detach(|| work(&mut self.table.lock().unwrap_or_else(PoisonError::into_inner)))
+    /// Runs `work` on the table with the GIL released, so that the holder of the lock never waits for the GIL.
+    fn with_table<T: Send>(&self, py: Python<'_>, work: impl FnOnce(&mut Table) -> T + Send) -> T {
+        fork_barrier::detach(py, || {
+            work(&mut self.table.lock().unwrap_or_else(PoisonError::into_inner))
+        })
     }
 }
 
@@ -133,157 +62,199 @@ impl LeaseTable {
 impl LeaseTable {
     #[new]
     #[pyo3(signature = (capacity_max=1_000_000))]
-    fn new(capacity_max: u32) -> PyResult<Self> {
+    fn new(#[pyo3(from_py_with = integer)] capacity_max: u32) -> PyResult<Self> {
         if capacity_max == 0 {
             return Err(PyValueError::new_err("capacity_max must be at least 1, got 0"));
         }
-        let table = Table::new(capacity_max);
-        Ok(Self { slots: table.slots(), table: Mutex::new(table) })
+        fork_barrier::install();
+        let seed = getrandom::u32().map_err(|error| PyOSError::new_err(error.to_string()))?;
+        let table = Table::with_seed(capacity_max, seed);
+        Ok(Self {
+            slots: table.slots(),
+            is_frozen: AtomicBool::new(false),
+            table: Mutex::new(table),
+        })
     }
 
+    /// Grant a lease until `now_ms + window_ms`, and return its handle.
+    ///
+    /// Raises:
+    ///     LeaseTableFull: the table has `capacity_max` leases.
     #[pyo3(signature = (*, now_ms, window_ms))]
-    fn grant(&self, py: Python<'_>, now_ms: u64, window_ms: u64) -> PyResult<u64> {
-        self.with(py, |table| table.grant(MonoMs(now_ms), window_ms))
+    fn grant(&self, py: Python<'_>, now_ms: Int, window_ms: Millis) -> PyResult<u64> {
+        self.with_table(py, |table| table.grant(MonoMs(now_ms.0), window_ms.0))
             .map(LeaseHandle::as_u64)
             .map_err(|error| lease_error(py, error))
     }
 
-    /// Grant `count` leases, or none when the table can't hold them all.
+    /// Grant `count` leases, and return their handles packed for `array("Q", handles)`.
+    ///
+    /// Raises:
+    ///     LeaseTableFull: not all of them fit, so none was granted.
     #[pyo3(signature = (count, *, now_ms, window_ms))]
     fn grant_many<'py>(
         &self,
         py: Python<'py>,
-        count: usize,
-        now_ms: u64,
-        window_ms: u64,
+        #[pyo3(from_py_with = integer)] count: usize,
+        now_ms: Int,
+        window_ms: Millis,
     ) -> PyResult<Bound<'py, PyBytes>> {
-        let granted = self.with(py, |table| {
+        let granted = self.with_table(py, |table| {
             let mut handles = Vec::new();
-            table.grant_many(count, MonoMs(now_ms), window_ms, &mut handles)?;
+            table.grant_many(count, MonoMs(now_ms.0), window_ms.0, &mut handles)?;
             Ok(handles.iter().flat_map(|handle| handle.as_u64().to_ne_bytes()).collect::<Vec<_>>())
         });
         granted.map(|bytes| PyBytes::new(py, &bytes)).map_err(|error| lease_error(py, error))
     }
 
+    /// Move a lease's deadline to `now_ms + window_ms`, unless it is later, and return the deadline.
+    ///
+    /// Raises:
+    ///     StaleLease: the lease has expired or was revoked.
     #[pyo3(signature = (handle, *, now_ms, window_ms))]
-    fn renew(&self, py: Python<'_>, handle: u64, now_ms: u64, window_ms: u64) -> PyResult<u64> {
-        self.slots
-            .renew(LeaseHandle::from_u64(handle), MonoMs(now_ms), window_ms)
-            .map(|deadline| deadline.0)
-            .map_err(|error| lease_error(py, error))
+    fn renew(&self, py: Python<'_>, handle: Int, now_ms: Int, window_ms: Millis) -> PyResult<u64> {
+        let handle = LeaseHandle::from_u64(handle.0);
+        let renewed = if self.is_frozen.load(Ordering::Relaxed) {
+            self.with_table(py, |table| table.renew(handle, MonoMs(now_ms.0), window_ms.0))
+        } else {
+            self.slots.renew(handle, MonoMs(now_ms.0), window_ms.0)
+        };
+        renewed.map(|deadline| deadline.0).map_err(|error| lease_error(py, error))
     }
 
+    /// Renew many leases without holding the GIL, and return the handles that are stale.
+    ///
+    /// `handles` is a buffer of 64-bit integers, such as an `array("Q")`, a NumPy array, or the
+    /// result of `grant_many`.
     #[pyo3(signature = (handles, *, now_ms, window_ms))]
     fn renew_many(
         &self,
         py: Python<'_>,
         handles: &Bound<'_, PyAny>,
-        now_ms: u64,
-        window_ms: u64,
+        now_ms: Int,
+        window_ms: Millis,
     ) -> PyResult<Vec<u64>> {
-        let handles = handles_of(handles)?;
-        Ok(py.detach(|| {
-            let mut stale = Vec::new();
-            self.slots.renew_many(&handles, MonoMs(now_ms), window_ms, &mut stale);
-            stale
-        }))
+        let handles = arguments::handles(handles)?;
+        let now = MonoMs(now_ms.0);
+        let mut stale = Vec::new();
+        if self.is_frozen.load(Ordering::Relaxed) {
+            self.with_table(py, |table| table.renew_many(&handles, now, window_ms.0, &mut stale));
+        } else {
+            py.detach(|| self.slots.renew_many(&handles, now, window_ms.0, &mut stale));
+        }
+        Ok(stale)
     }
 
-    fn revoke(&self, py: Python<'_>, handle: u64) -> PyResult<()> {
-        self.with(py, |table| table.revoke(LeaseHandle::from_u64(handle)))
+    /// End a lease before its deadline.
+    ///
+    /// Raises:
+    ///     StaleLease: the lease has expired or was revoked.
+    fn revoke(&self, py: Python<'_>, handle: Int) -> PyResult<()> {
+        self.with_table(py, |table| table.revoke(LeaseHandle::from_u64(handle.0)))
             .map_err(|error| lease_error(py, error))
     }
 
+    /// End and return at most `max` leases that are due, earliest deadline first.
     #[pyo3(signature = (*, now_ms, max=1000))]
-    fn expire(&self, py: Python<'_>, now_ms: u64, max: usize) -> Vec<ExpiredLease> {
-        let expired = self.with(py, |table| {
-            let mut out = Vec::new();
-            table.expire(MonoMs(now_ms), max, &mut out);
-            out
+    fn expire(
+        &self,
+        py: Python<'_>,
+        now_ms: Int,
+        #[pyo3(from_py_with = integer)] max: usize,
+    ) -> Vec<ExpiredLease> {
+        let mut expired = Vec::new();
+        self.with_table(py, |table| {
+            table.expire_each(MonoMs(now_ms.0), max, &mut |lease| {
+                expired.push(ExpiredLease {
+                    handle: lease.handle.as_u64(),
+                    deadline_ms: lease.deadline.0,
+                    overdue_ms: lease.overdue_ms,
+                });
+            })
         });
         expired
-            .into_iter()
-            .map(|lease| ExpiredLease {
-                handle: lease.handle.as_u64(),
-                deadline_ms: lease.deadline.0,
-                overdue_ms: lease.overdue_ms,
-            })
-            .collect()
     }
 
-    /// Expire as `expire` does, and return only the handles, packed as `grant_many` packs them.
+    /// Expire leases as `expire` does, but return only their handles, packed as by `grant_many`.
     #[pyo3(signature = (*, now_ms, max=1000))]
-    fn expire_many<'py>(&self, py: Python<'py>, now_ms: u64, max: usize) -> Bound<'py, PyBytes> {
+    fn expire_many<'py>(
+        &self,
+        py: Python<'py>,
+        now_ms: Int,
+        #[pyo3(from_py_with = integer)] max: usize,
+    ) -> Bound<'py, PyBytes> {
         let mut handles = Vec::new();
-        self.with(py, |table| {
-            table.expire_each(MonoMs(now_ms), max, &mut |lease| {
+        self.with_table(py, |table| {
+            table.expire_each(MonoMs(now_ms.0), max, &mut |lease| {
                 handles.push(lease.handle.as_u64().to_ne_bytes());
             })
         });
         PyBytes::new(py, handles.as_flattened())
     }
 
+    /// Return a time before which no lease is due; None if the table is empty or frozen.
     fn next_deadline_ms(&self, py: Python<'_>) -> Option<u64> {
-        self.with(py, |table| table.next_deadline().map(|deadline| deadline.0))
+        self.with_table(py, |table| table.next_deadline().map(|deadline| deadline.0))
     }
 
-    fn deadline_ms(&self, handle: u64) -> Option<u64> {
-        self.slots.deadline(LeaseHandle::from_u64(handle)).map(|deadline| deadline.0)
+    /// Return a lease's deadline, or None if the handle is stale.
+    fn deadline_ms(&self, handle: Int) -> Option<u64> {
+        self.slots.deadline(LeaseHandle::from_u64(handle.0)).map(|deadline| deadline.0)
     }
 
-    fn shift_by(&self, py: Python<'_>, ms: u64) {
-        self.with(py, |table| table.shift_by(ms));
+    /// Postpone every deadline by `ms`, for example after this process was paused.
+    fn shift_by(&self, py: Python<'_>, ms: Millis) {
+        self.with_table(py, |table| table.shift_by(ms.0));
     }
 
+    /// Give every lease at least a new window, and spread the deadlines evenly over `spread_ms`.
     #[pyo3(signature = (*, now_ms, window_ms, spread_ms=0))]
-    fn promote(&self, py: Python<'_>, now_ms: u64, window_ms: u64, spread_ms: u64) {
-        self.with(py, |table| table.promote(MonoMs(now_ms), |_| window_ms, spread_ms));
+    fn promote(
+        &self,
+        py: Python<'_>,
+        now_ms: Int,
+        window_ms: Millis,
+        #[pyo3(from_py_with = milliseconds)] spread_ms: u64,
+    ) {
+        self.with_table(py, |table| table.promote(MonoMs(now_ms.0), |_| window_ms.0, spread_ms));
     }
 
+    /// Stop the time of all leases until `thaw`. They can still be granted, renewed and revoked.
     #[pyo3(signature = (*, now_ms))]
-    fn freeze(&self, py: Python<'_>, now_ms: u64) {
-        self.with(py, |table| table.freeze(MonoMs(now_ms)));
+    fn freeze(&self, py: Python<'_>, now_ms: Int) {
+        self.with_table(py, |table| {
+            table.freeze(MonoMs(now_ms.0));
+            self.is_frozen.store(true, Ordering::Relaxed);
+        });
     }
 
+    /// Resume expiry. Each lease has the time that it had left at `freeze`, or a later renewal's.
     #[pyo3(signature = (*, now_ms))]
-    fn thaw(&self, py: Python<'_>, now_ms: u64) {
-        self.with(py, |table| table.thaw(MonoMs(now_ms)));
+    fn thaw(&self, py: Python<'_>, now_ms: Int) {
+        self.with_table(py, |table| {
+            table.thaw(MonoMs(now_ms.0));
+            self.is_frozen.store(false, Ordering::Relaxed);
+        });
     }
 
+    /// Return the counters `live`, `granted`, `expired`, `revoked` and `rearmed`.
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let stats = self.with(py, |table| table.stats());
-        let dict = PyDict::new(py);
-        dict.set_item("live", stats.live)?;
-        dict.set_item("granted", stats.granted)?;
-        dict.set_item("expired", stats.expired)?;
-        dict.set_item("revoked", stats.revoked)?;
-        dict.set_item("rearmed", stats.rearmed)?;
-        Ok(dict)
+        let stats = self.with_table(py, |table| table.stats());
+        let counters = [
+            ("live", stats.live),
+            ("granted", stats.granted),
+            ("expired", stats.expired),
+            ("revoked", stats.revoked),
+            ("rearmed", stats.rearmed),
+        ];
+        counters.into_py_dict(py)
     }
 
     fn __len__(&self, py: Python<'_>) -> usize {
-        self.with(py, |table| table.len())
+        self.with_table(py, |table| table.len())
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {
         format!("<LeaseTable of {} leases>", self.__len__(py))
     }
-}
-
-/// Read a buffer of native 64-bit handles: `array("Q")`, a numpy array of `uint64`, or the `bytes` that
-/// `grant_many` gave.
-fn handles_of(buffer: &Bound<'_, PyAny>) -> PyResult<Vec<u64>> {
-    let py = buffer.py();
-    if let Ok(words) = PyBuffer::<u64>::get(buffer) {
-        return words.to_vec(py);
-    }
-    let bytes = PyBuffer::<u8>::get(buffer)?.to_vec(py)?;
-    if bytes.len() % 8 != 0 {
-        return Err(PyValueError::new_err(format!(
-            "a buffer of handles needs 8 bytes per handle, but {} is not a multiple of 8",
-            bytes.len()
-        )));
-    }
-    let (words, _) = bytes.as_chunks::<8>();
-    Ok(words.iter().map(|word| u64::from_ne_bytes(*word)).collect())
 }

@@ -1,29 +1,36 @@
-//! EXPOSES: the one crate that names pyo3; converts, never decides.
+//! The Python extension, and the only crate that uses PyO3. It converts arguments and results, and makes no decisions.
 //!
-//! Four kinds of crossing and no fifth: a *look* returns at once, a *batch* takes a buffer with the GIL released, a
-//! *drain* empties a bounded queue after an eventfd woke the loop, and a long call goes through [`owner_process`]. Rust never
-//! calls a Python function.
+//! A call either returns immediately, or releases the GIL while it works. Results of the core's threads wait in
+//! bounded queues, which Python drains when an eventfd wakes its event loop. Those threads never call Python.
+//!
+//! The doc comments of the public classes are their `help()` text. `tools/gen_stub.py` copies them into `_native.pyi`.
 
 // PyO3's generated code, the buffer protocol and Python's descriptors are the `unsafe` of this crate.
 #![allow(unsafe_code)]
+#![allow(clippy::doc_markdown, reason = "many doc comments are Python docstrings")]
 
 mod advice;
+mod arguments;
 mod backup;
 mod client;
 mod completion;
 mod errors;
+mod fork_barrier;
 mod grants;
+mod host_call;
 mod lease;
 mod load;
 mod logs;
 mod owner_process;
 mod raft_log;
+mod raft_log_repair;
 mod schedule;
 mod selector;
 mod server;
 mod session;
 mod spec;
 mod syscalls;
+mod ttl;
 mod values;
 
 /// Module `zlayer_native._native`; its stub is `_native.pyi`.
@@ -41,13 +48,15 @@ mod _native {
     #[pymodule_export]
     use crate::grants::grants_allow;
     #[pymodule_export]
-    use crate::lease::{AdaptiveTtlConfig, ExpiredLease, LeaseTable};
+    use crate::lease::{ExpiredLease, LeaseTable};
     #[pymodule_export]
     use crate::load::run_load;
     #[pymodule_export]
     use crate::logs::{drain_logs, log_test_event, start_logs};
     #[pymodule_export]
     use crate::raft_log::RaftLog;
+    #[pymodule_export]
+    use crate::raft_log_repair::RaftLogRepair;
     #[pymodule_export]
     use crate::schedule::schedule_instants;
     #[pymodule_export]
@@ -60,6 +69,8 @@ mod _native {
     use crate::spec::{fencing_deadlines, guard_fields, spec_keys};
     #[pymodule_export]
     use crate::syscalls::{getxattr, listxattr, memfd_create, pidfd_open, setns, setxattr};
+    #[pymodule_export]
+    use crate::ttl::AdaptiveTtlConfig;
 
     /// Return the JSON schemas of what crosses the bridge, for `tools/gen_bridge.py`. Only in development builds.
     #[cfg(feature = "as-in-tests")]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pyo3::prelude::*;
 use zlayer_core::selector::Selector as Core;
 
-use crate::errors::selector_error;
+use crate::errors::config_error;
 
 /// Test of labels, such as `gpu=a100,zone in (eu-1,eu-2),!spot`. An empty one selects everything.
 #[pyclass(frozen, eq, hash, str = "{0}", module = "zlayer_native._bridge.selector")]
@@ -15,8 +15,8 @@ pub(crate) struct Selector(Core);
 #[pymethods]
 impl Selector {
     #[new]
-    fn new(text: &str) -> PyResult<Self> {
-        text.parse().map(Self).map_err(|error| selector_error(&error))
+    fn new(py: Python<'_>, text: &str) -> PyResult<Self> {
+        text.parse::<Core>().map(Self).map_err(|error| config_error(py, &error))
     }
 
     /// Whether these labels meet every requirement.

@@ -36,10 +36,10 @@ pub use log_health::{CommitStages, LogHealth, PeerHealth, Role};
 pub use options::LogOptions;
 pub use peer::Peer;
 pub use replicated::{
-    AppendAnswers, AppendRequests, ChangeFuture, Lane, Members, MembershipError, OpaqueEntry,
-    PeerRefusal, Replicated, ReplicatedLimits, ReplicatedOptions, RequestKind, SERVERS_MAX,
-    StandaloneError, StandaloneLog, Target, Timers, Transport, TransportError, TransportFuture,
-    VOTER_LAG_MAX,
+    AppendAnswers, AppendRequests, AppendSize, ChangeFuture, Lane, Members, MembershipError,
+    OpaqueEntry, PackedEntries, PeerRefusal, RepairReport, Replicated, ReplicatedLimits,
+    ReplicatedOptions, RequestKind, SERVERS_MAX, StandaloneError, StandaloneLog, Target, Timers,
+    Transport, TransportError, TransportFuture, VOTER_LAG_MAX, repair_standalone_log,
 };
 #[cfg(any(test, feature = "sim"))]
 pub use replicated::{bare_log, memory_network};

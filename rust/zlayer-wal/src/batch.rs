@@ -98,9 +98,17 @@ pub(crate) fn decode(bytes: &[u8], segment: u64) -> Option<Batch<'_>> {
     Some(Batch { before, after, payload, len: padded_len(payload.len()) })
 }
 
-/// Returns the offset of the first whole batch of this segment in `bytes`. Does not check its link.
-pub(crate) fn find_whole(bytes: &[u8], segment: u64) -> Option<usize> {
-    (0..bytes.len()).step_by(ALIGN).find(|&at| decode(&bytes[at..], segment).is_some())
+/// Returns the length that the batch at the start of `bytes` declares, without padding. Checks no checksum.
+pub(crate) fn claimed_len(bytes: &[u8]) -> usize {
+    let has_magic = field(bytes, 0) == MAGIC;
+    let payload = if has_magic { u32::from_le_bytes(field(bytes, 8)) } else { 0 };
+    BATCH_HEAD.saturating_add(payload as usize)
+}
+
+/// Returns the first valid batch of this segment in `bytes`, with its offset. Does not check its link.
+pub(crate) fn find_valid(bytes: &[u8], segment: u64) -> Option<(usize, Batch<'_>)> {
+    let mut offsets = (0..bytes.len()).step_by(ALIGN);
+    offsets.find_map(|offset| Some((offset, decode(&bytes[offset..], segment)?)))
 }
 
 impl<'a> Batch<'a> {

@@ -1,20 +1,24 @@
-//! The open log for callers that wait anyway: they write and sync it themselves, which saves two switches of thread.
+//! The open log for callers that wait anyway. They write and sync it themselves, which saves two thread switches.
 //!
-//! One caller at a time has the writer, and commits all records that are queued. The others wait, and share the next sync.
+//! One caller at a time takes the writer and commits all queued records. The others wait, and share the next sync.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use crate::chain::Replay;
 use crate::error::WalError;
 use crate::fs::Lock;
 use crate::limits::WalLimits;
 use crate::log_dir::LogDir;
-use crate::recover::{Replay, ReplayFrom, recover};
+use crate::recover::{ReplayFrom, recover};
+use crate::segment_writer::Records;
 use crate::stats::{Meters, WalStats};
 use crate::writer::Writer;
 
-/// An open log without a thread. Its files and promises are those of [`Wal`](crate::Wal).
+/// An open log without a thread. It has the same files and guarantees as [`Wal`](crate::Wal), but stays usable after a
+/// failed write ([`WalError::NotWritten`]). A failed sync stops it permanently.
 pub struct BlockingWal {
     state: Mutex<State>,
     writer_returned: Condvar,
@@ -22,34 +26,58 @@ pub struct BlockingWal {
     batch_bytes_max: usize,
 }
 
+/// A record that was passed to [`BlockingWal::enqueue`].
+#[derive(Debug)]
+pub struct QueuedRecord {
+    bytes: Vec<u8>,
+    outcome: OnceLock<Result<u64, WalError>>,
+}
+
+impl QueuedRecord {
+    /// Returns the record.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Returns the record's index once it is durable, or the error of its write. `None` while it is in flight.
+    pub fn outcome(&self) -> Option<&Result<u64, WalError>> {
+        self.outcome.get()
+    }
+}
+
 struct State {
-    /// `None` while a caller works with it, and after the end.
+    /// `None` while a caller uses the writer, and after the log has stopped.
     writer: Option<Writer>,
     lock: Option<Box<dyn Lock>>,
-    queued: VecDeque<Vec<u8>>,
-    last_queued: u64,
+    queued: VecDeque<Arc<QueuedRecord>>,
     last_durable: u64,
     /// Number of callers that wait for the writer.
     waiters: usize,
-    ended: Option<WalError>,
+    stopped: Option<WalError>,
 }
 
 type Guard<'a> = MutexGuard<'a, State>;
 
 impl State {
     fn check_open(&self) -> Result<(), WalError> {
-        self.ended.clone().map_or(Ok(()), Err)
+        self.stopped.clone().map_or(Ok(()), Err)
     }
 
-    /// Takes as many of the queued records as a batch may hold, and the first in any case.
-    fn take_batch(&mut self, bytes_max: usize) -> Vec<Vec<u8>> {
+    /// Takes as many queued records as fit into a batch, and at least one.
+    fn take_batch(&mut self, bytes_max: usize) -> Vec<Arc<QueuedRecord>> {
         let mut bytes = 0;
         let beyond = self.queued.iter().position(|record| {
-            bytes += record.len();
+            bytes += record.bytes.len();
             bytes > bytes_max
         });
         let count = beyond.map_or(self.queued.len(), |beyond| beyond.max(1));
         self.queued.drain(..count).collect()
+    }
+
+    fn fail_queued(&mut self, error: &WalError) {
+        for record in self.queued.drain(..) {
+            record.outcome.get_or_init(|| Err(error.clone()));
+        }
     }
 }
 
@@ -65,16 +93,15 @@ impl LogDir {
     ) -> Result<BlockingWal, WalError> {
         let Self { files, lock } = self;
         let meters = Arc::new(Meters::default());
-        let writer = recover(files, limits, ReplayFrom::Oldest, Arc::clone(&meters), replay)?;
-        let last = writer.next_index() - 1;
+        let mut writer = recover(files, limits, ReplayFrom::Oldest, Arc::clone(&meters), replay)?;
+        writer.restore_reserve();
         let state = Mutex::new(State {
+            last_durable: writer.next_index() - 1,
             writer: Some(writer),
             lock: Some(lock),
             queued: VecDeque::new(),
-            last_queued: last,
-            last_durable: last,
             waiters: 0,
-            ended: None,
+            stopped: None,
         });
         let batch_bytes_max = limits.batch_bytes_max;
         Ok(BlockingWal { state, writer_returned: Condvar::new(), meters, batch_bytes_max })
@@ -82,54 +109,99 @@ impl LogDir {
 }
 
 impl BlockingWal {
-    /// Queues a record, and returns its index. Never waits for the disk. The caller bounds the record's length, and
-    /// calls [`BlockingWal::sync`] next, so the queue holds one record for each thread.
+    /// Queues a record without waiting for the disk. The caller limits the record's length and calls
+    /// [`BlockingWal::sync`] next, so the queue holds one record for each thread.
+    ///
+    /// The record is only written if `previous`, the record that it builds on, is written too.
     ///
     /// # Errors
-    /// The error that ended the log.
-    pub fn enqueue(&self, record: Vec<u8>) -> Result<u64, WalError> {
+    /// The error of `previous`, or the error that stopped the log.
+    pub fn enqueue(
+        &self,
+        bytes: Vec<u8>,
+        previous: Option<&QueuedRecord>,
+    ) -> Result<Arc<QueuedRecord>, WalError> {
         let mut state = self.state();
         state.check_open()?;
-        state.queued.push_back(record);
-        state.last_queued += 1;
-        Ok(state.last_queued)
-    }
-
-    /// Returns the index of the newest record, durable or not.
-    ///
-    /// # Errors
-    /// The error that ended the log.
-    pub fn last_index(&self) -> Result<u64, WalError> {
-        let state = self.state();
-        state.check_open().map(|()| state.last_queued)
-    }
-
-    /// Returns when the records up to `upto` are durable.
-    ///
-    /// # Errors
-    /// The error that ended the log before that. The records may be on the disk or not.
-    pub fn sync(&self, upto: u64) -> Result<(), WalError> {
-        let mut state = self.state();
-        while state.last_durable < upto.min(state.last_queued) {
-            state.check_open()?;
-            state = self.commit_or_wait(state);
+        if let Some(Err(error)) = previous.and_then(QueuedRecord::outcome) {
+            return Err(error.clone());
         }
-        Ok(())
+        let record = Arc::new(QueuedRecord { bytes, outcome: OnceLock::new() });
+        state.queued.push_back(Arc::clone(&record));
+        Ok(record)
     }
 
-    /// Removes the full segments whose records are all at or below `upto`.
+    /// Waits until a queued record is durable, and returns its index.
     ///
     /// # Errors
-    /// The error that ended the log.
-    pub fn purge(&self, upto: u64) -> Result<(), WalError> {
+    /// [`WalError::NotWritten`] if the record is not on disk. After any other error, the record may be on disk or not.
+    pub fn sync(&self, record: &QueuedRecord) -> Result<u64, WalError> {
         let mut state = self.state();
         loop {
-            state.check_open()?;
-            if let Some(writer) = state.writer.take() {
-                return self.work(state, writer, |writer| writer.purge(upto)).check_open();
+            if let Some(outcome) = record.outcome() {
+                return outcome.clone();
             }
-            state = self.wait(state);
+            state = self.commit_or_wait(state);
         }
+    }
+
+    /// Returns the index of the newest durable record.
+    ///
+    /// # Errors
+    /// The error that stopped the log.
+    pub fn last_index(&self) -> Result<u64, WalError> {
+        let state = self.state();
+        state.check_open().map(|()| state.last_durable)
+    }
+
+    /// Commits a small record ahead of any queued ones, then removes the full segments that have no record above
+    /// `obsolete_up_to`. Returns the record's index.
+    ///
+    /// This also works on a full disk, because the record may use the reserve that queued records leave. The last
+    /// quarter of the reserve is kept for a record that makes a segment obsolete.
+    ///
+    /// # Errors
+    /// As [`BlockingWal::sync`].
+    pub fn commit_and_purge(&self, record: &[u8], obsolete_up_to: u64) -> Result<u64, WalError> {
+        self.with_writer(|writer| {
+            let frees_space =
+                writer.can_purge(obsolete_up_to) || obsolete_up_to + 1 == writer.next_index();
+            let reserve_min = if frees_space { 0 } else { writer.reserve_bytes() / 4 };
+            let index = writer.commit_or_undo(std::iter::once(record), reserve_min)?;
+            writer.purge(obsolete_up_to)?;
+            Ok(index)
+        })
+    }
+
+    /// Removes the full segments that have no record above `upto`.
+    ///
+    /// # Errors
+    /// The error that stopped the log.
+    pub fn purge(&self, upto: u64) -> Result<(), WalError> {
+        self.with_writer(|writer| writer.purge(upto))
+    }
+
+    /// Replaces all segments by one that holds `records`, which take about `bytes_estimate`. A crash can leave older
+    /// segments before the new one, so the records must give the same state with and without those.
+    ///
+    /// # Errors
+    /// [`WalError::NotWritten`] if nothing was changed, or the error that stopped the log.
+    pub fn compact(&self, records: &mut Records<'_>, bytes_estimate: u64) -> Result<(), WalError> {
+        self.with_writer(|writer| writer.compact(records, bytes_estimate))
+    }
+
+    /// Records how far the log reaches, so that it is rejected if it is later found shorter. [`LogDir::salvage`]
+    /// passes `note` back. Does nothing after the log has stopped.
+    pub fn mark_end(&self, note: Vec<u8>) {
+        let _ = self.with_writer(|writer| {
+            writer.mark_end(note);
+            Ok(())
+        });
+    }
+
+    /// Returns [`WalStats::log_bytes`] without taking a lock.
+    pub fn log_bytes(&self) -> u64 {
+        self.meters.log_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the counters of the log.
@@ -137,14 +209,14 @@ impl BlockingWal {
         WalStats { waiting: self.state().queued.len() as u64, ..self.meters.read() }
     }
 
-    /// Writes what is queued, then ends the log and unlocks the directory. May be called again.
+    /// Writes the queued records, then stops the log and unlocks the directory. Idempotent.
     pub fn stop(&self) {
         let mut state = self.state();
-        while state.ended.is_none() {
+        while state.stopped.is_none() {
             if state.queued.is_empty() && state.writer.is_some() {
                 state.writer = None;
                 state.lock = None;
-                state.ended = Some(WalError::ShutDown);
+                state.stopped = Some(WalError::ShutDown);
             } else {
                 state = self.commit_or_wait(state);
             }
@@ -165,36 +237,61 @@ impl BlockingWal {
     fn commit_or_wait<'a>(&'a self, mut state: Guard<'a>) -> Guard<'a> {
         let Some(writer) = state.writer.take() else { return self.wait(state) };
         let batch = state.take_batch(self.batch_bytes_max);
-        self.work(state, writer, |writer| writer.commit(batch.iter().map(Vec::as_slice)).map(drop))
+        let (mut state, result) = self.run_unlocked(state, writer, |writer| {
+            writer.commit_or_undo(batch.iter().map(|record| record.bytes()), writer.reserve_bytes())
+        });
+        for (record, offset) in batch.iter().zip(0..) {
+            record.outcome.get_or_init(|| result.clone().map(|first| first + offset));
+        }
+        if let Err(error) = &result {
+            // Later records may build on the failed ones.
+            state.fail_queued(error);
+        }
+        state
     }
 
-    /// Runs `job` with the state unlocked. Then returns the writer to the state, or ends the log.
-    fn work<'a>(
+    /// Waits for the writer, and runs `job` on it.
+    fn with_writer<T>(
+        &self,
+        job: impl FnOnce(&mut Writer) -> Result<T, WalError>,
+    ) -> Result<T, WalError> {
+        let mut state = self.state();
+        loop {
+            state.check_open()?;
+            if let Some(writer) = state.writer.take() {
+                return self.run_unlocked(state, writer, job).1;
+            }
+            state = self.wait(state);
+        }
+    }
+
+    /// Runs `job` with the state unlocked. Then returns the writer to the state, or stops the log after a final error.
+    fn run_unlocked<'a, T>(
         &'a self,
         state: Guard<'a>,
         mut writer: Writer,
-        job: impl FnOnce(&mut Writer) -> Result<(), WalError>,
-    ) -> Guard<'a> {
+        job: impl FnOnce(&mut Writer) -> Result<T, WalError>,
+    ) -> (Guard<'a>, Result<T, WalError>) {
         drop(state);
         let result = catch_unwind(AssertUnwindSafe(|| job(&mut writer)))
             .unwrap_or_else(|panic| Err(WalError::panicked(panic.as_ref())));
         let mut state = self.state();
-        match result {
-            Ok(()) => {
+        match &result {
+            Err(error) if error.is_final() => {
+                // The directory stays locked: this process could read back cached pages that are not on disk.
+                std::mem::forget(state.lock.take());
+                state.fail_queued(error);
+                state.stopped = Some(error.clone());
+            }
+            _ => {
                 state.last_durable = writer.next_index() - 1;
                 state.writer = Some(writer);
             }
-            Err(error) => {
-                // The directory stays locked: this process can't trust what it would read back.
-                std::mem::forget(state.lock.take());
-                state.queued.clear();
-                state.ended = Some(error);
-            }
         }
-        // A notification is a system call even if nobody waits.
+        // A notification is a system call even if no thread waits.
         if state.waiters > 0 {
             self.writer_returned.notify_all();
         }
-        state
+        (state, result)
     }
 }

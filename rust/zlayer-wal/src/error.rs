@@ -21,6 +21,9 @@ pub enum WalError {
         /// Error of the system.
         source: Arc<io::Error>,
     },
+    /// A write failed and was undone. Nothing was stored, and the log can still be used.
+    #[error(transparent)]
+    NotWritten(Box<WalError>),
     /// The directory is open already, in another process or in this one. It stays locked if its log ended by an
     /// error: a process that saw one can't trust what it reads back.
     #[error("{dir} is in use by {holder}")]
@@ -47,6 +50,12 @@ pub enum WalError {
         dir: PathBuf,
         /// One of the names in it.
         name: String,
+    },
+    /// The directory is missing, or none of its files belongs to a log of this owner.
+    #[error("{dir} holds no log")]
+    NoLog {
+        /// The directory.
+        dir: PathBuf,
     },
     /// A newer version wrote the file.
     #[error("{file} has format {found}; this version reads format {known}")]
@@ -97,6 +106,24 @@ pub enum WalError {
 impl WalError {
     pub(crate) fn io(doing: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { doing, path: path.to_owned(), source: Arc::new(source) }
+    }
+
+    /// Returns [`WalError::io`] as a function of the system's error, for `map_err`.
+    pub(crate) fn io_at(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::io(operation, path, source)
+    }
+
+    /// Returns whether this error stops an open log permanently.
+    pub fn is_final(&self) -> bool {
+        !matches!(self, Self::NotWritten(_))
+    }
+
+    pub(crate) fn not_written(self) -> Self {
+        Self::NotWritten(Box::new(self))
+    }
+
+    pub(crate) fn into_final(self) -> Self {
+        if let Self::NotWritten(error) = self { *error } else { self }
     }
 
     pub(crate) fn corrupt(file: &Path, offset: usize, why: impl Into<String>) -> Self {

@@ -50,6 +50,17 @@ impl FileHead {
         block
     }
 
+    /// Returns whether `bytes` starts with a complete head whose checksum matches.
+    pub(crate) fn is_intact(bytes: &[u8]) -> bool {
+        bytes.len() >= HEAD_LEN
+            && crc32c::crc32c(&bytes[..CRC_AT]) == u32::from_le_bytes(field(bytes, CRC_AT))
+    }
+
+    /// Returns whether a head, even a damaged one, contains the owner's cluster id.
+    pub(crate) fn names_cluster_of(bytes: &[u8], owner: &LogOwner) -> bool {
+        bytes.get(46..).is_some_and(|name| name.starts_with(owner.cluster_id.as_bytes()))
+    }
+
     /// Reads and checks the head of `file`.
     ///
     /// # Errors
@@ -67,7 +78,7 @@ impl FileHead {
         if found != FORMAT {
             return Err(WalError::Unsupported { file: file.to_owned(), found, known: FORMAT });
         }
-        if crc32c::crc32c(&bytes[..CRC_AT]) != u32::from_le_bytes(field(bytes, CRC_AT)) {
+        if !Self::is_intact(bytes) {
             return Err(WalError::corrupt(file, 0, "the checksum of the head does not match"));
         }
         let length = usize::from(u16::from_le_bytes(field(bytes, 44))).min(CLUSTER_ID_MAX);

@@ -45,6 +45,7 @@ fn work(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(),
             }
         }
     }
+    writer.mark_end(Vec::new());
     Ok(())
 }
 

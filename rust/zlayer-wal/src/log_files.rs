@@ -1,15 +1,20 @@
 //! Access to the files of one log directory, with errors that name the file.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::WalError;
-use crate::fs::{Fs, write_all};
+use crate::file_head::HEAD_LEN;
+use crate::fs::Fs;
 use crate::owner::LogOwner;
 use crate::planted::PlantedWalBug;
 
 /// Suffix of a file that is not finished.
 pub(crate) const UNFINISHED: &str = ".tmp";
+
+/// The root of an ext4 file system has this directory, and still counts as empty.
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 
 /// The directory of a log, the file system that it is reached through, and its owner.
 #[derive(Clone)]
@@ -21,6 +26,10 @@ pub(crate) struct LogFiles {
 }
 
 impl LogFiles {
+    pub(crate) fn new(fs: Arc<dyn Fs>, dir: PathBuf, owner: LogOwner) -> Self {
+        Self { fs, dir, owner, planted: PlantedWalBug::default() }
+    }
+
     /// Returns the path of the file with this name.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
@@ -29,6 +38,14 @@ impl LogFiles {
     /// Lists the names in the directory, in no order.
     pub(crate) fn list(&self) -> Result<Vec<String>, WalError> {
         self.fs.list(&self.dir).map_err(|error| WalError::io("list", &self.dir, error))
+    }
+
+    /// As [`LogFiles::list`], but a missing directory counts as empty.
+    pub(crate) fn list_if_exists(&self) -> Result<Vec<String>, WalError> {
+        match self.fs.list(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            listed => listed.map_err(WalError::io_at("list", &self.dir)),
+        }
     }
 
     /// Removes a file. Durable after [`LogFiles::sync_names`].
@@ -41,18 +58,9 @@ impl LogFiles {
         self.fs.sync_dir(&self.dir).map_err(|error| WalError::io("sync", &self.dir, error))
     }
 
-    /// Makes a file appear whole or not at all: writes it under another name, syncs it, renames it. The name is
-    /// durable after [`LogFiles::sync_names`].
-    pub(crate) fn publish(&self, path: &Path, parts: &[&[u8]]) -> Result<(), WalError> {
-        let unfinished = path.with_extension(&UNFINISHED[1..]);
-        let doing = |doing| move |error| WalError::io(doing, path, error);
-        let mut file = self.fs.create(&unfinished).map_err(doing("create"))?;
-        let mut offset = 0;
-        for part in parts {
-            write_all(file.as_mut(), part, offset).map_err(doing("write"))?;
-            offset += part.len() as u64;
-        }
-        file.sync_data().map_err(doing("sync"))?;
-        self.fs.rename(&unfinished, path).map_err(doing("rename"))
+    /// Reads the head of a file; fewer bytes if the file is shorter.
+    pub(crate) fn read_head(&self, path: &Path) -> Result<Vec<u8>, WalError> {
+        let head = self.fs.open_read(path).and_then(|file| file.read_at(0, HEAD_LEN));
+        head.map_err(WalError::io_at("read", path))
     }
 }

@@ -1,43 +1,30 @@
-//! Recovery: reads an existing log through, and tells a torn tail from damage.
-//!
-//! The newest segment is synced before it is read: a process that was killed may have written what is not durable
-//! yet, and from here on it is relied on. Then the chain of batches is followed to its end, where there is
-//!
-//! * nothing but zeros: a clean end;
-//! * something else of which a sector is missing, and no whole batch behind it: a crash tore the last write, of which
-//!   nothing was acknowledged. It is cut off, durably;
-//! * something else of which nothing is missing, or a whole batch behind it, or a further segment: data that was synced
-//!   is damaged. The log is refused.
+//! Recovery: replays an existing log, truncates a torn tail, and returns the writer that continues it.
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::batch::{self, ChainLink};
+use crate::batch::ChainLink;
+use crate::chain::{Chain, Remainder, Replay};
+use crate::end_mark::EndMark;
 use crate::error::WalError;
-use crate::file_head::HEAD_LEN;
-use crate::fs::File;
 use crate::limits::WalLimits;
 use crate::log_files::LogFiles;
 use crate::planted::WalBug;
 use crate::segment::Segment;
+use crate::segment_writer::{Tail, create_segment};
 use crate::stats::Meters;
-use crate::torn_tail;
-use crate::writer::{Sealed, Tail, Writer, create_segment};
+use crate::writer::Writer;
 
-/// Callback that gets each record with its index, and returns why it can't be read.
-pub type Replay<'a> = dyn FnMut(u64, &[u8]) -> Result<(), String> + 'a;
-
-/// The first record that is replayed.
+/// Where the replay starts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ReplayFrom {
-    /// The one behind this index; records up to the index may be missing.
-    Behind(u64),
-    /// The oldest that is there, whatever was purged before it.
+    /// After this index. Records up to the index may be missing.
+    After(u64),
+    /// At the oldest record that has not been purged.
     Oldest,
 }
 
-/// Replays the records in order, and returns the writer that goes on behind the last one.
+/// Replays the records in order, and returns a writer that is positioned after the last one.
 pub(crate) fn recover(
     files: LogFiles,
     limits: WalLimits,
@@ -45,190 +32,88 @@ pub(crate) fn recover(
     meters: Arc<Meters>,
     replay: &mut Replay<'_>,
 ) -> Result<Writer, WalError> {
-    let mut segments: Vec<Segment> =
-        files.list()?.iter().filter_map(|name| Segment::parse(name)).collect();
-    segments.sort_unstable();
-    let Some(&first) = segments.first() else {
-        let after = if let ReplayFrom::Behind(after) = from { after } else { 0 };
-        return begin(files, limits, after, meters);
+    let mark = EndMark::read(&files)?;
+    let segments = Segment::list(&files)?;
+    let Some((&newest, older)) = segments.split_last() else {
+        let tail = create_first_segment(&files, from, mark.as_ref())?;
+        return Ok(Writer::new(files, limits, meters, VecDeque::new(), tail, None));
     };
     let after = match from {
-        ReplayFrom::Behind(after) => after,
-        ReplayFrom::Oldest => first.first_index.saturating_sub(1),
+        ReplayFrom::After(after) => after,
+        ReplayFrom::Oldest => segments[0].first_index.saturating_sub(1),
     };
-    let Some(start) = segments.iter().rposition(|one| one.first_index <= after + 1) else {
-        let why = format!(
-            "records {} to {} are missing: the snapshot ends before them, the log begins behind them",
+    let Some(start) = segments.iter().rposition(|segment| segment.first_index <= after + 1) else {
+        let reason = format!(
+            "records {} to {} are missing: the snapshot ends before them, and the log starts after them",
             after + 1,
-            first.first_index - 1
+            segments[0].first_index - 1
         );
-        return Err(WalError::missing(&files.dir, why));
+        return Err(WalError::missing(&files.dir, reason));
     };
     let mut sealed = VecDeque::new();
-    for segment in &segments[..start] {
+    for segment in &older[..start] {
         // A snapshot covers these; the next purge removes them.
         let path = segment.path(&files);
-        let bytes = files.fs.len(&path).map_err(|error| WalError::io("measure", &path, error))?;
-        sealed.push_back((*segment, bytes));
+        sealed
+            .push_back((*segment, files.fs.len(&path).map_err(WalError::io_at("measure", &path))?));
     }
-    let mut chain = Chain { files: &files, after, replay, end: None };
-    let (last, full) = segments[start..].split_last().unwrap_or((&first, &[]));
-    for segment in full {
-        chain.follow(*segment)?;
-        let bytes = chain.end.as_ref().map_or(0, |end| end.offset);
-        sealed.push_back((*segment, bytes as u64));
+    let mut chain = Chain::new(&files, after, replay);
+    for segment in &older[start..] {
+        let (end, _) = chain.follow(*segment)?;
+        sealed.push_back((*segment, end.offset as u64));
     }
-    let tail = chain.follow_last(*last)?;
-    let link = chain.end.map_or(ChainLink { index: 1, crc: 0 }, |end| end.link);
-    if link.index <= after {
-        let why = format!(
+    let tail = recover_tail(&files, &mut chain, newest, mark.as_ref())?;
+    if tail.link.index <= after {
+        let reason = format!(
             "the log ends at record {}, and the snapshot reaches {after}: acknowledged records are missing",
-            link.index - 1
+            tail.link.index - 1
         );
-        return Err(WalError::missing(&files.dir, why));
+        return Err(WalError::missing(&files.dir, reason));
     }
-    Ok(Writer::new(files, limits, meters, sealed, tail, link))
+    let marked_index = mark.map(|mark| mark.next_index);
+    Ok(Writer::new(files, limits, meters, sealed, tail, marked_index))
 }
 
-/// Begins a new log.
-fn begin(
-    files: LogFiles,
-    limits: WalLimits,
-    after: u64,
-    meters: Arc<Meters>,
-) -> Result<Writer, WalError> {
-    if after > 0 {
-        let why = format!("there is a snapshot up to record {after} and no log");
-        return Err(WalError::missing(&files.dir, why));
+/// Starts a new log, unless a snapshot or an end mark shows that the directory had one.
+fn create_first_segment(
+    files: &LogFiles,
+    from: ReplayFrom,
+    mark: Option<&EndMark>,
+) -> Result<Tail, WalError> {
+    if let ReplayFrom::After(after @ 1..) = from {
+        let reason = format!("there is a snapshot up to record {after} and no log");
+        return Err(WalError::missing(&files.dir, reason));
     }
-    let link = ChainLink { index: 1, crc: 0 };
-    let tail = create_segment(&files, Segment { number: 1, first_index: 1 }, link.crc)?;
-    Ok(Writer::new(files, limits, meters, VecDeque::<Sealed>::new(), tail, link))
+    if let Some(mark) = mark {
+        return Err(mark.segments_missing(files));
+    }
+    create_segment(files, 1, ChainLink { index: 1, crc: 0 }, 0)
 }
 
-/// The point up to which the chain was followed.
-struct End {
+/// Replays the newest segment, and opens it for writing.
+fn recover_tail(
+    files: &LogFiles,
+    chain: &mut Chain<'_, '_>,
     segment: Segment,
-    path: PathBuf,
-    offset: usize,
-    link: ChainLink,
-}
-
-/// A reader that follows the chain of batches over the segments.
-struct Chain<'a, 'b> {
-    files: &'a LogFiles,
-    after: u64,
-    replay: &'a mut Replay<'b>,
-    end: Option<End>,
-}
-
-impl Chain<'_, '_> {
-    /// Replays a segment up to the end of its batches. Returns the segment's bytes.
-    fn follow(&mut self, segment: Segment) -> Result<Vec<u8>, WalError> {
-        let path = segment.path(self.files);
-        let read = self.files.fs.read(&path);
-        let bytes = read.map_err(|error| WalError::io("read", &path, error))?;
-        let mut link = segment.decode(&path, &bytes, &self.files.owner)?;
-        self.check_joint(segment, link)?;
-        let mut offset = HEAD_LEN;
-        while let Some(batch) = batch::decode(&bytes[offset..], segment.number) {
-            if batch.before != link && !self.files.planted.has(WalBug::ChainNotChecked) {
-                break;
-            }
-            for record in batch.records() {
-                let Some((index, record)) = record else {
-                    return Err(WalError::corrupt(
-                        &path,
-                        offset,
-                        "a record is cut in a whole batch",
-                    ));
-                };
-                self.replay(&path, index, record)?;
-            }
-            link = batch.after;
-            offset = bytes.len().min(offset + batch.len);
-        }
-        self.end = Some(End { segment, path, offset, link });
-        Ok(bytes)
+    mark: Option<&EndMark>,
+) -> Result<Tail, WalError> {
+    let path = segment.path(files);
+    let failed = |operation| WalError::io_at(operation, &path);
+    let mut file = files.fs.open(&path).map_err(failed("open"))?;
+    // A killed process may have left unsynced records. They are served from now on, so they must be durable.
+    if !files.planted.has(WalBug::RecoveredNotSynced) {
+        file.sync_data().map_err(failed("sync"))?;
     }
-
-    fn replay(&mut self, file: &Path, index: u64, record: &[u8]) -> Result<(), WalError> {
-        if index <= self.after {
-            return Ok(());
+    let (end, mut reader) = chain.follow(segment)?;
+    let remainder = end.classify(reader.bytes_at(end.offset, usize::MAX)?, files)?;
+    end.check_reaches(mark)?;
+    let (offset, prepared) = match remainder {
+        Remainder::Zeros => (end.offset, reader.len),
+        Remainder::TornBatch if files.planted.has(WalBug::TailNotCut) => (reader.len, reader.len),
+        Remainder::TornBatch => {
+            file.cut(end.offset as u64).and_then(|()| file.sync_data()).map_err(failed("cut"))?;
+            (end.offset, end.offset)
         }
-        (self.replay)(index, record).map_err(|why| {
-            let file = file.to_owned();
-            WalError::Unreadable { file, index, why }
-        })
-    }
-
-    /// Checks that a segment begins where the one before it ended: a segment is begun only when all before is durable.
-    fn check_joint(&self, segment: Segment, link: ChainLink) -> Result<(), WalError> {
-        let Some(before) = &self.end else { return Ok(()) };
-        if segment.number != before.segment.number + 1 {
-            let why = format!(
-                "segments {} to {} are missing",
-                before.segment.number + 1,
-                segment.number - 1
-            );
-            return Err(WalError::missing(&self.files.dir, why));
-        }
-        if before.link == link {
-            return Ok(());
-        }
-        let why = format!(
-            "its records end before {}, and the next segment begins at {}",
-            before.link.index, link.index
-        );
-        Err(WalError::corrupt(&before.path, before.offset, why))
-    }
-
-    /// Replays the newest segment, and returns it ready to be written to.
-    fn follow_last(&mut self, segment: Segment) -> Result<Tail, WalError> {
-        let path = segment.path(self.files);
-        let doing = |doing| {
-            let path = &path;
-            move |error| WalError::io(doing, path, error)
-        };
-        let mut file = self.files.fs.open(&path).map_err(doing("open"))?;
-        if !self.files.planted.has(WalBug::RecoveredNotSynced) {
-            file.sync_data().map_err(doing("sync"))?;
-        }
-        let bytes = self.follow(segment)?;
-        let end = self.end.as_ref().map_or(HEAD_LEN, |end| end.offset);
-        let rest = &bytes[end..];
-        if is_zero(rest) {
-            return Ok(Tail { segment, file, end, prepared: bytes.len() });
-        }
-        if let Some(later) = batch::find_whole(rest, segment.number)
-            && !self.files.planted.has(WalBug::DamageCut)
-        {
-            let why =
-                format!("a later batch, at {}, is whole: this is not a torn tail", end + later);
-            return Err(WalError::corrupt(&path, end, why));
-        }
-        let link = self.end.as_ref().map_or(ChainLink { index: 1, crc: 0 }, |end| end.link);
-        if let Err(why) = torn_tail::check(rest, end, link, segment.number)
-            && !self.files.planted.has(WalBug::DamageCut)
-        {
-            return Err(WalError::corrupt(&path, end, format!("the last batch is damaged: {why}")));
-        }
-        if self.files.planted.has(WalBug::TailNotCut) {
-            return Ok(Tail { segment, file, end: bytes.len(), prepared: bytes.len() });
-        }
-        cut(file.as_mut(), end).map_err(doing("cut"))?;
-        Ok(Tail { segment, file, end, prepared: end })
-    }
-}
-
-/// Returns whether all bytes are zero. Compares blocks, which is fast at any level of optimisation.
-fn is_zero(bytes: &[u8]) -> bool {
-    static ZEROS: [u8; 4096] = [0; 4096];
-    bytes.chunks(ZEROS.len()).all(|block| block == &ZEROS[..block.len()])
-}
-
-/// Cuts a torn tail, durably, before anything is served.
-fn cut(file: &mut dyn File, end: usize) -> std::io::Result<()> {
-    file.cut(end as u64)?;
-    file.sync_data()
+    };
+    Ok(Tail { segment, file, end: offset, prepared, link: end.link })
 }

@@ -27,6 +27,14 @@ impl Segment {
         (segment.name() == name).then_some(segment)
     }
 
+    /// Lists the segments of a directory, oldest first. A missing directory has none.
+    pub(crate) fn list(files: &LogFiles) -> Result<Vec<Self>, WalError> {
+        let names = files.list_if_exists()?;
+        let mut segments: Vec<Self> = names.iter().filter_map(|name| Self::parse(name)).collect();
+        segments.sort_unstable();
+        Ok(segments)
+    }
+
     /// Returns whether this is the name of a segment that is being made.
     pub(crate) fn is_unfinished(name: &str) -> bool {
         let stem = name.strip_suffix(UNFINISHED);

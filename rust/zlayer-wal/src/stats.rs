@@ -38,7 +38,7 @@ pub(crate) struct Meters {
 
 impl Meters {
     /// Notes that the writer begins to work, or has ended that.
-    pub(crate) fn note_work(&self, since: Option<Instant>) {
+    pub(crate) fn set_working_since(&self, since: Option<Instant>) {
         *self.working_since.lock().unwrap_or_else(PoisonError::into_inner) = since;
     }
 

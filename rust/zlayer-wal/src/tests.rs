@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed test")]
 
 mod blocking;
+mod clean_close;
 mod damage;
 mod life;
 mod matrix;

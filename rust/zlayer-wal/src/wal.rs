@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle, ThreadId, current};
 use std::time::Duration;
 
+use crate::chain::Replay;
 use crate::error::{AppendError, WalError};
 use crate::group_commit;
 use crate::limits::WalLimits;
 use crate::log_dir::LogDir;
 use crate::queue::{Completion, Queue};
-use crate::recover::{Replay, ReplayFrom, recover};
+use crate::recover::{ReplayFrom, recover};
 use crate::stats::{Meters, WalStats};
 
 /// An open log. Dropping it stops it.
@@ -35,7 +36,7 @@ impl LogDir {
         after: u64,
         replay: &mut Replay<'_>,
     ) -> Result<Wal, WalError> {
-        self.open_log(limits, ReplayFrom::Behind(after), replay)
+        self.open_log(limits, ReplayFrom::After(after), replay)
     }
 
     /// As [`LogDir::recover`], but passes `replay` every record that is there, from the oldest on: for a log whose own

@@ -73,9 +73,12 @@ pub use rpc::transport::{
     AppendAnswers, AppendRequests, Lane, RequestKind, Target, Transport, TransportError,
     TransportFuture,
 };
+pub use standalone::checks::AppendSize;
 pub use standalone::entry::OpaqueEntry;
 pub use standalone::error::StandaloneError;
 pub use standalone::log::StandaloneLog;
+pub use standalone::packed_entries::PackedEntries;
+pub use standalone::repair::{RepairReport, repair_standalone_log};
 pub(crate) use storage::stopped_log::{StoppedLog, read_stopped};
 #[cfg(any(test, feature = "sim"))]
 pub use testing::{bare_log, memory_network};

@@ -152,6 +152,14 @@ impl ReadFile for RealFile {
         }
         Ok(bytes)
     }
+
+    fn sync(&self) -> io::Result<()> {
+        match rustix::fs::fdatasync(&self.0) {
+            // A read-only file system has nothing to sync.
+            Ok(()) | Err(Errno::INVAL | Errno::ROFS) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
 }
 
 impl File for RealFile {

@@ -116,6 +116,14 @@ pub trait ReadFile: Send + Sync {
     /// # Errors
     /// Error of the system.
     fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>>;
+
+    /// Makes durable what another process has written to the file.
+    ///
+    /// # Errors
+    /// Error of the system.
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A lock of a file, held until it is dropped.

@@ -18,71 +18,120 @@ fn open(fs: &SimFs) -> Result<(BlockingWal, Vec<u64>), WalError> {
     Ok((wal, indexes))
 }
 
+fn append(wal: &BlockingWal, index: u64) -> Result<u64, WalError> {
+    wal.sync(&*wal.enqueue(record(index), None)?)
+}
+
 #[test]
 fn queued_records_share_one_write_and_one_sync() {
     let fs = SimFs::default();
     let (wal, _) = open(&fs).unwrap();
     let before = fs.operations();
-    for index in 1..=3 {
-        assert_eq!(wal.enqueue(record(index)).unwrap(), index);
-    }
-    for index in 1..=3 {
-        wal.sync(index).unwrap();
-    }
+    let queued = [1, 2, 3].map(|index| wal.enqueue(record(index), None).unwrap());
+    assert_eq!(queued.map(|record| wal.sync(&record).unwrap()), [1, 2, 3]);
     assert_eq!(fs.operations() - before, 2);
     assert_eq!(open(&fs.after_power_cut(Survive::Nothing)).unwrap().1, [1, 2, 3]);
 }
 
 #[test]
-fn stopping_writes_what_is_queued_and_unlocks() {
+fn stopping_writes_the_queued_records_and_unlocks() {
     let fs = SimFs::default();
     let (wal, _) = open(&fs).unwrap();
-    wal.enqueue(record(1)).unwrap();
+    let queued = wal.enqueue(record(1), None).unwrap();
     wal.stop();
-    wal.sync(1).unwrap();
-    assert!(matches!(wal.enqueue(record(2)), Err(WalError::ShutDown)));
+    wal.sync(&queued).unwrap();
+    assert!(matches!(append(&wal, 2), Err(WalError::ShutDown)));
     assert_eq!(open(&fs).unwrap().1, [1]);
 }
 
 #[test]
-fn a_failed_sync_fails_all_who_share_it_and_is_final() {
+fn a_failed_sync_fails_its_whole_batch_and_is_final() {
     let fs = SimFs::default();
     let (wal, _) = open(&fs).unwrap();
-    wal.sync(wal.enqueue(record(1)).unwrap()).unwrap();
+    let durable = wal.enqueue(record(1), None).unwrap();
+    wal.sync(&durable).unwrap();
     fs.set_fault(fs.operations() + 1, Fault::Io);
-    for index in [2, 3].map(|index| wal.enqueue(record(index)).unwrap()) {
-        assert!(matches!(wal.sync(index), Err(WalError::Io { doing: "sync", .. })));
+    for queued in [2, 3].map(|index| wal.enqueue(record(index), None).unwrap()) {
+        assert!(matches!(wal.sync(&queued), Err(WalError::Io { doing: "sync", .. })));
     }
-    wal.sync(1).unwrap();
-    assert!(wal.enqueue(record(4)).is_err());
+    wal.sync(&durable).unwrap();
+    assert!(append(&wal, 4).is_err());
     wal.stop();
     assert!(matches!(open(&fs), Err(WalError::Locked { .. })));
 }
 
-/// The purge removes several segments, and a power cut must leave no hole between them.
+#[test]
+fn a_failed_write_fails_the_records_that_build_on_it_and_is_not_final() {
+    let fs = SimFs::default();
+    let (wal, _) = open(&fs).unwrap();
+    append(&wal, 1).unwrap();
+    fs.set_fault(fs.operations(), Fault::Full);
+    let failed = wal.enqueue(record(2), None).unwrap();
+    assert!(matches!(wal.sync(&failed), Err(WalError::NotWritten(_))));
+    assert!(matches!(wal.enqueue(record(3), Some(&failed)), Err(WalError::NotWritten(_))));
+    assert_eq!(open(&fs.after_kill()).unwrap().1, [1]);
+    assert_eq!(append(&wal, 2).unwrap(), 2);
+    assert_eq!(open(&fs.after_power_cut(Survive::Nothing)).unwrap().1, [1, 2]);
+}
+
+/// The purge removes several segments, and a power cut must leave no gap between them.
 #[test]
 fn no_fault_loses_an_acknowledged_record() {
     const PURGED: u64 = 24;
-    let live = |fs: &SimFs, acknowledged: &mut u64| {
+    let run = |fs: &SimFs, acknowledged: &mut u64| {
         let (wal, _) = open(fs)?;
         for index in 1..=PURGED + 4 {
-            wal.sync(wal.enqueue(record(index))?)?;
+            match append(&wal, index) {
+                Err(WalError::NotWritten(_)) => append(&wal, index)?,
+                appended => appended?,
+            };
             *acknowledged = index;
         }
+        wal.mark_end(Vec::new());
         wal.purge(PURGED)
     };
     let clean = SimFs::default();
-    live(&clean, &mut 0).unwrap();
+    run(&clean, &mut 0).unwrap();
     for fault in [Fault::PowerCut, Fault::Io, Fault::Torn] {
         for operation in 0..clean.operations() {
             let (fs, mut acknowledged) = (SimFs::default(), 0);
             fs.set_fault(operation, fault);
-            let _ = live(&fs, &mut acknowledged);
+            let _ = run(&fs, &mut acknowledged);
             for survive in (1..=6).map(Survive::Coin).chain([Survive::Nothing]) {
-                let at = format!("{fault:?} at {operation}, {survive:?}");
-                let (_, found) = open(&fs.after_power_cut(survive)).expect(&at);
-                assert!(found.last().copied().unwrap_or(0) >= acknowledged, "{at}");
-                assert!(found.first().is_none_or(|first| *first <= PURGED + 1), "{at}");
+                let case = format!("{fault:?} at {operation}, {survive:?}");
+                let (_, indexes) = open(&fs.after_power_cut(survive)).expect(&case);
+                assert!(indexes.last().copied().unwrap_or(0) >= acknowledged, "{case}");
+                assert!(indexes.first().is_none_or(|first| *first <= PURGED + 1), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_compaction_is_atomic_under_every_fault() {
+    let compact = |fault: Option<(usize, Fault)>| {
+        let fs = SimFs::default();
+        let (wal, _) = open(&fs).unwrap();
+        for index in 1..=20 {
+            append(&wal, index).unwrap();
+        }
+        let before = fs.operations();
+        if let Some((operation, fault)) = fault {
+            fs.set_fault(before + operation, fault);
+        }
+        let is_compacted = wal.compact(&mut (21..=23).map(record), 0).is_ok();
+        (fs.operations() - before, is_compacted, fs)
+    };
+    let (operations, _, clean) = compact(None);
+    assert_eq!(open(&clean.after_kill()).unwrap().1, [21, 22, 23]);
+    for fault in [Fault::PowerCut, Fault::Full, Fault::Torn] {
+        for operation in 0..operations {
+            let (_, is_compacted, fs) = compact(Some((operation, fault)));
+            for survive in (1..=6).map(Survive::Coin).chain([Survive::Nothing]) {
+                let case = format!("{fault:?} at {operation}, {survive:?}");
+                let (_, indexes) = open(&fs.after_power_cut(survive)).expect(&case);
+                let is_unchanged = !is_compacted && indexes.iter().copied().eq(1..=20);
+                assert!(is_unchanged || indexes.ends_with(&[21, 22, 23]), "{case}: {indexes:?}");
             }
         }
     }

@@ -35,7 +35,7 @@ fn one_last_batch(shift: usize, records: &[&[u8]]) -> (SimFs, PathBuf, usize) {
     let mut writer = recover(
         dir.files,
         limits,
-        ReplayFrom::Behind(0),
+        ReplayFrom::After(0),
         Arc::new(Meters::default()),
         &mut |_, _| Ok(()),
     )

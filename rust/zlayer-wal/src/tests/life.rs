@@ -54,7 +54,7 @@ impl Life {
         let writer = recover(
             dir.files,
             SMALL,
-            ReplayFrom::Behind(after),
+            ReplayFrom::After(after),
             Arc::clone(&meters),
             &mut |index, bytes| {
                 assert_eq!(index, last + 1, "a hole, or a record twice");

@@ -1,9 +1,8 @@
 //! An entry whose content the log does not read.
 
-use std::sync::Arc;
-
 use crate::codec::CodecError;
 use crate::replicated::byte_codec::{ByteReader, ByteWriter};
+use crate::replicated::storage::log_record;
 use crate::replicated::storage::stored_entry::StoredEntry;
 use crate::replicated::types::{LogId, log_id};
 
@@ -11,14 +10,14 @@ use crate::replicated::types::{LogId, log_id};
 pub(super) const OVERHEAD: usize = 8 + 8 + 4;
 
 /// An entry of a standalone log.
-#[derive(Debug, Clone)]
-pub struct OpaqueEntry {
+#[derive(Debug, Clone, Copy)]
+pub struct OpaqueEntry<'a> {
     /// The term that it was appended with.
     pub term: u64,
     /// Its place in the log, from 1 on.
     pub index: u64,
     /// Its content.
-    pub data: Arc<[u8]>,
+    pub data: &'a [u8],
 }
 
 /// Returns the position of an entry. It names no leader: a term has only one.
@@ -26,7 +25,14 @@ pub(super) fn position(term: u64, index: u64) -> LogId {
     log_id(term, 0, index)
 }
 
-impl StoredEntry for OpaqueEntry {
+/// Encodes entries, of which there is at least one, into a single record.
+pub(super) fn encode(entries: &[OpaqueEntry<'_>]) -> Vec<u8> {
+    // Encoding an opaque entry never fails.
+    let records = log_record::encode_entries(entries, None, usize::MAX);
+    records.unwrap_or_default().pop().unwrap_or_default()
+}
+
+impl<'a> StoredEntry<'a> for OpaqueEntry<'a> {
     fn id(&self) -> LogId {
         position(self.term, self.index)
     }
@@ -38,11 +44,11 @@ impl StoredEntry for OpaqueEntry {
     fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError> {
         put.u64(self.term);
         put.u64(self.index);
-        put.bytes(&self.data);
+        put.bytes(self.data);
         Ok(())
     }
 
-    fn decode(get: &mut ByteReader<'_>) -> Result<Self, CodecError> {
-        Ok(Self { term: get.u64()?, index: get.u64()?, data: get.bytes()?.into() })
+    fn decode(get: &mut ByteReader<'a>) -> Result<Self, CodecError> {
+        Ok(Self { term: get.u64()?, index: get.u64()?, data: get.bytes()? })
     }
 }

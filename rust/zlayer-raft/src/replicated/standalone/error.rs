@@ -3,15 +3,26 @@
 use thiserror::Error;
 use zlayer_wal::WalError;
 
-/// Error of a standalone log. After any but [`StandaloneError::Ended`], nothing was changed.
+pub(super) type Result<T> = std::result::Result<T, StandaloneError>;
+
+/// Error of a standalone log. The log is unchanged, except after a final [`StandaloneError::Storage`].
 #[derive(Debug, Error)]
 pub enum StandaloneError {
     /// The log could not be opened.
     #[error(transparent)]
     Open(WalError),
-    /// The log was closed, or its disk has failed.
+    /// The log was closed, or its disk has failed. [`WalError::is_final`] tells whether it can still be used.
     #[error(transparent)]
-    Ended(#[from] WalError),
+    Storage(#[from] WalError),
+    /// The backup could not be written.
+    #[error(transparent)]
+    Backup(WalError),
+    /// The log could not be repaired.
+    #[error(transparent)]
+    Repair(WalError),
+    /// A change was requested of a log that was opened for reading.
+    #[error("the log was opened read-only: open it without read_only=True to change it")]
+    ReadOnly,
     /// An index would leave a gap, is taken, or is not in the log.
     #[error("{0}")]
     Gap(String),

@@ -1,268 +1,324 @@
-//! The standalone log: checks each call, changes the log in memory, and waits until its record is durable.
+//! The standalone log: validates each call, makes its record durable, and then applies the record in memory.
 //!
-//! Two fields of the records have no use without a cluster, and another meaning here. A vote's `committed` says that it
-//! names a candidate. A header's `store` is the last record that may be missing, so that a lost segment is noticed.
+//! Memory holds only durable contents, so a failed write needs no rollback. Appends wait for the disk without the lock,
+//! and share syncs. All other changes hold the lock until they are durable.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zlayer_wal::{BlockingWal, LogDir, LogOwner, RealFs, WalError, WalLimits};
+use zlayer_wal::{BlockingWal, LogDir, LogReader, QueuedRecord, RealFs, WalError, WalLimits};
 
-use super::entry::{OVERHEAD, OpaqueEntry, position};
-use super::error::StandaloneError::{self, Full, Gap, Invalid, Open, TooLarge};
-use crate::replicated::storage::log_record;
-use crate::replicated::storage::memory_log::MemoryLog;
-use crate::replicated::types::Vote;
+use super::checks::{self, Tip};
+use super::compaction::{CompactionPolicy, Usage};
+use super::contents::{Contents, Image, Loader, make_vote, owner, term_and_candidate};
+use super::entry::{self, position};
+use super::error::Result;
+use super::error::StandaloneError::{Backup, Invalid, Open, ReadOnly};
+use super::packed_entries::PackedEntries;
+use crate::replicated::storage::log_record::{self, LogHeader};
 
-/// Longest entry, bytes: as long as a server's longest record.
-const ENTRY_BYTES_MAX: usize = 1 << 20;
+/// Bytes of a compacted segment besides its entries: the head, and a page for the first records.
+const SEGMENT_OVERHEAD: u64 = 8 << 10;
 
-/// Most bytes of one append, which is one record. Chosen: what a server's log lets wait for its writer.
-const APPEND_BYTES_MAX: usize = 32 << 20;
-
-/// Highest index that a purge may skip to. No number of appends overflows an index from there.
-const SKIP_MAX: u64 = u64::MAX / 2;
-
-/// Stands for the cluster's id in every file, so that neither a server nor this type opens the other's log.
-const OWNER: &str = "(a RaftLog)";
-
-type Entries = MemoryLog<OpaqueEntry>;
-type Result<T> = std::result::Result<T, StandaloneError>;
-
-/// A durable log of entries and a vote. Threads may share it, and no call returns anything that a crash could undo.
+/// A durable log of entries and a vote. Threads may share it. No call returns data that a crash could undo.
 pub struct StandaloneLog {
-    wal: BlockingWal,
-    entries: Mutex<Entries>,
-    bytes_max: u64,
+    storage: Storage,
+    state: Mutex<State>,
+}
+
+enum Storage {
+    Writable { wal: Box<BlockingWal>, bytes_max: u64 },
+    ReadOnly { disk_bytes: u64 },
+}
+
+#[derive(Default)]
+struct State {
+    contents: Contents,
+    /// Appends that are queued or being written, oldest first.
+    in_flight: VecDeque<InFlight>,
+    compaction: CompactionPolicy,
+    is_closed: bool,
+}
+
+struct InFlight {
+    record: Arc<QueuedRecord>,
+    /// The end of the log once this append is durable.
+    tip: Tip,
 }
 
 #[allow(clippy::missing_errors_doc, reason = "`StandaloneError` describes them for all calls")]
 impl StandaloneLog {
-    /// Opens the log in `dir`, or begins one if that is empty or missing. Appends may fill it up to `bytes_max`.
+    /// Opens the log in `dir`, or creates one if `dir` is empty or missing. Appends may fill it up to `bytes_max`.
     pub fn open(dir: &Path, bytes_max: u64) -> Result<Self> {
-        let owner = LogOwner { cluster_id: OWNER.into(), node_id: 0 };
-        let locked = LogDir::open_checked(Arc::new(RealFs), dir.to_owned(), owner).map_err(Open)?;
-        let (mut entries, mut oldest) = (Entries::default(), u64::MAX);
-        let recovered = locked.recover_blocking(WalLimits::default(), &mut |number, bytes| {
-            oldest = oldest.min(number);
-            entries.replay(number, bytes)
-        });
-        let wal = recovered.map_err(Open)?;
-        let missing = |why| Open(WalError::Missing { dir: dir.to_owned(), why });
-        if wal.last_index()? == 0 {
-            entries.header.purged = Some(position(0, 0));
-            wal.sync(enqueue_header(&wal, &mut entries)?)?;
-        } else if !entries.is_begun() || oldest.saturating_sub(1) > entries.header.store {
-            return Err(missing("the oldest segment is missing".into()));
-        }
-        entries.check_whole().map_err(missing)?;
-        // Finishes a purge that a crash has interrupted.
-        wal.purge(entries.header.store)?;
-        Ok(Self { wal, entries: Mutex::new(entries), bytes_max })
+        let (wal, contents) = recover(dir).map_err(Open)?;
+        Ok(Self::new(Storage::Writable { wal: Box::new(wal), bytes_max }, contents))
     }
 
-    /// Appends terms with their data, all or none, and returns the last index. The first must get `index`, if that is given.
+    /// Reads the log in `dir` as it is now, without locking or changing it. Later writes are not seen.
+    pub fn open_read_only(dir: &Path) -> Result<Self> {
+        let reader = LogReader::new(Arc::new(RealFs), dir.to_owned(), owner());
+        let loaded = reader.retry_while_changing(|| Loader::read(&reader, dir));
+        let (contents, disk_bytes) = loaded.map_err(Open)?;
+        Ok(Self::new(Storage::ReadOnly { disk_bytes }, contents))
+    }
+
+    fn new(storage: Storage, contents: Contents) -> Self {
+        Self { storage, state: Mutex::new(State { contents, ..State::default() }) }
+    }
+
+    /// Appends `(term, data)` pairs atomically, and returns the last index. The first pair must get `index`, if given.
     pub fn append(&self, batch: &[(u64, &[u8])], index: Option<u64>) -> Result<u64> {
-        let added_bytes = checked_len(batch)? as u64;
-        self.durably(|entries| {
-            let (mut last_term, mut last_index) = last_of(entries);
-            check_next(index, last_index)?;
-            let bytes = entries.bytes() + added_bytes;
-            if added_bytes > 0 && bytes > self.bytes_max {
-                return Err(Full { bytes, max: self.bytes_max });
+        let (wal, bytes_max) = self.writable()?;
+        loop {
+            let mut state = self.lock_open()?;
+            let mut checked = state.tip().extend(batch, index, bytes_max);
+            if checked.is_err() || batch.is_empty() {
+                // This result has no record of its own, and must not depend on appends that can still fail.
+                state.finish_appends(wal)?;
+                checked = state.tip().extend(batch, index, bytes_max);
             }
-            let mut added = Vec::with_capacity(batch.len());
-            for &(term, data) in batch {
-                last_index += 1;
-                check_term(last_index, term, last_term)?;
-                last_term = term;
-                added.push(OpaqueEntry { term, index: last_index, data: data.into() });
+            let (entries, tip) = checked?;
+            if entries.is_empty() {
+                return Ok(tip.index);
             }
-            let records = log_record::encode_entries(&added, None, usize::MAX);
-            if let Some(record) = records.map_err(Invalid)?.pop() {
-                entries.append(added, self.wal.enqueue(record)?).map_err(Gap)?;
+            let previous = state.in_flight.back().map(|append| &*append.record);
+            let record = wal.enqueue(entry::encode(&entries), previous)?;
+            state.in_flight.push_back(InFlight { record: Arc::clone(&record), tip });
+            drop(state);
+
+            let synced = wal.sync(&record);
+            let mut state = self.lock();
+            state.apply_finished()?;
+            state.compaction.record_append(synced.is_ok());
+            let has_freed_space = state.compact_if_due(wal);
+            match synced {
+                Err(WalError::NotWritten(_)) if has_freed_space => {}
+                synced => return Ok(synced.map(|_| tip.index)?),
             }
-            Ok(last_index)
-        })
+        }
     }
 
-    /// Returns the entries from `start` on and before `stop`, as far as the log reaches.
-    pub fn read(&self, start: Option<u64>, stop: Option<u64>) -> Result<Vec<OpaqueEntry>> {
-        self.durably(|entries| {
-            let start = start.unwrap_or_else(|| entries.first_index());
-            if start < entries.first_index() {
-                return Err(not_in_log(entries, start));
-            }
-            Ok(entries.range(start..stop.unwrap_or(u64::MAX)).cloned().collect())
-        })
+    /// Returns the entries from `start` to before `stop`, while their data fits into `data_max` bytes. The first entry
+    /// is returned whatever its size.
+    pub fn read(
+        &self,
+        start: Option<u64>,
+        stop: Option<u64>,
+        data_max: Option<u64>,
+    ) -> Result<PackedEntries> {
+        let contents = &self.lock_open()?.contents;
+        let start = start.unwrap_or_else(|| contents.first_index());
+        if start < contents.first_index() {
+            return Err(checks::not_in_log(contents, start));
+        }
+        let wanted = start..stop.unwrap_or(u64::MAX);
+        Ok(contents.entries().slice(&wanted, data_max.unwrap_or(u64::MAX)))
     }
 
-    /// Returns the term of an entry, which may be the last one that was purged.
+    /// Returns the term of an entry, or of the last purged one.
     pub fn term_at(&self, index: u64) -> Result<u64> {
-        self.durably(|entries| term_of(entries, index))
+        checks::term_at(&self.lock_open()?.contents, index)
     }
 
     /// Returns the first and the last index. In an empty log, the last is one below the first.
     pub fn bounds(&self) -> Result<(u64, u64)> {
-        self.durably(|entries| Ok((entries.first_index(), last_of(entries).1)))
+        let contents = &self.lock_open()?.contents;
+        Ok((contents.first_index(), Tip::new(contents).index))
     }
 
-    /// Drops the entries after `index`.
+    /// Removes the entries after `index`.
     pub fn truncate_after(&self, index: u64) -> Result<()> {
-        self.durably(|entries| {
-            if index < last_of(entries).1 {
-                let after = position(term_of(entries, index)?, index);
-                self.wal.enqueue(log_record::encode_truncate(Some(&after), None))?;
-                entries.truncate_after(Some(&after));
+        self.change(|contents, _| {
+            if index >= Tip::new(contents).index {
+                return Ok(None);
             }
-            Ok(())
+            let after = position(checks::term_at(contents, index)?, index);
+            Ok(Some((log_record::encode_truncate(Some(&after), None), contents.header.store)))
         })
     }
 
-    /// Drops the entries up to and including `index`. With its `term`, that may lie beyond the end, as a snapshot's does.
+    /// Removes the entries up to and including `index`. If `term` is given, `index` may lie beyond the end of the log,
+    /// as the last index of a snapshot can.
     pub fn purge_through(&self, index: u64, term: Option<u64>) -> Result<()> {
-        let unneeded = self.durably(|entries| {
-            if index >= entries.first_index() {
-                let term = term_of_purge(entries, index, term)?;
-                entries.purge(position(term, index)).map_err(Gap)?;
-                enqueue_header(&self.wal, entries)?;
+        self.change(|contents, next_record| {
+            if index < contents.first_index() {
+                return Ok(None);
             }
-            Ok(entries.header.store)
-        })?;
-        match self.wal.purge(unneeded) {
-            // The purge is durable, and the next opening removes the segments.
-            Ok(()) | Err(WalError::ShutDown) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Stores the current term, and the candidate that has the vote in it.
-    pub fn save_vote(&self, term: u64, candidate: Option<u64>) -> Result<()> {
-        let vote = match candidate {
-            Some(candidate) => Vote::new_committed(term, candidate),
-            None => Vote::new(term, 0),
-        };
-        self.durably(|entries| {
-            self.wal.enqueue(log_record::encode_vote(&vote, None))?;
-            entries.header.vote = Some(vote);
-            Ok(())
+            let purged = Some(position(checks::purge_term(contents, index, term)?, index));
+            let oldest_needed = contents.entries().record_of(index + 1).unwrap_or(next_record);
+            // After a compaction, the entries in memory still have the lower numbers of their original records.
+            let store = contents.header.store.max(oldest_needed - 1);
+            let header = LogHeader { store, purged, ..contents.header };
+            Ok(Some((log_record::encode_header(&header, None), store)))
         })
     }
 
-    /// Returns the term and the candidate that were stored last; term 0 at first.
+    /// Stores the current term, and the candidate that received the vote in that term.
+    pub fn save_vote(&self, term: u64, candidate: Option<u64>) -> Result<()> {
+        let record = log_record::encode_vote(&make_vote(term, candidate), None);
+        self.change(|contents, _| Ok(Some((record, contents.header.store))))
+    }
+
+    /// Returns the term and the candidate that were stored last; term 0 in a new log.
     pub fn vote(&self) -> Result<(u64, Option<u64>)> {
-        let vote = self.durably(|entries| Ok(entries.header.vote))?;
-        Ok(vote.map_or((0, None), |vote| {
-            (vote.leader_id.term, vote.committed.then_some(vote.leader_id.node_id))
-        }))
+        Ok(term_and_candidate(self.lock_open()?.contents.header.vote))
+    }
+
+    /// Writes the current contents as a closed log into `dir`, which must be empty or missing. Other calls continue
+    /// meanwhile.
+    pub fn backup(&self, dir: &Path) -> Result<()> {
+        let image = Image::new(&self.lock_open()?.contents);
+        let existed = dir.exists();
+        let (records, note) = (&mut image.records(1), image.end_note());
+        zlayer_wal::export(Arc::new(RealFs), dir.to_owned(), owner(), records, note).map_err(
+            |error| {
+                if !existed {
+                    // An empty directory would open as a new log.
+                    let _ = std::fs::remove_dir(dir);
+                }
+                Backup(error)
+            },
+        )
     }
 
     /// Returns counters with their names.
     pub fn stats(&self) -> Result<[(&'static str, u64); 3]> {
-        let bytes = self.durably(|entries| Ok(entries.bytes()))?;
-        let wal = self.wal.stats();
-        Ok([("bytes", bytes), ("disk_bytes", wal.log_bytes), ("syncs", wal.fsync.count)])
+        let bytes = self.lock_open()?.contents.bytes();
+        let (disk_bytes, syncs) = match &self.storage {
+            Storage::Writable { wal, .. } => (wal.log_bytes(), wal.stats().fsync.count),
+            Storage::ReadOnly { disk_bytes } => (*disk_bytes, 0),
+        };
+        Ok([("bytes", bytes), ("disk_bytes", disk_bytes), ("syncs", syncs)])
     }
 
-    /// Finishes the calls of other threads, frees the entries and unlocks the directory. May be called again.
+    /// Completes the appends of other threads, frees the entries and unlocks the directory. Idempotent.
     pub fn close(&self) {
-        let mut entries = self.lock();
-        self.wal.stop();
-        *entries = Entries::default();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Runs `call` alone. Then waits, without the lock, until all that it has written or seen is durable.
-    fn durably<T>(&self, call: impl FnOnce(&mut Entries) -> Result<T>) -> Result<T> {
-        let mut entries = self.lock();
-        let result = call(&mut entries);
-        let newest = self.wal.last_index()?;
-        drop(entries);
-        self.wal.sync(newest)?;
-        result
-    }
-}
-
-/// Queues a header that replaces the records before the first entry. Returns its number.
-fn enqueue_header(wal: &BlockingWal, entries: &mut Entries) -> Result<u64> {
-    entries.note_header(wal.last_index()? + 1);
-    entries.header.store = entries.dead_up_to();
-    Ok(wal.enqueue(log_record::encode_header(&entries.header, None))?)
-}
-
-/// Returns the term and the index of the last entry, even if it was purged.
-fn last_of(entries: &Entries) -> (u64, u64) {
-    entries.last_log_id().map_or((0, 0), |last| (last.leader_id.term, last.index))
-}
-
-fn term_of(entries: &Entries, index: u64) -> Result<u64> {
-    if let Some(purged) = entries.header.purged.filter(|purged| purged.index == index) {
-        return Ok(purged.leader_id.term);
-    }
-    let entry = entries.range(index..index.saturating_add(1)).next();
-    entry.map(|entry| entry.term).ok_or_else(|| not_in_log(entries, index))
-}
-
-fn term_of_purge(entries: &Entries, index: u64, given: Option<u64>) -> Result<u64> {
-    match (term_of(entries, index), given) {
-        (Ok(stored), Some(given)) if stored != given => Err(Invalid(format!(
-            "entry {index} has term {stored}, not {given}: truncate the conflicting entries first"
-        ))),
-        (Ok(stored), _) => Ok(stored),
-        (Err(error), None) => Err(Gap(format!("{error}; to skip to that entry, pass its term"))),
-        (Err(_), Some(_)) if index > SKIP_MAX => {
-            Err(Invalid(format!("index {index} is over the limit of {SKIP_MAX}")))
+        let mut state = self.lock();
+        if let Storage::Writable { wal, .. } = &self.storage {
+            if state.finish_appends(wal).is_ok() {
+                wal.mark_end(Image::new(&state.contents).end_note());
+            }
+            wal.stop();
         }
-        (Err(_), Some(given)) => check_term(index, given, last_of(entries).0).map(|()| given),
+        *state = State { is_closed: true, ..State::default() };
+    }
+
+    fn writable(&self) -> Result<(&BlockingWal, u64)> {
+        match &self.storage {
+            Storage::Writable { wal, bytes_max } => Ok((wal.as_ref(), *bytes_max)),
+            Storage::ReadOnly { .. } => self.lock_open().and(Err(ReadOnly)),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the state and brings it up to date. Fails if the log was closed or has failed permanently.
+    fn lock_open(&self) -> Result<MutexGuard<'_, State>> {
+        let mut state = self.lock();
+        if let Storage::Writable { wal, .. } = &self.storage {
+            wal.last_index()?;
+        }
+        if state.is_closed {
+            return Err(WalError::ShutDown.into());
+        }
+        state.apply_finished()?;
+        Ok(state)
+    }
+
+    /// Makes a change other than an append. `plan` receives the contents and the number of the next record. It returns
+    /// the record and the last record that is obsolete afterwards, or `None` if there is nothing to do.
+    fn change(
+        &self,
+        plan: impl FnOnce(&Contents, u64) -> Result<Option<(Vec<u8>, u64)>>,
+    ) -> Result<()> {
+        let (wal, _) = self.writable()?;
+        let mut state = self.lock_open()?;
+        state.finish_appends(wal)?;
+        if let Some((record, obsolete_up_to)) = plan(&state.contents, wal.last_index()? + 1)? {
+            let number = wal.commit_and_purge(&record, obsolete_up_to)?;
+            state.contents.replay(number, &record).map_err(Invalid)?;
+            state.compact_if_due(wal);
+        }
+        Ok(())
     }
 }
 
-fn not_in_log(entries: &Entries, index: u64) -> StandaloneError {
-    let (first, last) = (entries.first_index(), last_of(entries).1);
-    let bound =
-        if index < first { format!("begins at {first}") } else { format!("ends at {last}") };
-    Gap(format!("entry {index} is not in the log, which {bound}"))
+impl Drop for StandaloneLog {
+    fn drop(&mut self) {
+        self.close();
+    }
 }
 
-fn check_next(index: Option<u64>, last: u64) -> Result<()> {
-    let next = last + 1;
-    let Some(index) = index.filter(|index| *index != next) else { return Ok(()) };
-    let advice = if index > next {
-        "append the entries in between first"
+impl State {
+    fn tip(&self) -> Tip {
+        self.in_flight.back().map_or_else(|| Tip::new(&self.contents), |append| append.tip)
+    }
+
+    /// Applies the appends that have become durable, and forgets those that have failed.
+    fn apply_finished(&mut self) -> Result<()> {
+        while let Some(InFlight { record, .. }) = self.in_flight.front() {
+            match record.outcome() {
+                None => break,
+                Some(Ok(number)) => {
+                    self.contents.replay(*number, record.bytes()).map_err(Invalid)?;
+                }
+                Some(Err(_)) => {}
+            }
+            self.in_flight.pop_front();
+        }
+        Ok(())
+    }
+
+    /// Waits for all appends in flight, and applies them.
+    fn finish_appends(&mut self, wal: &BlockingWal) -> Result<()> {
+        if let Some(last) = self.in_flight.back() {
+            // The thread that made the append reports its failure.
+            let _ = wal.sync(&last.record);
+        }
+        self.apply_finished()
+    }
+
+    /// Rewrites the log if too much of it is obsolete. Returns whether it was rewritten. A failure is no error of the
+    /// caller, whose own change is already durable.
+    fn compact_if_due(&mut self, wal: &BlockingWal) -> bool {
+        let usage = Usage { live: self.contents.bytes(), disk: wal.log_bytes() };
+        if !self.compaction.is_due(usage) || self.finish_appends(wal).is_err() {
+            return false;
+        }
+        let Ok(last_record) = wal.last_index() else { return false };
+        let image = Image::new(&self.contents);
+        let compacted =
+            wal.compact(&mut image.records(last_record + 1), usage.live + SEGMENT_OVERHEAD);
+        match &compacted {
+            Ok(()) => self.contents.header.store = last_record,
+            Err(error) => tracing::warn!(%error, "the log could not be compacted"),
+        }
+        // Old segments that can't be removed count as a failure too, or each call would add another copy.
+        let has_shrunk = compacted.is_ok() && wal.log_bytes() < usage.disk;
+        self.compaction.record_compaction(Usage { disk: wal.log_bytes(), ..usage }, has_shrunk);
+        has_shrunk
+    }
+}
+
+/// Locks and recovers the log in `dir`, or creates one.
+fn recover(dir: &Path) -> std::result::Result<(BlockingWal, Contents), WalError> {
+    let locked = LogDir::open_checked(Arc::new(RealFs), dir.to_owned(), owner())?;
+    let mut loader = Loader::default();
+    let wal = locked.recover_blocking(WalLimits::default(), &mut |number, record| {
+        loader.replay(number, record)
+    })?;
+    let mut contents = loader.finish(dir, wal.last_index()?)?;
+    if contents.has_header() {
+        // Completes a purge or a compaction that a crash has interrupted.
+        wal.purge(contents.header.store)?;
     } else {
-        "to replace entries, truncate them first"
-    };
-    Err(Gap(format!("the next index is {next}, not {index}: {advice}")))
-}
-
-fn check_term(index: u64, term: u64, before: u64) -> Result<()> {
-    if term >= before {
-        return Ok(());
+        let header = log_record::encode_header(&contents.header, None);
+        contents.set_header_record(wal.commit_and_purge(&header, 0)?);
     }
-    Err(Invalid(format!(
-        "entry {index} can't have term {term} after an entry of term {before}: terms never fall within a log"
-    )))
-}
-
-/// Returns the bytes that a batch is counted with, if it is within the limits.
-fn checked_len(batch: &[(u64, &[u8])]) -> Result<usize> {
-    let mut total = 0;
-    for (_, data) in batch {
-        let bytes = data.len();
-        if bytes > ENTRY_BYTES_MAX {
-            return Err(TooLarge(format!(
-                "an entry of {bytes} bytes is over the limit of {ENTRY_BYTES_MAX}: split it"
-            )));
-        }
-        total += OVERHEAD + bytes;
-    }
-    if total > APPEND_BYTES_MAX {
-        return Err(TooLarge(format!(
-            "an append of {total} bytes is over the limit of {APPEND_BYTES_MAX}: pass fewer entries at once"
-        )));
-    }
-    Ok(total)
+    // Once the mark's file exists, closing can overwrite it even on a full disk.
+    wal.mark_end(Image::new(&contents).end_note());
+    Ok((wal, contents))
 }

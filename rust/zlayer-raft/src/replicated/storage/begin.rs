@@ -72,7 +72,7 @@ pub(super) fn take_over(
     log.committed = Some(last);
     log.purge(last).map_err(|why| OpenError::Record { why })?;
     begin(&wal, &mut log, LogHeader { store, vote: Some(vote), purged: Some(last) })?;
-    wal.purge(log.dead_up_to());
+    wal.purge(log.last_obsolete_record());
     tracing::info!(index = last.index, "converted the single-voter log to a replicated log");
     Ok(LoadedLog { wal, log, contents: SnapshotContents { applied, state }, snapshot_store })
 }
@@ -81,7 +81,7 @@ pub(super) fn take_over(
 fn begin(wal: &Wal, log: &mut MemoryLog, header: LogHeader) -> Result<(), OpenError> {
     log.header = header;
     let record = log_record::encode_header(&log.header, log.committed.as_ref());
-    log.note_header(append_durably(wal, record)?);
+    log.set_header_record(append_durably(wal, record)?);
     Ok(())
 }
 

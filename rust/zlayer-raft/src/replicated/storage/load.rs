@@ -101,15 +101,15 @@ pub(crate) fn load(
         first.get_or_insert(number);
         if bytes.first() != Some(&log_record::SINGLE_VOTER) {
             log.replay(number, bytes)
-        } else if log.is_begun() {
+        } else if log.has_header() {
             Err("a single-server record follows those of a replicated log".into())
         } else {
             single.replay(number, bytes, environment.levels)
         }
     })?;
     let wal = Arc::new(wal);
-    if log.is_begun() {
-        log.check_whole().map_err(|why| OpenError::Missing { why })?;
+    if log.has_header() {
+        log.check_no_gap().map_err(|why| OpenError::Missing { why })?;
         check_entries(&log, environment.levels)?;
         return of_replicated(
             options,

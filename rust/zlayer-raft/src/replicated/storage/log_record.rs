@@ -61,7 +61,7 @@ fn begin(kind: u8, committed: Option<&LogId>) -> ByteWriter {
 }
 
 /// Encodes entries into records of about `bytes_max`, at least one entry each.
-pub(crate) fn encode_entries<E: StoredEntry>(
+pub(crate) fn encode_entries<'a, E: StoredEntry<'a>>(
     entries: &[E],
     committed: Option<&LogId>,
     bytes_max: usize,
@@ -117,8 +117,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(LogRecord, Option<LogId>), CodecEr
 }
 
 /// Decodes a record. Returns it and its committed position.
-pub(crate) fn decode_as<E: StoredEntry>(
-    bytes: &[u8],
+pub(crate) fn decode_as<'a, E: StoredEntry<'a>>(
+    bytes: &'a [u8],
 ) -> Result<(LogRecord<E>, Option<LogId>), CodecError> {
     let mut get = ByteReader(bytes);
     let kind = get.u8()?;

@@ -183,9 +183,9 @@ impl LogStore {
         let mut header = state.log.header;
         header.vote = header.vote.filter(|_| keeps_vote);
         let number = state.next_record;
-        state.log.note_header(number);
+        state.log.set_header_record(number);
         let record = log_record::encode_header(&header, state.log.committed.as_ref());
-        Ok((record, state.log.dead_up_to()))
+        Ok((record, state.log.last_obsolete_record()))
     }
 
     /// Returns the callback of a header that, once durable, stands for the records up to `upto`: it purges them.

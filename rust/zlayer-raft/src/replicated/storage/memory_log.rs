@@ -1,65 +1,40 @@
 //! The log in memory: the entries since the last purge, the vote, the purged and the committed position.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use openraft::LogIdOptionExt;
 
 use crate::codec::CodecError;
+use crate::replicated::storage::entry_store::{EntryStore, ServerEntries};
 use crate::replicated::storage::log_record::{self, LogHeader, LogRecord};
 use crate::replicated::storage::stored_entry::StoredEntry;
 use crate::replicated::types::{LogEntry, LogId, Vote};
 
-/// An entry, and the number of the record that holds it.
-#[derive(Debug, Clone)]
-struct KeptEntry<E> {
-    entry: E,
-    record: u64,
-}
-
-/// Returns the bytes that an entry is counted with.
-fn entry_bytes(entry: &impl StoredEntry) -> u64 {
-    entry.stored_len() as u64
-}
-
-/// The log in memory, as its records describe it.
-#[derive(Debug)]
-pub(crate) struct MemoryLog<E = LogEntry> {
-    /// Entries without holes. The first one follows `header.purged`, if anything was purged.
-    entries: VecDeque<KeptEntry<E>>,
-    /// Bytes of the entries.
-    bytes: u64,
+/// The state that results from the log's records.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryLog<S = ServerEntries> {
+    /// The first entry follows `header.purged`, if anything was purged.
+    entries: S,
     pub(crate) header: LogHeader,
     /// Number of the record with the newest header; 0 if there is none.
     header_record: u64,
     pub(crate) committed: Option<LogId>,
 }
 
-impl<E> Default for MemoryLog<E> {
-    fn default() -> Self {
-        let header = LogHeader::default();
-        Self { entries: VecDeque::new(), bytes: 0, header, header_record: 0, committed: None }
-    }
-}
-
-impl<E: StoredEntry> MemoryLog<E> {
-    /// Takes the next record of a stream that is read back. If older records were purged, the stream may refer to entries
-    /// that it no longer holds; a later header corrects that ([`MemoryLog::check_whole`]).
+impl<S: EntryStore> MemoryLog<S> {
+    /// Applies the next stored record. After a purge, the oldest records may refer to entries that are gone; a later
+    /// header accounts for them ([`MemoryLog::check_no_gap`]).
     pub(crate) fn replay(&mut self, number: u64, bytes: &[u8]) -> Result<(), CodecError> {
-        let (record, committed) = log_record::decode_as::<E>(bytes)?;
+        let (record, committed) = log_record::decode_as::<S::Entry<'_>>(bytes)?;
         match record {
-            LogRecord::Entries(entries) => {
-                let first = entries.first().map_or(0, |entry| entry.id().index);
-                let next = self.entries.back().map_or(first, |kept| kept.entry.id().index + 1);
-                self.push(entries, next, number)?;
-            }
+            LogRecord::Entries(entries) => self.push(entries, self.last_entry_id(), number)?,
             LogRecord::Vote(vote) => self.header.vote = Some(vote),
             LogRecord::Truncate(after) => {
                 self.truncate_after(after.as_ref());
             }
             LogRecord::Header(header) => {
                 if let Some(purged) = &header.purged {
-                    self.drop_up_to(purged.index);
+                    self.entries.remove_first(self.count_before(purged.index.saturating_add(1)));
                 }
                 self.header = header;
                 self.header_record = number;
@@ -72,80 +47,86 @@ impl<E: StoredEntry> MemoryLog<E> {
         Ok(())
     }
 
-    /// Checks that the entries begin right behind the purged position.
-    pub(crate) fn check_whole(&self) -> Result<(), CodecError> {
-        let next = self.header.purged.next_index();
-        match self.entries.front() {
-            Some(kept) if self.header.purged.is_some() && kept.entry.id().index != next => {
-                let first = kept.entry.id().index;
-                Err(format!("entries {next} to {} are missing", first - 1))
+    /// Checks that the entries start directly after the purged position.
+    pub(crate) fn check_no_gap(&self) -> Result<(), CodecError> {
+        let expected = self.header.purged.next_index();
+        match self.entries.id_at(0) {
+            Some(first) if self.header.purged.is_some() && first.index != expected => {
+                Err(format!("entries {expected} to {} are missing", first.index - 1))
             }
             _ => Ok(()),
         }
     }
 
-    /// Returns whether a header was written: a stream without one is not begun, or has lost its beginning.
-    pub(crate) fn is_begun(&self) -> bool {
+    /// Returns whether a header was written. A log without one is new, or has lost its oldest records.
+    pub(crate) fn has_header(&self) -> bool {
         self.header_record > 0
     }
 
-    /// Appends entries, which must follow the last one without a hole.
-    pub(crate) fn append(&mut self, entries: Vec<E>, record: u64) -> Result<(), CodecError> {
-        let first = entries.first().map_or(0, |entry| entry.id().index);
-        let next = self.last_log_id().map_or(first, |last| last.index + 1);
-        self.push(entries, next, record)
+    /// Appends entries, which must follow the last one without a gap.
+    pub(crate) fn append(
+        &mut self,
+        entries: Vec<S::Entry<'_>>,
+        record: u64,
+    ) -> Result<(), CodecError> {
+        self.push(entries, self.last_log_id(), record)
     }
 
-    fn push(&mut self, entries: Vec<E>, next: u64, record: u64) -> Result<(), CodecError> {
-        for (entry, next) in entries.into_iter().zip(next..) {
+    fn push(
+        &mut self,
+        entries: Vec<S::Entry<'_>>,
+        previous: Option<LogId>,
+        record: u64,
+    ) -> Result<(), CodecError> {
+        let mut expected = previous.map(|previous| previous.index + 1);
+        for entry in entries {
             let index = entry.id().index;
-            if index != next {
-                return Err(format!("expected entry {next}, found entry {index}"));
+            if let Some(expected) = expected.filter(|expected| *expected != index) {
+                return Err(format!("expected entry {expected}, found entry {index}"));
             }
-            self.bytes += entry_bytes(&entry);
-            self.entries.push_back(KeptEntry { entry, record });
+            expected = Some(index + 1);
+            self.entries.push(entry, record);
         }
         Ok(())
     }
 
-    /// Removes the entries behind `after`. Returns whether there were any.
+    /// Removes the entries after `after`. Returns whether there were any.
     pub(crate) fn truncate_after(&mut self, after: Option<&LogId>) -> bool {
-        let before = self.entries.len();
-        let first = self.first_index();
-        let kept = after.map_or(0, |after| (after.index + 1).saturating_sub(first));
-        let kept = usize::try_from(kept).unwrap_or(usize::MAX).min(before);
-        let removed = self.entries.range(kept..).map(|kept| entry_bytes(&kept.entry)).sum::<u64>();
-        self.bytes -= removed;
+        let kept = after.map_or(0, |after| self.count_before(after.index + 1));
+        let has_later_entries = kept < self.entries.len();
         self.entries.truncate(kept);
-        self.entries.len() < before
+        has_later_entries
     }
 
-    /// Purges the entries up to `upto`.
+    /// Purges the entries up to and including `upto`.
     pub(crate) fn purge(&mut self, upto: LogId) -> Result<(), CodecError> {
-        self.drop_up_to(upto.index);
+        self.entries.remove_first(self.count_before(upto.index.saturating_add(1)));
         self.header.purged = self.header.purged.max(Some(upto));
-        self.check_whole()
+        self.check_no_gap()
     }
 
-    fn drop_up_to(&mut self, index: u64) {
-        while self.entries.front().is_some_and(|kept| kept.entry.id().index <= index) {
-            let gone = self.entries.pop_front();
-            self.bytes -= gone.map_or(0, |kept| entry_bytes(&kept.entry));
-        }
-    }
-
-    pub(crate) fn note_header(&mut self, record: u64) {
+    pub(crate) fn set_header_record(&mut self, record: u64) {
         self.header_record = record;
     }
 
     /// Returns the number of the last record that is no longer needed.
-    pub(crate) fn dead_up_to(&self) -> u64 {
-        let oldest = self.entries.front().map_or(u64::MAX, |kept| kept.record);
+    pub(crate) fn last_obsolete_record(&self) -> u64 {
+        let oldest = self.entries.first_record().unwrap_or(u64::MAX);
         oldest.min(self.header_record).saturating_sub(1)
     }
 
+    /// Returns the id of the last entry, even if it was purged.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        self.entries.back().map(|kept| kept.entry.id()).or(self.header.purged)
+        self.last_entry_id().or(self.header.purged)
+    }
+
+    fn last_entry_id(&self) -> Option<LogId> {
+        self.entries.id_at(self.entries.len().checked_sub(1)?)
+    }
+
+    /// Returns the id of the entry with this index, if it is in the log.
+    pub(crate) fn id_at(&self, index: u64) -> Option<LogId> {
+        self.entries.id_at(usize::try_from(index.checked_sub(self.first_index())?).ok()?)
     }
 
     /// Returns the committed position, if its entry is in this log.
@@ -153,38 +134,29 @@ impl<E: StoredEntry> MemoryLog<E> {
         self.committed.filter(|id| self.holds(id))
     }
 
-    /// Returns whether exactly this entry is in the log, or was purged.
+    /// Returns whether exactly this entry is in the log, or its index was purged.
     fn holds(&self, id: &LogId) -> bool {
-        if self.header.purged.index() >= Some(id.index) {
-            return true;
-        }
-        let at = id.index.checked_sub(self.first_index());
-        let kept = at.and_then(|at| self.entries.get(usize::try_from(at).ok()?));
-        kept.is_some_and(|kept| kept.entry.id() == *id)
+        self.header.purged.index() >= Some(id.index) || self.id_at(id.index) == Some(*id)
     }
 
     /// Returns the index of the first entry, or that of the next one if there is none.
     pub(crate) fn first_index(&self) -> u64 {
-        match self.entries.front() {
-            Some(kept) => kept.entry.id().index,
-            None => self.header.purged.next_index(),
-        }
+        self.entries.id_at(0).map_or_else(|| self.header.purged.next_index(), |first| first.index)
     }
 
-    /// Returns the entries of a range, as far as they are in the log.
-    pub(crate) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &E> {
-        let first = self.first_index();
-        let at = |index: u64| {
-            let at = usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX);
-            at.min(self.entries.len())
-        };
-        let (start, end) = (at(range.start), at(range.end));
-        self.entries.range(start..end.max(start)).map(|kept| &kept.entry)
+    /// Returns the number of entries whose index is below `index`.
+    fn count_before(&self, index: u64) -> usize {
+        let count = usize::try_from(index.saturating_sub(self.first_index()));
+        count.unwrap_or(usize::MAX).min(self.entries.len())
+    }
+
+    pub(crate) fn entries(&self) -> &S {
+        &self.entries
     }
 
     /// Returns the bytes of the entries.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+        self.entries.bytes()
     }
 
     /// Returns the number of entries.
@@ -193,7 +165,13 @@ impl<E: StoredEntry> MemoryLog<E> {
     }
 }
 
-impl MemoryLog<LogEntry> {
+impl MemoryLog<ServerEntries> {
+    /// Returns those entries of a range that are in the log.
+    pub(crate) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &LogEntry> {
+        let start = self.count_before(range.start);
+        self.entries.range(start..self.count_before(range.end).max(start))
+    }
+
     /// Returns the committed position if a leader's log differs from this one at or before it.
     ///
     /// `before` and `entries` are of the leader's log. A leader with an older vote may lack what was committed after its time.

@@ -5,7 +5,7 @@ use crate::replicated::byte_codec::{ByteReader, ByteWriter, ENTRY_HEADER, payloa
 use crate::replicated::types::{LogEntry, LogId};
 
 /// An entry that the log can store: a server's, or the bytes of another program.
-pub(crate) trait StoredEntry: Sized {
+pub(crate) trait StoredEntry<'a>: Sized {
     /// Returns the position of the entry.
     fn id(&self) -> LogId;
 
@@ -14,10 +14,10 @@ pub(crate) trait StoredEntry: Sized {
 
     fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError>;
 
-    fn decode(get: &mut ByteReader<'_>) -> Result<Self, CodecError>;
+    fn decode(get: &mut ByteReader<'a>) -> Result<Self, CodecError>;
 }
 
-impl StoredEntry for LogEntry {
+impl StoredEntry<'_> for LogEntry {
     fn id(&self) -> LogId {
         self.log_id
     }
