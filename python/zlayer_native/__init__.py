@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.lease import LeaseTable as LeaseTable
     from zlayer_native._bridge.logs import enable_core_logging as enable_core_logging
     from zlayer_native._bridge.raft_log import RaftLog as RaftLog
+    from zlayer_native._bridge.raft_log import RaftLogRepair as RaftLogRepair
     from zlayer_native.advice import Advice as Advice
     from zlayer_native.client.inside.ports import PortForward as PortForward
     from zlayer_native.client.remote.administration import ServerClock as ServerClock
@@ -61,6 +62,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import FeatureLevelNotSpoken as FeatureLevelNotSpoken
     from zlayer_native.errors import FeatureLevelTooLow as FeatureLevelTooLow
     from zlayer_native.errors import FolderInUse as FolderInUse
+    from zlayer_native.errors import FolderNotEmpty as FolderNotEmpty
     from zlayer_native.errors import ForkedProcess as ForkedProcess
     from zlayer_native.errors import IdentityError as IdentityError
     from zlayer_native.errors import IdentityInUse as IdentityInUse
@@ -99,6 +101,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import RaftLogFull as RaftLogFull
     from zlayer_native.errors import RaftLogGap as RaftLogGap
     from zlayer_native.errors import RaftLogInUse as RaftLogInUse
+    from zlayer_native.errors import RaftLogReadOnly as RaftLogReadOnly
     from zlayer_native.errors import Refused as Refused
     from zlayer_native.errors import RemovedFromCluster as RemovedFromCluster
     from zlayer_native.errors import RevisionMismatch as RevisionMismatch
@@ -130,6 +133,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.services import Service as Service
     from zlayer_native.model.services import read_services as read_services
     from zlayer_native.model.version import VERSION as __version__  # noqa: F401, N811
+    from zlayer_native.model.views.locks import LockHolder as LockHolder
     from zlayer_native.node.cluster import KV as KV
     from zlayer_native.node.cluster import ApplicationMember as ApplicationMember
     from zlayer_native.node.cluster import ApplicationSummary as ApplicationSummary

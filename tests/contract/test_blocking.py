@@ -53,6 +53,8 @@ def test_every_mode_leads_and_says_what_it_does_not_have(clusters: list[blocking
             pytest.fail("nobody can promise it")
         with pytest.raises(NotSupported, match="elections"):
             next(first.elect("a"))
+        with pytest.raises(NotSupported, match="locks"):
+            first.lock_holder("a")
         with pytest.raises(NotSupported, match="values"):
             first.values.get("a")
         return
@@ -60,6 +62,12 @@ def test_every_mode_leads_and_says_what_it_does_not_have(clusters: list[blocking
     assert [entry.value for entry in last.values.items()] == [b"1"]
     with last.lock("a"), pytest.raises(LockTimeout), first.lock("a", wait=0):
         pytest.fail("two hold it")
+    assert first.lock_holder("free") is None
+    for term in last.elect("a"):
+        leader = first.election_leader("a")
+        assert leader is not None
+        assert (leader.fence, leader.waiters) == (term.fence, 0)
+        break
 
 
 def test_it_is_its_own_leader_and_node(cluster: blocking.Cluster) -> None:

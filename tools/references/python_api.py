@@ -14,7 +14,7 @@ from zlayer_native.pytest_plugin import TemporaryCluster
 
 #: Headings, each with the packages that define what stands below it.
 _GROUPS = {
-    "Cluster, clients and workers": ("client.", "node.cluster", "node.worker"),
+    "Cluster, clients and workers": ("client.", "model.views", "node.cluster", "node.worker"),
     "Services and jobs": ("model.services", "model.jobs"),
     "Configuration": ("node.config",),
     "Leases, the Raft log and logging": ("_bridge",),

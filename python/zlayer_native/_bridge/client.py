@@ -8,8 +8,15 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from zlayer_native._bridge.requests import Requests
 from zlayer_native._native import ClusterClient
-from zlayer_native.errors import NodeNotFound, NoLeader, RevisionMismatch, WorkerRemoved
+from zlayer_native.errors import (
+    NodeNotFound,
+    NoLeader,
+    NotSupported,
+    RevisionMismatch,
+    WorkerRemoved,
+)
 from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.model.views.locks import LockHolder
 
 if TYPE_CHECKING:
     from zlayer_native.model.coordination import LockLease
@@ -18,6 +25,7 @@ if TYPE_CHECKING:
         ClientRequest,
         ClientRequestListNodesFields,
         EventsNews,
+        LockLookup,
         NodeDocuments,
         UnlistedLanes,
         WantedMaterial,
@@ -65,6 +73,15 @@ class Client(Requests):
             return await super().acquire_lock(wanted)
         except NodeNotFound:
             raise WorkerRemoved(_REMOVED) from None
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Return the current holder of a lock, or None if the lock is free."""
+        lookup = cast("LockLookup", await self._ask({"get_lock": {"name": name}}))
+        if not lookup["is_supported"]:
+            raise NotSupported(
+                "the server is too old to report a lock's holder: upgrade the servers to 0.5.0"
+            )
+        return None if lookup["holder"] is None else LockHolder(**lookup["holder"])
 
     async def _ask(self, request: ClientRequest) -> object:
         self._wakeup.check()

@@ -55,6 +55,7 @@ from zlayer_native.model.generated.views import (
 )
 from zlayer_native.model.limits import TRANSACTION_BYTES_MAX
 from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.system.time_limits import time_limit_at
 
 #: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.
@@ -302,6 +303,15 @@ class Server(Requests):
         wait_ms = round(timeout * 1000)
         found = await self._call(lambda ticket: self._node.await_lock(ticket, name, fence, wait_ms))
         return cast("LockTurn", found)["claim"]
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Return the current holder of a lock, or None if the lock is free."""
+        await self._catch_up(stale=False)
+        if (record := self._node.lock(name)) is None:
+            return None
+        lock = json.loads(record)
+        waiters = len(lock.get("waiters", ()))
+        return LockHolder(lock["owner"], lock["fence"], lock["since_ms"], waiters)
 
     def locks(self) -> Document[LocksPage]:
         """All locks that are held, with those who wait."""

@@ -11,11 +11,12 @@ from typing import Any, Protocol, Self, TypeAlias
 
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.election import Leadership, win
+from zlayer_native.client.coordination.election import Leadership, election_lock, win
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.coordination.lock import Lock as AsyncLock
 from zlayer_native.errors import LockLost, ZLayerError
 from zlayer_native.model.generated.coordination import HeldLock
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native.system.supervision import spawn
 
@@ -28,6 +29,7 @@ class Grantor(Protocol):
 
     def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> AsyncLock: ...  # noqa: D102
     def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]: ...  # noqa: D102
+    async def lock_holder(self, name: str) -> LockHolder | None: ...  # noqa: D102
 
 
 @public_blocking
@@ -176,6 +178,14 @@ class Locks(ProcessBound):
         """
         return Lock(self._grantor.lock(name, ttl, wait), self._loop)
 
+    def lock_holder(self, name: str) -> LockHolder | None:
+        """Return who holds a lock, or None if it is free. Does not join the lock's queue."""
+        return self._loop.run(self._grantor.lock_holder(name))
+
+    def election_leader(self, name: str) -> LockHolder | None:
+        """Return who leads an election, or None if nobody does. Does not campaign."""
+        return self.lock_holder(election_lock(name))
+
     def elect(self, name: str, ttl: Duration = 15) -> Iterator[Lock]:
         """Campaign, and yield a term of leadership each time that this process is elected.
 
@@ -186,7 +196,7 @@ class Locks(ProcessBound):
         # Called only for its error in a mode without consensus.
         self._grantor.elect(name, ttl)
         while True:
-            term = self.lock(f"elect/{name}", ttl)
+            term = self.lock(election_lock(name), ttl)
             term._acquire_by(win)
             try:
                 yield term

@@ -147,6 +147,7 @@ impl Schemas {
             .takes::<ClientOptions>()
             .takes::<ClientRequest>()
             .takes::<Watched>()
+            .gives::<client::LockLookup>()
             .gives::<client::NodeDocuments>()
             .gives::<client::UnlistedLanes>()
             .gives::<client::EventsNews>();

@@ -334,6 +334,11 @@ impl ServerNode {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.values_json(prefix, after, limit)))
     }
 
+    fn lock(&self, name: &str) -> PyResult<Option<Vec<u8>>> {
+        self.owner.check()?;
+        Ok(self.node.lock_json(name))
+    }
+
     fn locks(&self, py: Python<'_>) -> PyResult<Vec<u8>> {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.locks_json()))
     }

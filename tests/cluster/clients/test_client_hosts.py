@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -53,6 +55,23 @@ def test_the_cells_of_a_notebook_share_a_client(options: dict[str, Any]) -> None
         assert found is not None
         assert found.revision == revision
         notebook.run(client.close())
+
+
+def test_a_client_reads_the_holder_without_joining_the_queue(options: dict[str, Any]) -> None:
+    with blocking.Client(**options) as client:
+        assert client.lock_holder("asked") is None
+        with client.lock("asked", ttl=timedelta(minutes=1), wait=timedelta(0)) as lock:
+            holder = client.lock_holder("asked")
+            assert holder is not None
+            assert (holder.fence, holder.waiters) == (lock.fence, 0)
+            assert holder.owner.endswith(f":{os.getpid()}")
+            assert client.election_leader("asked") is None
+        for term in client.elect("asked"):
+            leader = client.election_leader("asked")
+            assert leader is not None
+            assert leader.fence == term.fence
+            assert client.lock_holder("asked") is None
+            break
 
 
 def test_another_event_loop_is_refused_by_name(options: dict[str, Any]) -> None:

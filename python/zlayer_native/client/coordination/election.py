@@ -21,8 +21,10 @@ _RETRY_SECS = 0.2
 
 _log = get_logger("zlayer_native.cluster.election")
 
-#: Keeps an election separate from a lock of the same name.
-_PREFIX = "elect/"
+
+def election_lock(name: str) -> str:
+    """Return the name of an election's lock, which differs from a plain lock of the same name."""
+    return f"elect/{name}"
 
 
 @public
@@ -109,7 +111,7 @@ async def campaign(core: Coordination, name: str, ttl: Duration) -> AsyncIterato
         CoreStopped: the core stopped unexpectedly.
     """
     while True:
-        lock = Lock(core, _PREFIX + name, ttl=ttl, wait=None)
+        lock = Lock(core, election_lock(name), ttl=ttl, wait=None)
         await win(lock)
         leadership = Leadership(name, lock)
         try:

@@ -14,6 +14,7 @@ import math
 import os
 import platform
 import secrets
+from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
@@ -25,18 +26,21 @@ from zlayer_native.model.scalars.durations import parse_duration
 from zlayer_native.system.process_bound import ProcessBound, check_process
 from zlayer_native.system.supervision import spawn
 
-Duration = float | int | str
+Duration = float | int | str | timedelta
 
 
 def seconds(value: Duration, parameter: str) -> float:
-    """Return a duration such as `30`, `0.5` or `"30s"` in seconds.
+    """Return a duration such as `30`, `0.5`, `"30s"` or a `timedelta` in seconds.
 
     Raises:
         ValueError: the value is not a duration; the message names `parameter`.
     """
     try:
-        parsed = float(parse_duration(value)) if isinstance(value, str) else float(value)
-    except (TypeError, ValueError):
+        if isinstance(value, timedelta):
+            parsed = value.total_seconds()
+        else:
+            parsed = float(parse_duration(value) if isinstance(value, str) else value)
+    except (TypeError, ValueError, OverflowError):
         parsed = math.nan
     if not 0 <= parsed < math.inf:
         raise ValueError(f"{parameter}: expected seconds, or text such as 30s or 5m; got {value!r}")

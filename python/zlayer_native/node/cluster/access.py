@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from zlayer_native._bridge.client import Client
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._public import public
-from zlayer_native.client.coordination.election import Leadership, campaign
+from zlayer_native.client.coordination.election import Leadership, campaign, election_lock
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lifetime import Lifetime
 from zlayer_native.client.coordination.lock import Duration, Lock
@@ -16,6 +16,7 @@ from zlayer_native.client.library.events import EventsCompacted, EventsPart, Nod
 from zlayer_native.client.library.service_watch import ServiceState, follow_services
 from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.services import ServicesNews
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -72,6 +73,18 @@ class ClusterAccess(ProcessBound):
             ttl: how long the leadership stays held if this process dies; see `lock`.
         """
         return campaign(self._core, name, ttl)
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Return who holds a lock, or None if it is free. Does not join the lock's queue.
+
+        The result can be out of date by the time it is used, so it is no substitute for the lock.
+        The call needs the same grant as `lock`.
+        """
+        return await self._core.lock_holder(name)
+
+    async def election_leader(self, name: str) -> LockHolder | None:
+        """Return who leads an election, or None if nobody does. Does not campaign."""
+        return await self.lock_holder(election_lock(name))
 
     async def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
         """Return the nodes, sorted by id.

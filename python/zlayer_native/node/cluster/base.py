@@ -9,10 +9,11 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from zlayer_native._public import public
-from zlayer_native.client.coordination.election import Leadership
+from zlayer_native.client.coordination.election import Leadership, election_lock
 from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.client.library.connection import Connection
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import LeaderInfo
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -139,6 +140,17 @@ class Cluster(Connection, ABC):
             wait: how long to wait for the lock, in the same format as `ttl`; None waits
                 indefinitely.
         """
+
+    @abstractmethod
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Return who holds a lock, or None if it is free. Does not join the lock's queue.
+
+        The result can be out of date by the time it is used, so it is no substitute for the lock.
+        """
+
+    async def election_leader(self, name: str) -> LockHolder | None:
+        """Return who leads an election, or None if nobody does. Does not campaign."""
+        return await self.lock_holder(election_lock(name))
 
     @abstractmethod
     def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]:

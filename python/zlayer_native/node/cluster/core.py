@@ -15,6 +15,7 @@ from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lifetime import LockLifetime
 from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.errors import NoLeader
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import LeaderInfo
 from zlayer_native.node.cluster.base import Cluster
 from zlayer_native.node.identity.authority import Authority
@@ -117,6 +118,10 @@ class CoreCluster(Cluster):
     def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
         """Return a lock; see `Cluster.lock`."""
         return Lock(self.core, name, ttl=ttl, wait=wait)
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Return who holds a lock; see `Cluster.lock_holder`."""
+        return await self.core.lock_holder(name)
 
     def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]:
         """Campaign; see `Cluster.elect`."""

@@ -16,6 +16,7 @@ from zlayer_native.client.library.endpoints import Endpoint
 from zlayer_native.client.library.events import EventsCompacted, NodeEvent
 from zlayer_native.client.library.service_watch import ServiceState
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.node.cluster.access import ClusterAccess
 from zlayer_native.system.process_bound import ProcessBound
@@ -136,6 +137,14 @@ class WorkerCoordination(ProcessBound, ABC):
         `for term in worker.elect("reports"): while not term.lost.is_set(): …  # term.fence`
         """
         return self.in_threads().elect(name, ttl)
+
+    def lock_holder(self, name: str) -> LockHolder | None:
+        """Return who holds a lock, or None if it is free. Does not join the lock's queue."""
+        return self.in_threads().lock_holder(name)
+
+    def election_leader(self, name: str) -> LockHolder | None:
+        """Return who leads an election, or None if nobody does. Does not campaign."""
+        return self.in_threads().election_leader(name)
 
     @property
     def values(self) -> blocking.KV:

@@ -22,6 +22,26 @@ pub(crate) struct NodeDocument {
     pub(crate) ip: Option<String>,
 }
 
+/// The state of a lock.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct LockLookup {
+    /// False if the server is too old for this request.
+    pub(crate) is_supported: bool,
+    /// None if the lock is free.
+    pub(crate) holder: Option<LockHolderDocument>,
+}
+
+/// The holder of a lock.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct LockHolderDocument {
+    pub(crate) owner: String,
+    pub(crate) fence: u64,
+    pub(crate) since_ms: u64,
+    pub(crate) waiters: u64,
+}
+
 /// A page of nodes, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

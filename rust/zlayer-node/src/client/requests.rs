@@ -1,13 +1,14 @@
 //! What a program asks the cluster for, besides writes, locks and watches.
 
 use serde::Deserialize;
+use tonic::{Code, Response};
 use zlayer_core::record::Value;
 use zlayer_wire::v1;
 use zlayer_wire::v1::get_replica_material_request::Wanted;
 
 use super::calls::{Calls, Failed, Repeat};
 use super::documents;
-use crate::answers::client::{NodeDocuments, UnlistedLanes};
+use crate::answers::client::{LockHolderDocument, LockLookup, NodeDocuments, UnlistedLanes};
 use crate::requests::{AdminError, AdminResponse, ValueAnswer};
 
 /// A request to the cluster. As JSON: `{"get_value": {"key": …}}`.
@@ -32,6 +33,11 @@ pub enum ClientRequest {
         /// As in `GetValue`.
         #[serde(default)]
         stale: bool,
+    },
+    /// Read who holds a lock. Answered by a document.
+    GetLock {
+        /// Name of the lock.
+        name: String,
     },
     /// Read a page of nodes. Answered by a document.
     ListNodes {
@@ -84,6 +90,25 @@ impl Calls {
         self.answered(request).await.unwrap_or_else(|failed| failed)
     }
 
+    async fn get_lock(&self, name: String) -> Result<LockLookup, Failed> {
+        let read = self.call(Repeat::Idempotent, |mut client| {
+            let request = v1::GetLockRequest { name: name.clone() };
+            async move {
+                match client.get_lock(request).await {
+                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+                    response => response.map(|response| response.map(Some)),
+                }
+            }
+        });
+        let response = read.await?;
+        let is_supported = response.is_some();
+        let holder = response.and_then(|response| response.holder).map(|holder| {
+            let v1::LockHolder { owner, fence, since_ms, waiters } = holder;
+            LockHolderDocument { owner, fence, since_ms, waiters }
+        });
+        Ok(LockLookup { is_supported, holder })
+    }
+
     async fn answered(
         &self,
         request: ClientRequest,
@@ -104,6 +129,7 @@ impl Calls {
                 });
                 documents::values(read.await?.values)
             }
+            ClientRequest::GetLock { name } => AdminResponse::document(&self.get_lock(name).await?),
             ClientRequest::ReplicaMaterial { fence, wanted } => {
                 let is_poll = matches!(wanted, WantedMaterial::NetworkMap(..));
                 let repeat = if is_poll { Repeat::LongPoll } else { Repeat::Idempotent };

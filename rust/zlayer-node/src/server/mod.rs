@@ -400,6 +400,11 @@ impl ServerNode {
         token_views::token_node(self.admin(), jti, key_hash)
     }
 
+    /// The record of a lock that is held.
+    pub fn lock_json(&self, name: &str) -> Option<Vec<u8>> {
+        views::lock(self.admin(), name)
+    }
+
     /// A key's record, with its value in base64.
     pub fn value_json(&self, key: &str) -> Option<Vec<u8>> {
         views::value(self.admin(), key)

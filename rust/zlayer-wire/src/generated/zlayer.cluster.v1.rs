@@ -1531,6 +1531,36 @@ pub struct ReleaseLockRequest {
 /// The answer to a release.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseLockResponse {}
+/// Which lock to read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetLockRequest {
+    /// Name of the lock.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// The state of a lock.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetLockResponse {
+    /// Not set if the lock is free.
+    #[prost(message, optional, tag = "1")]
+    pub holder: ::core::option::Option<LockHolder>,
+}
+/// The holder of a lock.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockHolder {
+    /// The `owner` that the holder gave in AcquireLock.
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    /// The holder's fencing token.
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    /// When the lock was granted, in Unix milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    /// Number of waiters in the queue.
+    #[prost(uint64, tag = "4")]
+    pub waiters: u64,
+}
 /// A key and its value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Value {
@@ -2266,6 +2296,35 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Reads who holds a lock, without joining its queue. Needs the same grant as AcquireLock.
+        ///
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server before 0.5.0.
+        pub async fn get_lock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetLockResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/GetLock",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("zlayer.cluster.v1.CoordinationService", "GetLock"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Reads one value.
         pub async fn get_value(
             &mut self,
@@ -2650,6 +2709,13 @@ pub mod coordination_service_server {
             tonic::Response<super::ReleaseLockResponse>,
             tonic::Status,
         >;
+        /// Reads who holds a lock, without joining its queue. Needs the same grant as AcquireLock.
+        ///
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server before 0.5.0.
+        async fn get_lock(
+            &self,
+            request: tonic::Request<super::GetLockRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetLockResponse>, tonic::Status>;
         /// Reads one value.
         async fn get_value(
             &self,
@@ -3014,6 +3080,51 @@ pub mod coordination_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReleaseLockSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/GetLock" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetLockSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::GetLockRequest>
+                    for GetLockSvc<T> {
+                        type Response = super::GetLockResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetLockRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::get_lock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetLockSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

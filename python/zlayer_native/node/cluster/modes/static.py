@@ -13,6 +13,7 @@ from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.errors import NotSupported
 from zlayer_native.model.generated.server_options import StaticOptions
+from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.cluster.modes.peer_node import start_peer_node
 from zlayer_native.node.cluster.modes.static_api import StaticApi
@@ -27,6 +28,10 @@ class StaticCluster(CoreCluster):
 
     def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
         """Raise `NotSupported`: both sides of a network partition could grant the lock."""
+        _refuse("locks")
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Refuse: this mode has no locks."""
         _refuse("locks")
 
     def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]:

@@ -337,6 +337,11 @@ pub(crate) fn value(admin: &Admin, key: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| state.value(key).cloned()).map(|record| bytes(&record))
 }
 
+/// The record of a lock that is held.
+pub(crate) fn lock(admin: &Admin, name: &str) -> Option<Vec<u8>> {
+    admin.common.state.with_state(|state| state.lock(name).map(bytes))
+}
+
 /// The records of a page of keys that begin with `prefix`, after `after`.
 pub(crate) fn values_page<'a>(
     state: &'a zlayer_core::state::State,

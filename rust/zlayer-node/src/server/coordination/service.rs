@@ -291,6 +291,24 @@ impl CoordinationService for Coordination {
         Ok(Response::new(v1::ReleaseLockResponse {}))
     }
 
+    async fn get_lock(
+        &self,
+        request: Request<v1::GetLockRequest>,
+    ) -> Result<Response<v1::GetLockResponse>, Status> {
+        let (caller, v1::GetLockRequest { name }) = self.begin(request)?;
+        caller.check_lock(&name).await?;
+        let lookup = |state: &State| {
+            let holder = state.lock(&name).map(|lock| v1::LockHolder {
+                owner: lock.owner.clone(),
+                fence: lock.fence,
+                since_ms: lock.since_ms.0,
+                waiters: lock.waiters.len() as u64,
+            });
+            v1::GetLockResponse { holder }
+        };
+        self.read(&caller, false, lookup).await
+    }
+
     async fn get_value(
         &self,
         request: Request<v1::GetValueRequest>,

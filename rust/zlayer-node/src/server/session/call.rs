@@ -39,6 +39,7 @@ const SERVICES: [(&str, CalledService, &[&str]); 2] = [
             "RenewLocks",
             "AwaitLocks",
             "ReleaseLock",
+            "GetLock",
             "GetValue",
             "ListValues",
             "Transact",
